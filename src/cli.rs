@@ -177,9 +177,10 @@ fn tell(err: &clap::Error) -> ExitCode {
     let first = first_word();
     let is_tool = tools::Command::has_subcommand(&first);
     // Nothing is left to tell if the stream is closed.
-    let _ = match !is_tool && may_quote_override(err) {
-        true => Arguments::command().error(err.kind(), MALFORMED_OVERRIDE).print(),
-        false => err.print(),
+    let _ = if !is_tool && may_quote_override(err) {
+        Arguments::command().error(err.kind(), MALFORMED_OVERRIDE).print()
+    } else {
+        err.print()
     };
     let word = err.get(ContextKind::InvalidArg).map(ToString::to_string);
     if let Some(old @ ("--zookeeper" | "--broker-list")) = word.as_deref().filter(|_| is_tool) {

@@ -276,7 +276,8 @@ impl ActiveController {
     /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its
     /// partitions: nobody can tell them afterwards.
     pub(crate) async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
-        let (id, image) = (self.node_id, self.image());
+        let id = self.node_id;
+        let image = self.image();
         if !image.brokers.values().any(|it| it.id != id && it.is_active()) {
             return Ok(());
         }
@@ -304,16 +305,18 @@ impl ActiveController {
         // A process that exits closes its sockets one after the other, so its listener may still accept.
         let deadline = Instant::now() + probe::TIMEOUT;
         while self.is_disconnected(&broker) && Instant::now() < deadline {
-            match self.has_ended(&broker).await {
-                true => return self.bury(&broker).await,
-                false => tokio::time::sleep(PROBE_PAUSE).await,
+            if self.has_ended(&broker).await {
+                return self.bury(&broker).await;
+            } else {
+                tokio::time::sleep(PROBE_PAUSE).await
             }
         }
     }
 
     /// Ends the session of a broker whose process is gone and fences it, unless a heartbeat has arrived meanwhile.
     async fn bury(&self, broker: &Broker) {
-        let (id, epoch) = (broker.id, broker.epoch);
+        let id = broker.id;
+        let epoch = broker.epoch;
         match self.sessions() {
             Ok(mut sessions) if sessions.is_disconnected(id, epoch, clock::steady_now()) => {
                 sessions.end(id, epoch);
@@ -400,7 +403,8 @@ impl ActiveController {
             let image = self.image();
             let unheard = image.brokers.values().filter(|it| self.is_disconnected(it));
             let probe = |broker: &Arc<Broker>| {
-                let (has_ended, broker) = (self.has_ended(broker), Arc::clone(broker));
+                let has_ended = self.has_ended(broker);
+                let broker = Arc::clone(broker);
                 async move { has_ended.await.then_some(broker) }
             };
             let mut probes: JoinSet<_> = unheard.map(probe).collect();
@@ -456,9 +460,10 @@ impl ActiveController {
         let client_id = format!("sordini-controller-{}", self.node_id);
         let probe = |endpoint: Endpoint| {
             // This node's credentials are meant for one listener only.
-            let caller = match endpoint.name == *listener {
-                true => security.caller(&client_id),
-                false => Security::default().caller(&client_id),
+            let caller = if endpoint.name == *listener {
+                security.caller(&client_id)
+            } else {
+                Security::default().caller(&client_id)
             };
             probe::responds(endpoint.address(), caller)
         };

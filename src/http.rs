@@ -114,7 +114,8 @@ impl Endpoint {
         tls: Option<Arc<tls::Server>>,
         limits: Limits,
     ) {
-        let (mut tasks, mut open) = (JoinSet::new(), Vec::new());
+        let mut tasks = JoinSet::new();
+        let mut open = Vec::new();
         loop {
             let (socket, address) = self.accept().await;
             while tasks.try_join_next().is_some() {}
@@ -212,7 +213,8 @@ async fn serve(
             (tls.principal(stream.certificates()), stream)
         }
     };
-    let (visitor, routes) = (Visitor { address, principal }, TowerToHyperService::new(routes));
+    let visitor = Visitor { address, principal };
+    let routes = TowerToHyperService::new(routes);
     let service = service_fn(|mut request: Request<_>| {
         requested.send_replace(Some(Instant::now()));
         request.extensions_mut().insert(visitor.clone());
@@ -313,7 +315,8 @@ mod tests {
     }
 
     async fn response(address: SocketAddr, request: &str) -> String {
-        let (mut socket, mut response) = (send(address, request).await, String::new());
+        let mut socket = send(address, request).await;
+        let mut response = String::new();
         socket.read_to_string(&mut response).await.expect("text");
         response
     }

@@ -318,7 +318,9 @@ mod tests {
             (&list::RAFT_COMMIT_LATENCY, "NaN"),
             (&list::LOG_SIZE, "1"),
         ] {
-            let (name, help, kind) = (metric.name, metric.help(), metric.kind.name());
+            let name = metric.name;
+            let help = metric.help();
+            let kind = metric.kind.name();
             let heading = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
             assert_eq!(text.matches(&heading).count(), 1, "{name} in {text}");
             shows(&metrics, &format!("{name} {value}"));

@@ -57,7 +57,8 @@ pub(crate) struct Services {
 impl Services {
     /// Builds each service after those that it needs.
     pub(crate) fn new(host: &Arc<Host>, remote_storage: Option<RemoteStorage>) -> Self {
-        let (events, group_stats) = (Arc::default(), Arc::default());
+        let events = Arc::default();
+        let group_stats = Arc::default();
         let regex_resolver = RegexResolver::new(host.fixed_config().groups.background_threads);
         let tiering = remote_storage.map(|it| Tiering::new(host, it));
         let shares = Arc::new(Shares::new(host, tiering.clone()));

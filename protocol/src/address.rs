@@ -2,8 +2,5 @@
 
 /// `host:port`, with brackets around an IPv6 host.
 pub fn host_and_port(host: &str, port: i32) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    }
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -138,7 +138,8 @@ impl Batch {
 
     /// The size of the first batch in `bytes`, which must be whole.
     fn first_size(bytes: &[u8]) -> Result<usize, BatchError> {
-        let (size, needed) = (bytes.len(), Header::parse(bytes)?.size);
+        let size = bytes.len();
+        let needed = Header::parse(bytes)?.size;
         if needed > size {
             return Err(BatchError::TooShort { size, needed });
         }
@@ -236,7 +237,8 @@ impl Batch {
         limit: usize,
         mut each: impl FnMut(&View<'_>),
     ) -> Result<(), BatchError> {
-        let (base, records) = (Base::of(&self.header), &self.bytes[HEADER_SIZE..]);
+        let base = Base::of(&self.header);
+        let records = &self.bytes[HEADER_SIZE..];
         let (mut source, record_max) = match self.header.compression() {
             Compression::None => {
                 (Streamed::new(Compression::None, records, usize::MAX)?, usize::MAX)

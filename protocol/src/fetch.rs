@@ -204,12 +204,14 @@ mod tests {
             assert_eq!(encoded.holes.iter().map(|hole| hole.index).collect::<Vec<_>>(), [7, 9]);
 
             let mut filled = Vec::new();
-            let (mut from, mut file) = (0, &file[..]);
+            let mut from = 0;
+            let mut file = &file[..];
             for hole in &encoded.holes {
                 filled.extend_from_slice(&encoded.head[from..hole.at]);
                 let (range, rest) = file.split_at(hole.size);
                 filled.extend_from_slice(range);
-                (from, file) = (hole.at, rest);
+                from = hole.at;
+                file = rest;
             }
             filled.extend_from_slice(&encoded.head[from..]);
             assert_eq!(filled, expected.head);

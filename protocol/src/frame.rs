@@ -127,7 +127,8 @@ impl Inbox {
         let capacity = size + 2 * (PREFIX_SIZE + AHEAD_MAX);
         let mut bytes = BytesMut::with_capacity(capacity);
         bytes.extend_from_slice(&self.bytes);
-        (self.bytes, self.reserved) = (bytes, size);
+        self.bytes = bytes;
+        self.reserved = size;
         self.small_ones = 0;
     }
 
@@ -285,7 +286,8 @@ mod tests {
             let mut inbox = Inbox::default();
             inbox.reserve(1_000_000);
             let buffer = inbox.bytes.spare_capacity_mut().as_ptr_range();
-            let (mut rest, mut frames) = (&stream[..], 0);
+            let mut rest = &stream[..];
+            let mut frames = 0;
             while !rest.is_empty() {
                 let mut room = inbox.room();
                 let size = room.remaining_mut().min(piece).min(rest.len());

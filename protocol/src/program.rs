@@ -61,7 +61,8 @@ impl Program {
         }
         let text = field.and_then(|it| str::from_utf8(it).ok());
         let mut words = text.unwrap_or_default().split(' ');
-        let (version, part) = (words.next().unwrap_or_default(), words.next());
+        let version = words.next().unwrap_or_default();
+        let part = words.next();
         Program::Sordini {
             version: version.to_owned(),
             part: Part::ALL.into_iter().find(|it| Some(it.name()) == part),

@@ -170,7 +170,8 @@ impl Iterator for Records {
         let mut views = self.views();
         let view = views.next()?;
         let record = view.map(|view| view.own(&self.rest));
-        let (left, taken) = (views.left, self.rest.len() - views.rest.len());
+        let left = views.left;
+        let taken = self.rest.len() - views.rest.len();
         self.left = left;
         self.rest.advance(taken);
         Some(record)

@@ -199,7 +199,8 @@ fn with_empty_metrics(push: Bytes) -> Bytes {
 }
 
 fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
-    let (api_key, version) = (header.api_key, header.version);
+    let api_key = header.api_key;
+    let version = header.version;
     if api_key == ApiKey::PushTelemetry {
         frame = with_empty_metrics(frame);
     }

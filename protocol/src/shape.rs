@@ -131,10 +131,7 @@ impl Count {
     fn add(&mut self, elements: usize, string_bytes: usize) -> Result<(), DecodeError> {
         self.elements = self.elements.saturating_add(elements);
         self.string_bytes = self.string_bytes.saturating_add(string_bytes);
-        match self.total() <= ELEMENTS_MAX {
-            true => Ok(()),
-            false => Err(too_many()),
-        }
+        if self.total() <= ELEMENTS_MAX { Ok(()) } else { Err(too_many()) }
     }
 
     fn total(self) -> usize {

@@ -192,9 +192,10 @@ fn admit_within(
         None => batch,
     };
     Ok(Admitted {
-        batch: match append_time {
-            true => batch.with_log_append_time(now),
-            false => batch.with_create_time(summary.max_timestamp),
+        batch: if append_time {
+            batch.with_log_append_time(now)
+        } else {
+            batch.with_create_time(summary.max_timestamp)
         },
         log_append_time: append_time.then_some(now),
         decompressed_size,
@@ -282,7 +283,8 @@ mod tests {
             let result = quick.admit(batch.clone(), &rules, NOW);
             result.map(|result| result.is_ok())
         };
-        let (small, large) = (zeros(1, 3 << 20), zeros(4, 3 << 20));
+        let small = zeros(1, 3 << 20);
+        let large = zeros(4, 3 << 20);
         assert_eq!(quickly(&mut Quick::default(), &large), None);
         assert!(admit(large, &rules, NOW).is_ok());
         // All batches of a request count together.

@@ -83,7 +83,8 @@ impl Lease {
 
     /// The controller has fenced this broker, or does not know it.
     pub fn revoke(&mut self) {
-        (self.heard_at, self.renewal) = (i64::MIN, None);
+        self.heard_at = i64::MIN;
+        self.renewal = None;
     }
 
     /// These brokers are the witnesses now.

@@ -412,7 +412,8 @@ impl Partition {
         acks_all: bool,
         now: i64,
     ) -> Result<Appended, Error> {
-        let (batch, time) = (&admitted.batch, admitted.log_append_time);
+        let batch = &admitted.batch;
+        let time = admitted.log_append_time;
         self.append_admitted(&mut *self.lock()?, batch, origin, acks_all, time, now)
     }
 

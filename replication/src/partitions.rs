@@ -456,7 +456,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_verification_outlasts_a_move_to_another_directory() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let partitions = Arc::new(partitions(dir.path()));
         let mut image = followed_topic();
         let alone = MetadataRecord::Partition(PartitionRecord {
@@ -668,7 +669,8 @@ mod tests {
             let partitions = partitions(dir.path());
             partitions.apply(&Arc::new(followed_topic()), 0);
             let mut image = ClusterImage::empty("cluster");
-            (image.offset, image.snapshot_end) = (9, snapshot_end);
+            image.offset = 9;
+            image.snapshot_end = snapshot_end;
             partitions.apply(&Arc::new(image), 0);
             let logs = partitions.directories()[0].logs().unwrap();
             assert!(matches!(&logs[..], [log] if log.name.ends_with(state)), "{logs:?}");
@@ -694,7 +696,8 @@ mod tests {
             ];
             let mut image =
                 ClusterImage::clone(&replayed(&ClusterImage::empty("cluster"), records));
-            (image.offset, image.snapshot_end) = (9, 10);
+            image.offset = 9;
+            image.snapshot_end = 10;
             Arc::new(image)
         };
         for restarts in [true, false] {
@@ -714,7 +717,8 @@ mod tests {
                     partitions = self::partitions(dir.path());
                 }
                 partitions.apply(&image, 0);
-                let (moved, directory) = (partitions.take_moved(), &partitions.directories()[0]);
+                let moved = partitions.take_moved();
+                let directory = &partitions.directories()[0];
                 assert_eq!(Vec::from_iter(moved.iter().map(|it| it.end)), expected);
                 partitions.remove_expired_in(directory, i64::MAX);
                 assert!(matches!(directory.strays()[..], [(_, 1..)]));

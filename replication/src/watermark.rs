@@ -105,7 +105,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_wake_up_between_looking_and_waiting_is_not_lost() {
-        let (a, b) = (Watermark::new(0), Watermark::new(5));
+        let a = Watermark::new(0);
+        let b = Watermark::new(5);
         let waiter = Arc::new(Waiter::default());
         a.register(&waiter);
         b.register(&waiter);

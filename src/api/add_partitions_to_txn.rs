@@ -103,9 +103,12 @@ async fn answer(
         let is_forbidden = |name: &&TopicName| ctx.access.topic(Operation::WRITE, name).is_err();
         forbidden.extend(asked.filter(is_forbidden).cloned());
     }
-    let may_not = |topic: &TopicName, index: i32| match forbidden.contains(topic) {
-        true => Some(ErrorCode::TopicAuthorizationFailed),
-        false => check(broker.fixed_config(), &image, is_client, topic, index),
+    let may_not = |topic: &TopicName, index: i32| {
+        if forbidden.contains(topic) {
+            Some(ErrorCode::TopicAuthorizationFailed)
+        } else {
+            check(broker.fixed_config(), &image, is_client, topic, index)
+        }
     };
     let refused = |topic: &AddPartitionsToTxnTopic| {
         let mut indexes = topic.partitions.iter();
@@ -162,21 +165,17 @@ async fn ask(
         indexes.extend(&topic.partitions);
     }
     let id: Arc<str> = Arc::from(&***transactional_id);
-    let (request, timeout) = match verify_only {
-        true => {
-            let request =
-                Request::Verify { transactional_id: Arc::clone(&id), producer, partitions };
-            (request, Duration::ZERO)
-        }
-        false => {
-            let request = Request::Add {
-                transactional_id: Arc::clone(&id),
-                producer,
-                partitions,
-                client_version,
-            };
-            (request, broker.config().transactions.add_partitions_retry_max)
-        }
+    let (request, timeout) = if verify_only {
+        let request = Request::Verify { transactional_id: Arc::clone(&id), producer, partitions };
+        (request, Duration::ZERO)
+    } else {
+        let request = Request::Add {
+            transactional_id: Arc::clone(&id),
+            producer,
+            partitions,
+            client_version,
+        };
+        (request, broker.config().transactions.add_partitions_retry_max)
     };
     match broker.transactions().call_with_retries(&id, request, timeout, || ()).await? {
         Response::Missing(missing) => Ok(missing),

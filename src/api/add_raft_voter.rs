@@ -47,7 +47,8 @@ pub(crate) async fn handle(
 }
 
 async fn add(controller: &ActiveController, req: AddRaftVoterRequest) -> Result<(), Error> {
-    let (id, directory) = (req.voter_id, req.voter_directory_id);
+    let id = req.voter_id;
+    let directory = req.voter_directory_id;
     kraft::check_change(controller, "Add", req.cluster_id.as_ref(), (id, directory))?;
     let listeners = req.listeners.iter().map(|it| (&it.name, &it.host, it.port));
     let voter = NewVoter {

@@ -100,7 +100,8 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
     let described = call.to_string();
     let status = controller.call_balancer(call).await?;
     if is_change {
-        let (principal, client_id) = (&ctx.principal, ctx.client_id.as_deref());
+        let principal = &ctx.principal;
+        let client_id = ctx.client_id.as_deref();
         info!(target: LOG, %principal, client_address = %ctx.peer, client_id, "a client has asked the balancer to {described}");
     }
     Ok(status)

@@ -18,7 +18,8 @@ pub(crate) async fn handle(
     controller: &ActiveController,
     req: AssignReplicasToDirsRequest,
 ) -> AssignReplicasToDirsResponse {
-    let (id, epoch) = (req.broker_id.0, req.broker_epoch);
+    let id = req.broker_id.0;
+    let epoch = req.broker_epoch;
     let image = controller.image();
     if let Some(field) = req.unknown_tagged_fields.get(&tag::LOAD_REPORT) {
         let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
@@ -37,7 +38,8 @@ pub(crate) async fn handle(
     let directories = req.directories.iter().map(|directory| {
         let topics = directory.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let (topic_id, index) = (topic.topic_id, partition.partition_index);
+                let topic_id = topic.topic_id;
+                let index = partition.partition_index;
                 let code = check(&image, id, topic_id, index);
                 if code.is_none() {
                     places.push(Assignment { topic_id, index, directory: directory.id });

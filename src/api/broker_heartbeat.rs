@@ -50,7 +50,8 @@ async fn answer(
     req: &BrokerHeartbeatRequest,
     response: &mut BrokerHeartbeatResponse,
 ) -> Result<BrokerStatus, Error> {
-    let (id, epoch) = (req.broker_id.0, req.broker_epoch);
+    let id = req.broker_id.0;
+    let epoch = req.broker_epoch;
     let decisions = controller.decisions();
     let image = controller.image();
     // Both are said again with each heartbeat, and decided once.

@@ -128,7 +128,8 @@ async fn blocking<R: Send + 'static>(
     ctx: &Context,
     report: impl FnOnce(&Arc<Broker>, &Access) -> R + Send + 'static,
 ) -> Result<R, Refusal> {
-    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
+    let broker = Arc::clone(broker);
+    let access = ctx.access.clone();
     let made = task::spawn_blocking(move || report(&broker, &access)).await;
     made.map_err(|err| Refusal::Failed(err.to_string()))
 }

@@ -53,15 +53,14 @@ pub(crate) async fn handle(
     let is_expression = |it: &str| !it.is_empty();
     let compiles = req.subscribed_topic_regex.as_deref().is_some_and(is_expression);
     let sent = ctx.sent(req);
-    let ask = match compiles {
-        false => ConsumerHeartbeat::new(sent),
-        true => {
-            let compile = move || ConsumerHeartbeat::new(sent);
-            match broker.services.regex_resolver.run(compile).await {
-                Some(ask) => ask,
-                None => return refused(ErrorCode::UnknownServerError),
-            }
+    let ask = if compiles {
+        let compile = move || ConsumerHeartbeat::new(sent);
+        match broker.services.regex_resolver.run(compile).await {
+            Some(ask) => ask,
+            None => return refused(ErrorCode::UnknownServerError),
         }
+    } else {
+        ConsumerHeartbeat::new(sent)
     };
     if ask.sent.body.member_epoch < 0 {
         let call_local = || broker.groups().call_group(&group_id, ask.clone());

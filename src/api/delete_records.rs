@@ -47,7 +47,9 @@ pub(crate) async fn handle(
     let asked = Arc::new(req.topics);
     let guarded = guarded_topics(broker, ctx, &asked, req.timeout_ms).await;
     let deleted = {
-        let (broker, ctx, asked) = (Arc::clone(broker), ctx.clone(), Arc::clone(&asked));
+        let broker = Arc::clone(broker);
+        let ctx = ctx.clone();
+        let asked = Arc::clone(&asked);
         task::spawn_blocking(move || delete_all(&broker, &ctx, &asked, &guarded))
     };
     // It only fails when the broker stops: then there is no outcome.

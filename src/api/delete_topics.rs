@@ -141,7 +141,8 @@ pub(crate) async fn handle(
 }
 
 fn log(ctx: &Context, topic: &str, id: Uuid, message: &str) {
-    let (principal, client_id) = (&ctx.principal, ctx.client_id.as_deref());
+    let principal = &ctx.principal;
+    let client_id = ctx.client_id.as_deref();
     info!(topic, topic_id = encode_uuid(id), %principal, client_address = %ctx.peer, client_id, "{message}");
 }
 

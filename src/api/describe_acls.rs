@@ -21,10 +21,8 @@ pub(crate) fn handle(
     req: DescribeAclsRequest,
 ) -> DescribeAclsResponse {
     let allowed = ctx.access.cluster(Operation::DESCRIBE).map_err(Error::from);
-    let allowed = allowed.and_then(|()| match ctx.access.is_guarded() {
-        true => Ok(()),
-        false => Err(Error::NoAuthorizer),
-    });
+    let allowed = allowed
+        .and_then(|()| if ctx.access.is_guarded() { Ok(()) } else { Err(Error::NoAuthorizer) });
     if let Err(err) = allowed {
         return DescribeAclsResponse::default()
             .with_error_code(err.code().code())

@@ -48,8 +48,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let (image, config) = (broker.image(), Arc::clone(&broker.config()));
-    let (mut named, mut room) = (HashSet::new(), Room::default());
+    let image = broker.image();
+    let config = Arc::clone(&broker.config());
+    let mut named = HashSet::new();
+    let mut room = Room::default();
     let defaults = OnceLock::new();
     let mut results = Vec::with_capacity(req.resources.len());
     for resource in &req.resources {
@@ -68,12 +70,15 @@ pub(crate) async fn handle(
             );
             continue;
         }
-        let describe_topic = |overrides: &BTreeMap<_, _>| match is_new {
-            true => with_overrides(
-                defaults.get_or_init(|| topic_defaults(&config, &req)),
-                config.describe_topic_overrides(overrides),
-            ),
-            false => results_of(config.describe_topic(overrides)),
+        let describe_topic = |overrides: &BTreeMap<_, _>| {
+            if is_new {
+                with_overrides(
+                    defaults.get_or_init(|| topic_defaults(&config, &req)),
+                    config.describe_topic_overrides(overrides),
+                )
+            } else {
+                results_of(config.describe_topic(overrides))
+            }
         };
         results.push(
             match describe(broker.node_id(), &image, &config, ctx, resource, describe_topic) {

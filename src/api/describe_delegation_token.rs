@@ -65,10 +65,8 @@ fn row(
         (kind.to_owned().into(), name.to_owned().into())
     };
     let (owner_type, owner_name) = parts(&token.owner);
-    let (requester_type, requester_name) = match REQUESTER <= ctx.version {
-        true => parts(&token.requester),
-        false => parts(""),
-    };
+    let (requester_type, requester_name) =
+        if REQUESTER <= ctx.version { parts(&token.requester) } else { parts("") };
     let renewers = token.renewers.iter().map(|renewer| {
         let (kind, name) = parts(renewer);
         DescribedDelegationTokenRenewer::default()

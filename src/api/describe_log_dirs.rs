@@ -53,7 +53,8 @@ pub(crate) fn handle(
             .get(&*replica.name.topic)
             .is_some_and(|indexes| indexes.contains(&replica.name.index)),
     };
-    let (partitions, image) = (broker.partitions(), broker.image());
+    let partitions = broker.partitions();
+    let image = broker.image();
     let current = partitions.all().into_iter().map(|partition| Replica::current(&partition));
     let future = partitions.relocations().into_iter().map(|underway| Replica::future(&underway));
     let mut replicas: Vec<Replica> = current.chain(future).filter(is_asked).collect();

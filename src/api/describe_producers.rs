@@ -27,7 +27,8 @@ pub(crate) fn handle(
     ctx: &Context,
     req: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let (mut named, mut room) = (HashSet::new(), Room::default());
+    let mut named = HashSet::new();
+    let mut room = Room::default();
     let topics = req.topics.into_iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let is_new = named.insert((topic.name.clone(), index));

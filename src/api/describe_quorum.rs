@@ -112,9 +112,10 @@ fn partition(
         let is_voter = |it: &Observer| {
             it.directory == voter.directory || it.directory.is_nil() || voter.directory.is_nil()
         };
-        let by_fetch = match observers.get(&voter.id).is_some_and(is_voter) {
-            true => observers.remove(&voter.id),
-            false => None,
+        let by_fetch = if observers.get(&voter.id).is_some_and(is_voter) {
+            observers.remove(&voter.id)
+        } else {
+            None
         };
         let newest = by_fetch.filter(|it| by_raft.fetched_at < it.fetched_at);
         let directory = voter.directory;

@@ -50,7 +50,8 @@ pub(crate) async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let is_served = is_served(broker);
     let mut groups = Vec::with_capacity(req.groups.len());
-    let (mut seen, mut room) = (HashSet::new(), Room::default());
+    let mut seen = HashSet::new();
+    let mut room = Room::default();
     for group in req.groups {
         let is_again = !seen.insert(group.group_id.clone());
         let described = match is_served {

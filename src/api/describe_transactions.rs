@@ -21,7 +21,8 @@ pub(crate) async fn handle(
     req: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut states = Vec::with_capacity(req.transactional_ids.len());
-    let (mut named, mut room) = (HashSet::new(), Room::default());
+    let mut named = HashSet::new();
+    let mut room = Room::default();
     for transactional_id in req.transactional_ids {
         let is_new = named.insert(transactional_id.clone());
         if !is_new && !room.is_left() {

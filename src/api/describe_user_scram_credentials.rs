@@ -38,16 +38,15 @@ pub(crate) fn handle(
         known.entry(&record.name).or_default().push(info);
     }
     let asked = req.users.unwrap_or_default();
-    let (mut once, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    let mut once = BTreeSet::new();
+    let mut twice = BTreeSet::new();
     for user in &asked {
         if !once.insert(&*user.name) {
             twice.insert(&*user.name);
         }
     }
-    let users: Vec<&str> = match asked.is_empty() {
-        true => known.keys().copied().collect(),
-        false => once.into_iter().collect(),
-    };
+    let users: Vec<&str> =
+        if asked.is_empty() { known.keys().copied().collect() } else { once.into_iter().collect() };
     let describe = |user: &str| {
         let result =
             DescribeUserScramCredentialsResult::default().with_user(user.to_owned().into());

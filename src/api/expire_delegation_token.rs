@@ -25,7 +25,8 @@ async fn expire(
 ) -> Result<i64, ErrorCode> {
     let tokens = tokens::settings(broker, ctx)?;
     let id = tokens::find(broker, &tokens, &req.hmac)?;
-    let (principal, period_ms) = (ctx.principal.to_string(), req.expiry_time_period_ms);
+    let principal = ctx.principal.to_string();
+    let period_ms = req.expiry_time_period_ms;
     let controller = broker.controller().map_err(error_code)?;
     let expired = controller.expire_token(id, principal, period_ms, ctx.now);
     expired.await.map_err(error_code)?.map_err(error_code)

@@ -156,14 +156,13 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
             max_wait = max_wait.max(wait);
             waiting.deadline = ctx.received_at + max_wait;
         }
-        waiting.progress = match is_enough || max_wait.is_zero() {
-            true => Progress::Enough,
-            false => Progress::TooLittle,
-        };
+        waiting.progress =
+            if is_enough || max_wait.is_zero() { Progress::Enough } else { Progress::TooLittle };
     }
-    match waiting.progress == Progress::Enough && waiting.is_in_memory() {
-        true => Fetched::Ready(waiting.respond()),
-        false => Fetched::Waiting(waiting),
+    if waiting.progress == Progress::Enough && waiting.is_in_memory() {
+        Fetched::Ready(waiting.respond())
+    } else {
+        Fetched::Waiting(waiting)
     }
 }
 
@@ -194,10 +193,7 @@ fn plan(
     };
     let by_id = TOPIC_IDS <= ctx.version;
     let positions = req.topics.iter().flat_map(|topic| {
-        let name = match by_id {
-            true => name_of(broker, topic.topic_id),
-            false => topic.topic.clone(),
-        };
+        let name = if by_id { name_of(broker, topic.topic_id) } else { topic.topic.clone() };
         topic.partitions.iter().map(move |partition| {
             let position = FetchPosition {
                 offset: partition.fetch_offset,
@@ -307,9 +303,10 @@ impl Waiting {
     async fn is_woken(&self, woken: impl Future<Output = ()>) -> bool {
         let mut woken = pin!(woken);
         loop {
-            let until = match self.held.is_empty() {
-                true => self.deadline,
-                false => self.deadline.min(Instant::now() + TICK),
+            let until = if self.held.is_empty() {
+                self.deadline
+            } else {
+                self.deadline.min(Instant::now() + TICK)
             };
             let is_woken = tokio::time::timeout_at(until.into(), &mut woken).await.is_ok();
             let must_yield = !self.held.is_empty() && self.broker.budget.is_contended(self.held);
@@ -478,12 +475,11 @@ impl Waiting {
     /// An empty response for a client that is over its quota. An existing session stays as it was. A new session is dropped, because
     /// clients ignore its id in such a response.
     fn throttled(&self, throttling: Throttling) -> Response {
-        let session_id = match self.plan.incremental {
-            true => self.plan.session_id,
-            false => {
-                self.broker.fetch_sessions.end(&self.plan);
-                0
-            }
+        let session_id = if self.plan.incremental {
+            self.plan.session_id
+        } else {
+            self.broker.fetch_sessions.end(&self.plan);
+            0
         };
         let response = FetchResponse {
             throttle_time_ms: throttle_time::in_ms(throttling.throttle_time),
@@ -530,7 +526,10 @@ impl Waiting {
 
     /// Adds the responses for partitions of one topic to the metrics. Partitions that were not found do not count.
     fn count(&self, reads: &[PartitionRead], responses: &[PartitionData]) {
-        let (mut topic, mut requests, mut failures, mut size) = (None, 0, 0, 0);
+        let mut topic = None;
+        let mut requests = 0;
+        let mut failures = 0;
+        let mut size = 0;
         for (read, data) in reads.iter().zip(responses) {
             let Some(partition) = &read.partition else {
                 continue;

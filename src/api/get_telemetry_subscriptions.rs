@@ -22,7 +22,8 @@ pub(crate) fn handle(
     activity: Option<&Activity>,
     req: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
-    let (config, telemetry) = (broker.fixed_config().telemetry(), &broker.services.telemetry);
+    let config = broker.fixed_config().telemetry();
+    let telemetry = &broker.services.telemetry;
     let response = GetTelemetrySubscriptionsResponse::default();
     if !config.is_enabled {
         return response.with_error_code(ErrorCode::UnsupportedVersion.code());

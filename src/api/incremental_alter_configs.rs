@@ -34,7 +34,8 @@ pub(crate) async fn handle(
     let changes = req.resources.iter().map(change).collect();
     let alter_loggers = |index: usize| {
         let resource = &req.resources[index];
-        let (name, configs) = (&resource.resource_name, &resource.configs);
+        let name = &resource.resource_name;
+        let configs = &resource.configs;
         loggers::alter(broker.node_id(), name, configs, req.validate_only)
     };
     let altered = config_resource::alter(broker, ctx, changes, alter_loggers, |it, accepted| {

@@ -66,7 +66,8 @@ pub(crate) async fn handle(
 /// Two applications that share a transactional id by mistake fence each other in turns. Only the log can tell who they
 /// are.
 fn tell(broker: &Broker, ctx: &Context, transactional_id: &str, outcome: &Result<Producer, Error>) {
-    let (peer, client_id) = (ctx.peer, ctx.client_id.as_deref());
+    let peer = ctx.peer;
+    let client_id = ctx.client_id.as_deref();
     match outcome {
         Ok(Producer { id: producer_id, epoch: producer_epoch }) => info!(
             ?transactional_id,

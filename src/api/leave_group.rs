@@ -43,7 +43,8 @@ async fn leave(
     ctx: &Context,
     req: &LeaveGroupRequest,
 ) -> Result<LeaveGroupResponse, ErrorCode> {
-    let (groups, group_id) = (broker.groups(), &req.group_id);
+    let groups = broker.groups();
+    let group_id = &req.group_id;
     ctx.access.group(Operation::READ, group_id)?;
     let call_local = || groups.call_named_group(group_id, ctx.sent(req.clone()));
     leaving::deliver(broker, ctx, group_id, req, call_local).await

@@ -109,7 +109,8 @@ pub(crate) async fn handle(
         seen.reserve(topic.partitions.len());
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
-            let (index, place) = (wanted.partition_index, (topics.len(), partitions.len()));
+            let index = wanted.partition_index;
+            let place = (topics.len(), partitions.len());
             // The audit log counts each partition.
             let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
             let partition = match (authorized, &hosted) {
@@ -169,10 +170,12 @@ async fn find_in_tiers(
     let readers = tiering.setting(|it| it.reader_threads).max(1);
     // A bucket that is away must not use up the time of those that do not need it.
     lookups.sort_by_cached_key(|(it, _)| it.may_need_bucket());
-    let (mut lookups, mut running) = (lookups.into_iter(), JoinSet::new());
+    let mut lookups = lookups.into_iter();
+    let mut running = JoinSet::new();
     loop {
         for (lookup, timeout_ms) in lookups.by_ref().take(readers - running.len()) {
-            let (tiering, ctx) = (tiering.clone(), ctx.clone());
+            let tiering = tiering.clone();
+            let ctx = ctx.clone();
             running.spawn(async move {
                 let found = ctx.within(timeout_ms, lookup.find_in_tiers(&tiering)).await;
                 (lookup.place, found.flatten())
@@ -287,7 +290,8 @@ impl Lookup {
 
     /// A record that the client cannot read yet has not been found.
     fn if_visible(&self, found: Option<TimestampOffset>) -> Found {
-        let (checked, end) = (self.check_end(), self.end()?);
+        let checked = self.check_end();
+        let end = self.end()?;
         match found.filter(|found| found.offset < end) {
             None => checked.map(|()| None),
             found => Ok(found),

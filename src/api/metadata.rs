@@ -105,9 +105,10 @@ pub(crate) async fn handle(
             topic.topic_authorized_operations = operations::of_topic(ctx, name);
         }
     }
-    let cluster_operations = match req.include_cluster_authorized_operations {
-        true => operations::of_cluster(ctx),
-        false => operations::NOT_ASKED,
+    let cluster_operations = if req.include_cluster_authorized_operations {
+        operations::of_cluster(ctx)
+    } else {
+        operations::NOT_ASKED
     };
     MetadataResponse::default()
         .with_brokers(brokers(broker, &image, ctx))
@@ -252,7 +253,8 @@ fn describe_partition(
     response.leader_epoch = info.leader_epoch;
     response.replica_nodes = ids(&info.replicas);
     response.isr_nodes = ids(&info.isr);
-    let (failed, mut leader_lacks_listener) = (image.offline_replicas(info), false);
+    let failed = image.offline_replicas(info);
+    let mut leader_lacks_listener = false;
     for id in &info.replicas {
         let broker = image.brokers.get(id);
         let lacks_listener = broker.is_some_and(|it| it.endpoint(&ctx.listener).is_none());

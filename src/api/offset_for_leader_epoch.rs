@@ -40,7 +40,8 @@ pub(crate) async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let is_broker = ctx.access.has_cluster(Operation::CLUSTER_ACTION);
     // The epochs are checked afterwards, so a partition without an error has not changed its leader meanwhile.
-    let (mut fields, mut has_failed) = (BTreeMap::new(), false);
+    let mut fields = BTreeMap::new();
+    let mut has_failed = false;
     let wanted = |tag| {
         first_log(broker, &req)
             .filter(|_| is_broker && req.unknown_tagged_fields.contains_key(&tag))
@@ -59,10 +60,8 @@ pub(crate) async fn handle(
         fields.extend(producer_snapshot(log, ctx.now).await.map(|it| (tag::PRODUCER_STATE, it)));
     }
     let topics = req.topics.into_iter().map(|topic| {
-        let allowed = match is_broker {
-            true => Ok(()),
-            false => ctx.access.topic(Operation::DESCRIBE, &topic.topic),
-        };
+        let allowed =
+            if is_broker { Ok(()) } else { ctx.access.topic(Operation::DESCRIBE, &topic.topic) };
         let partitions = topic
             .partitions
             .iter()

@@ -195,9 +195,10 @@ pub(crate) fn start(
     let may_use_id = req.transactional_id.as_ref().is_some_and(may_write);
     let forbidden = !may_use_id && topic_data.iter().any(is_transactional);
     let topics = topic_data.into_iter().map(|topic| {
-        let found = match forbidden {
-            true => Err((|| Error::NoTransactionalId) as fn() -> Error),
-            false => find_topic(broker, ctx, &topic.name, topic.topic_id),
+        let found = if forbidden {
+            Err((|| Error::NoTransactionalId) as fn() -> Error)
+        } else {
+            find_topic(broker, ctx, &topic.name, topic.topic_id)
         };
         let batches = topic.partition_data.into_iter();
         let batches = batches.map(|data| Batch::new(data, &found, acks));
@@ -234,7 +235,8 @@ impl Request {
         broker: &Broker,
         transactional_id: &str,
     ) -> Option<Verification> {
-        let (client, now) = (Client::of(self.version, ABORTABLE, ADDING), self.now);
+        let client = Client::of(self.version, ABORTABLE, ADDING);
+        let now = self.now;
         let bumps = client.bumps();
         let must_be_verified = bumps || broker.config().transactions.partition_verification_enable;
         let mut producers = HashSet::new();
@@ -309,7 +311,8 @@ impl Request {
 
     /// Appends to all partitions before it waits for any, so that the waits overlap.
     fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
-        let (acks, now) = (self.acks, self.now);
+        let acks = self.acks;
+        let now = self.now;
         let mut refused = None;
         let topics = self.topics.into_iter().map(|topic| {
             let writes = topic.batches.into_iter();
@@ -424,7 +427,8 @@ impl Preparing {
 impl Request {
     /// Calls the coordinator, and fails the batches that it rejects.
     async fn verify(&mut self, broker: &Broker, verification: Verification) {
-        let (producer, bumps) = (verification.producer, verification.client.bumps());
+        let producer = verification.producer;
+        let bumps = verification.client.bumps();
         let refresh = || self.refresh_guards(producer, bumps);
         let verified = verification::verify(broker.transactions(), &verification, refresh);
         let (refused, code) = match verified.await {

@@ -41,8 +41,10 @@ async fn receive(
     activity: Option<&Activity>,
     req: PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
-    let (config, telemetry) = (broker.fixed_config().telemetry(), &broker.services.telemetry);
-    let (principal, id) = (ctx.principal.as_str(), req.client_instance_id);
+    let config = broker.fixed_config().telemetry();
+    let telemetry = &broker.services.telemetry;
+    let principal = ctx.principal.as_str();
+    let id = req.client_instance_id;
     if !config.is_enabled {
         return Err(ErrorCode::UnsupportedVersion);
     }

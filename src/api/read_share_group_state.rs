@@ -24,15 +24,17 @@ pub(crate) async fn handle(
 ) -> ReadShareGroupStateResponse {
     let states = States::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
-    let (mut seen, mut room) = (HashSet::new(), Room::default());
+    let mut seen = HashSet::new();
+    let mut room = Room::default();
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let is_again = !seen.insert((topic.topic_id, partition.partition));
             let key = states.key(topic.topic_id, partition.partition);
-            let asked = match is_again && !room.is_left() {
-                true => Err(again::REFUSED),
-                false => states.call(Request::Read(key, partition.leader_epoch)).await,
+            let asked = if is_again && !room.is_left() {
+                Err(again::REFUSED)
+            } else {
+                states.call(Request::Read(key, partition.leader_epoch)).await
             };
             let result = PartitionResult::default().with_partition(partition.partition);
             let result = match asked {

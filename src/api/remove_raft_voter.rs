@@ -38,7 +38,8 @@ pub(crate) async fn handle(
 }
 
 async fn remove(controller: &ActiveController, req: RemoveRaftVoterRequest) -> Result<(), Error> {
-    let (id, directory) = (req.voter_id, req.voter_directory_id);
+    let id = req.voter_id;
+    let directory = req.voter_directory_id;
     kraft::check_change(controller, "Remove", req.cluster_id.as_ref(), (id, directory))?;
     Ok(controller.decisions().remove_voter(id, directory).await??)
 }

@@ -25,7 +25,8 @@ async fn renew(
 ) -> Result<i64, ErrorCode> {
     let tokens = tokens::settings(broker, ctx)?;
     let id = tokens::find(broker, &tokens, &req.hmac)?;
-    let (principal, period_ms) = (ctx.principal.to_string(), req.renew_period_ms);
+    let principal = ctx.principal.to_string();
+    let period_ms = req.renew_period_ms;
     let controller = broker.controller().map_err(error_code)?;
     let renewed = controller.renew_token(id, principal, period_ms, tokens.lifetimes, ctx.now);
     renewed.await.map_err(error_code)?.map_err(error_code)

@@ -37,7 +37,8 @@ pub(crate) async fn handle(
         error_code: code.code(),
         ..ShareAcknowledgeResponse::default()
     };
-    let (group_id, member_id) = (req.group_id.as_deref(), req.member_id.as_deref());
+    let group_id = req.group_id.as_deref();
+    let member_id = req.member_id.as_deref();
     let member = match member(broker, ctx, group_id, member_id) {
         Ok(member) => member,
         Err(code) => return refused(code),

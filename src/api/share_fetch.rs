@@ -85,7 +85,8 @@ pub(crate) async fn handle(
         refused.response.error_code = code.code();
         refused
     };
-    let (group_id, member_id) = (req.group_id.as_deref(), req.member_id.as_deref());
+    let group_id = req.group_id.as_deref();
+    let member_id = req.member_id.as_deref();
     let member = match member(broker, ctx, group_id, member_id) {
         Ok(member) => member,
         Err(code) => return refused(code),
@@ -249,9 +250,10 @@ async fn fetch(
     deadline: Instant,
     answer: &mut Answer,
 ) {
-    let isolation = match group_config(broker, &member.group_id).is_read_committed {
-        true => Isolation::ReadCommitted,
-        false => Isolation::ReadUncommitted,
+    let isolation = if group_config(broker, &member.group_id).is_read_committed {
+        Isolation::ReadCommitted
+    } else {
+        Isolation::ReadUncommitted
     };
     let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
     let answer_max = max_bytes.min(broker.config().fetch_max_bytes);
@@ -300,9 +302,10 @@ async fn fetch(
                 Ok(None) => (),
                 Ok(Some(delivery)) => {
                     let counts = delivery.acquired.iter().map(|it| it.range.count());
-                    left = match delivery.is_alone || !plan.added.is_empty() {
-                        true => 0,
-                        false => left - counts.sum::<i64>(),
+                    left = if delivery.is_alone || !plan.added.is_empty() {
+                        0
+                    } else {
+                        left - counts.sum::<i64>()
                     };
                     is_enough = true;
                     served_first.get_or_insert(*place);
@@ -371,7 +374,8 @@ impl Answer {
         let records = match delivery.records {
             Content::Copied(bytes) => Records::Bytes(bytes),
             Content::InFile(slice) => {
-                let (index, size) = (self.slices.len(), slice.size());
+                let index = self.slices.len();
+                let size = slice.size();
                 self.slices.push(slice);
                 Records::File { index, size }
             }

@@ -101,9 +101,10 @@ fn check_names(topology: &StreamsGroupTopologyValue) -> Result<(), String> {
     }
     let invalid = names.into_iter().filter(|it| topic_name::check(it).is_err());
     let invalid: Vec<&str> = invalid.collect();
-    match invalid.is_empty() {
-        true => Ok(()),
-        false => Err(format!("Topic names {} are not valid topic names.", invalid.join(", "))),
+    if invalid.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("Topic names {} are not valid topic names.", invalid.join(", ")))
     }
 }
 

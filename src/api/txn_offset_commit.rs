@@ -89,9 +89,10 @@ async fn commit(
     let index = index.ok_or(ErrorCode::NotCoordinator)?;
     let client = Client::of(ctx.version, ABORTABLE, ADDING);
     let must_be_verified = broker.config().transactions.partition_verification_enable;
-    let standing = match must_be_verified || client == Client::Adding {
-        true => verified(broker, ctx, client, index, &req).await?,
-        false => VerificationGuard::Unverified,
+    let standing = if must_be_verified || client == Client::Adding {
+        verified(broker, ctx, client, index, &req).await?
+    } else {
+        VerificationGuard::Unverified
     };
     let request = ctx.sent(req).request();
     let groups = broker.groups();
@@ -134,10 +135,7 @@ async fn verified(
         std::mem::replace(&mut standing, looked) != looked
     });
     let (missing, refusal) = verified.await.map_err(unverified)?;
-    match missing.is_empty() {
-        true => standing,
-        false => Err(refusal),
-    }
+    if missing.is_empty() { standing } else { Err(refusal) }
 }
 
 /// What a producer is told when its transaction's coordinator has answered with this code, or not at all.

@@ -45,10 +45,12 @@ async fn update(controller: &ActiveController, req: &UpdateRaftVoterRequest) -> 
         Ordering::Greater => return Err(partition::Error::UnknownLeaderEpoch.into()),
         Ordering::Equal => (),
     }
-    let (id, directory) = (req.voter_id, req.voter_directory_id);
+    let id = req.voter_id;
+    let directory = req.voter_directory_id;
     kraft::check_change(controller, "Update", None, (id, directory))?;
     let range = &req.k_raft_version_feature;
-    let (min, max) = (range.min_supported_version, range.max_supported_version);
+    let min = range.min_supported_version;
+    let max = range.max_supported_version;
     if min < 0 || max < min {
         return Err(Error::InvalidRequest("the range of kraft.version is invalid"));
     }

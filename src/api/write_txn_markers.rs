@@ -42,9 +42,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    let allowed = match ctx.access.has_cluster(Operation::ALTER) {
-        true => Ok(()),
-        false => ctx.access.cluster(Operation::CLUSTER_ACTION),
+    let allowed = if ctx.access.has_cluster(Operation::ALTER) {
+        Ok(())
+    } else {
+        ctx.access.cluster(Operation::CLUSTER_ACTION)
     };
     let mut writes = Vec::new();
     for marker in &req.markers {

@@ -388,10 +388,7 @@ impl Pace {
     pub(crate) fn is_too_slow(&mut self, done: usize, size: usize, is_contended: bool) -> bool {
         let progress = done.saturating_sub(std::mem::replace(&mut self.done, done));
         let due = size.div_ceil(Self::TRANSFER_TICKS);
-        self.lag = match is_contended {
-            true => (self.lag + due).saturating_sub(progress),
-            false => 0,
-        };
+        self.lag = if is_contended { (self.lag + due).saturating_sub(progress) } else { 0 };
         Self::LAG_TICKS_MAX * due < self.lag
     }
 }

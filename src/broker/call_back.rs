@@ -73,9 +73,10 @@ impl Broker {
             return Ok(None);
         };
         let own: Response = serde_json::from_slice(field).map_err(|err| err.to_string())?;
-        match own.node_id == id && *response.cluster_id == *self.image().cluster_id {
-            true => Ok(Some(own)),
-            false => Err("its address leads to another node".to_owned()),
+        if own.node_id == id && *response.cluster_id == *self.image().cluster_id {
+            Ok(Some(own))
+        } else {
+            Err("its address leads to another node".to_owned())
         }
     }
 

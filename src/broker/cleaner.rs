@@ -155,7 +155,8 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let _ends = Ends(&broker.cleaner);
     let stopping = broker.stopping();
     tokio::pin!(stopping);
-    let (mut jobs, mut set_aside) = (JoinSet::new(), Vec::new());
+    let mut jobs = JoinSet::new();
+    let mut set_aside = Vec::new();
     'running: loop {
         let threads = broker.config().log_cleaner_threads;
         while jobs.len() < threads && !broker.is_stopping() {
@@ -222,7 +223,8 @@ impl Cleaner {
     fn next(&self, broker: &Broker) -> Option<Job> {
         let now = clock::now();
         let mut seen = Seen::default();
-        let (mut known, mut without_room) = (BTreeSet::new(), BTreeSet::new());
+        let mut known = BTreeSet::new();
+        let mut without_room = BTreeSet::new();
         let mut dirtiest: Option<Job> = None;
         let moving = broker.partitions().relocations();
         for partition in broker.partitions().all() {
@@ -296,8 +298,8 @@ impl Cleaner {
 
     fn clean(&self, broker: &Broker, job: &Job) -> Turn {
         let settings = settings(&broker.config());
-        let (started, left) =
-            (Instant::now(), (job.dirty.dirty_bytes, job.home.log.repair_count()));
+        let started = Instant::now();
+        let left = (job.dirty.dirty_bytes, job.home.log.repair_count());
         job.home.log.set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
         let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
         let mut has_run_out = false;
@@ -329,9 +331,10 @@ impl Cleaner {
         };
         let mut state = self.state();
         state.in_progress.remove(&job.place);
-        match has_run_out {
-            true => state.room_needed.insert(job.place.clone(), free_bytes),
-            false => state.room_needed.remove(&job.place),
+        if has_run_out {
+            state.room_needed.insert(job.place.clone(), free_bytes)
+        } else {
+            state.room_needed.remove(&job.place)
         };
         turn
     }

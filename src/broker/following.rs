@@ -20,7 +20,8 @@ pub(super) fn fetchers(
     security: &Security,
 ) -> Fetchers {
     let config = dynamic.load_full();
-    let (images, topics) = (router.watch_image(), router.watch_image());
+    let images = router.watch_image();
+    let topics = router.watch_image();
     let listener = config.inter_broker_listener_name.clone();
     let address_of = move |broker: i32| {
         let image = images.borrow();
@@ -54,7 +55,8 @@ pub(super) fn fetchers(
         cached_bytes: fetching.cached_bytes.filter(|_| !config.reads_in_rack),
     };
     let fetchers = Fetchers::new(settings, fetching.limits);
-    let (dynamic, images) = (Arc::clone(dynamic), router.watch_image());
+    let dynamic = Arc::clone(dynamic);
+    let images = router.watch_image();
     fetchers.throttle_moves(Box::new(move |partition| {
         let own =
             balancer::tasks::own_move(&images.borrow(), (partition.topic_id, partition.index))?;

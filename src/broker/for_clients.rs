@@ -16,7 +16,8 @@ impl Broker {
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
         let allowed = ctx.access.cluster(Operation::CLUSTER_ACTION);
         if allowed.is_err() && self.should_log(ctx.peer, "no CLUSTER_ACTION") {
-            let (peer, principal) = (ctx.peer, &ctx.principal);
+            let peer = ctx.peer;
+            let principal = &ctx.principal;
             warn!(
                 %peer, %principal,
                 "refused another node, which has no CLUSTER_ACTION on the cluster: add its principal to super.users of every node"

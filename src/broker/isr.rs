@@ -203,9 +203,10 @@ fn take_over(
 ) {
     let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
     let isr_updates = &broker.isr_updates;
-    let (counter, change) = match isr.len() < proposal.isr_before.len() {
-        true => (&isr_updates.shrinks, "shrinks"),
-        false => (&isr_updates.expands, "expands"),
+    let (counter, change) = if isr.len() < proposal.isr_before.len() {
+        (&isr_updates.shrinks, "shrinks")
+    } else {
+        (&isr_updates.expands, "expands")
     };
     counter.fetch_add(1, Relaxed);
     info!(

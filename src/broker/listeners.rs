@@ -153,7 +153,8 @@ impl Listeners {
     }
 
     fn listen(&self, listener: Listener<Port>) {
-        let (name, address) = (listener.name.to_string(), listener.address());
+        let name = listener.name.to_string();
+        let address = listener.address();
         match listener.listen() {
             Ok(open) => {
                 info!(listener = name, %address, "serving");

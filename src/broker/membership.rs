@@ -144,16 +144,15 @@ impl Broker {
     ) -> Result<Result<(), Refusal>, Error> {
         let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
         may_block(|| self.partitions().note_incarnation(registration.incarnation_id));
-        let registered = match self.link().is_alone() {
-            true => {
-                let controller = self.link().decisions()?;
-                // If there are other brokers, lost logs must be reported before any leader is elected.
-                let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
-                let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
-                let registration = Registration { ready, ..registration };
-                controller.admit_broker(known, registration, intact).await?
-            }
-            false => self.call_to_register(&request(&registration, intact.as_ref())).await?,
+        let registered = if self.link().is_alone() {
+            let controller = self.link().decisions()?;
+            // If there are other brokers, lost logs must be reported before any leader is elected.
+            let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
+            let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
+            let registration = Registration { ready, ..registration };
+            controller.admit_broker(known, registration, intact).await?
+        } else {
+            self.call_to_register(&request(&registration, intact.as_ref())).await?
         };
         Ok(registered.map(|epoch| self.set_epoch(epoch)))
     }
@@ -426,7 +425,8 @@ impl Broker {
             if let Some(controller) =
                 self.link().own().filter(|_| has_reports && self.link().is_alone())
             {
-                let (id, reports) = (self.node_id(), self.partitions().reports());
+                let id = self.node_id();
+                let reports = self.partitions().reports();
                 // A failed controller stops the node, so the error needs no handling here.
                 if let Ok(deletions) =
                     controller.decisions().report_logs(id, self.epoch(), reports).await

@@ -15,7 +15,8 @@ type Calls = Vec<(i32, Result<Option<Response>, String>)>;
 impl Broker {
     /// Whether the others reach this node, and it has caught up with them. A node that is down does not count.
     pub(crate) async fn check_rollout(&self) -> Result<(), String> {
-        let (id, image) = (self.node_id(), self.image());
+        let id = self.node_id();
+        let image = self.image();
         let partitions = image.topics().flat_map(|it| it.partitions.values());
         if let count @ 1.. = partitions.filter(|it| is_catching_up(id, it)).count() {
             return Err(format!("the broker is not in the ISR of {count} partition(s)"));
@@ -36,7 +37,8 @@ impl Broker {
 
     /// Whether partitions keep their `min.insync.replicas`, and the quorum its majority, if this node stops now.
     pub(crate) async fn check_restart(&self) -> Result<(), String> {
-        let (id, image) = (self.node_id(), self.image());
+        let id = self.node_id();
+        let image = self.image();
         let is_needed = |name: &str, index: i32, info: &PartitionInfo| {
             let partition = self.partitions().partition(name, index);
             // A replica that is not open yet is needed if any minimum could need it.
@@ -59,11 +61,12 @@ impl Broker {
         });
         let missing: Vec<i32> = missing.map(|(id, _)| id).collect();
         let others = voters.len().saturating_sub(1 + missing.len());
-        match suffice(others, voters.len() / 2 + 1, voters.len()) {
-            true => Ok(()),
-            false => Err(format!(
+        if suffice(others, voters.len() / 2 + 1, voters.len()) {
+            Ok(())
+        } else {
+            Err(format!(
                 "the quorum would lose its majority: the voters {missing:?} are down or behind"
-            )),
+            ))
         }
     }
 

@@ -14,7 +14,8 @@ pub(super) fn place_options(program: &Command, line: Vec<OsString>) -> Vec<OsStr
     let Some(tool) = tool.filter(|it| it.has_subcommands()) else {
         return line;
     };
-    let (mut before, mut after) = (line[..2].to_vec(), Vec::new());
+    let mut before = line[..2].to_vec();
+    let mut after = Vec::new();
     let mut action: Option<&Command> = None;
     let mut rest = &line[2..];
     while let Some(word) = rest.first().filter(|it| *it != "--") {

@@ -33,7 +33,9 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
     let mut words = words.into_iter();
     let mut all = Respelled { words: words.by_ref().take(2).collect(), ignored: Vec::new() };
     let mut words = (1..).zip(words).peekable();
-    let (mut commands, mut flags, mut may_be_value) = (vec![tool], Vec::new(), false);
+    let mut commands = vec![tool];
+    let mut flags = Vec::new();
+    let mut may_be_value = false;
     while let Some((position, word)) = words.next() {
         let text = word.to_str().unwrap_or_default();
         // The rest is another program's command line.
@@ -45,9 +47,10 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
         let Some((option, long, value)) = find_option(&commands, text) else {
             commands.extend(commands.last().and_then(|it| it.find_subcommand(text)));
             may_be_value |= word.as_encoded_bytes().starts_with(b"-");
-            match ignores_words && !may_be_value && !is_negation(text) {
-                true => all.ignored.push(position),
-                false => all.words.push(word),
+            if ignores_words && !may_be_value && !is_negation(text) {
+                all.ignored.push(position)
+            } else {
+                all.words.push(word)
             }
             continue;
         };

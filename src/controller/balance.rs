@@ -41,7 +41,8 @@ impl ActiveController {
 
     /// Says again and again which partitions no election can help.
     async fn warn_of_offline(&self) {
-        let (mut count, mut checked_offset) = (0, -1);
+        let mut count = 0;
+        let mut checked_offset = -1;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let offset = self.image().offset;

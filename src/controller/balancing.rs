@@ -135,7 +135,8 @@ impl ActiveController {
                     () = &mut next_round => break,
                     // A call whose client has timed out changes nothing.
                     Some((call, outcome)) = calls.recv() => if !outcome.is_closed() {
-                        let (started, is_change) = (Instant::now(), call.is_change());
+                        let started = Instant::now();
+                        let is_change = call.is_change();
                         let _ = outcome.send(runner.call(call).await);
                         // Clients that only look get half of a core at most.
                         if !is_change {
@@ -213,8 +214,8 @@ impl Runner<'_> {
         plan: impl FnOnce(&mut Balancer, Input<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (image, config) = self.follow();
-        let (reports, ended) =
-            (self.controller.loads.current(&image), self.controller.ended_brokers(&image));
+        let reports = self.controller.loads.current(&image);
+        let ended = self.controller.ended_brokers(&image);
         let mut balancer = std::mem::take(&mut self.balancer);
         let planned = task::spawn_blocking(move || {
             let settings: &Settings = config.balancer();

@@ -31,28 +31,34 @@ impl Replicas {
     pub(crate) fn of(config: &Config, image: &ClusterImage) -> Replicas {
         let is_alone = is_whole_cluster(config, image);
         let is_left_out = |key| is_alone && !config.is_set(key);
-        let (groups, transactions) = (&config.groups, &config.transactions);
+        let groups = &config.groups;
+        let transactions = &config.transactions;
         let share = &config.share;
         Replicas {
-            offsets: match is_left_out(OFFSETS_REPLICATION_FACTOR) {
-                true => 1,
-                false => groups.offsets_topic_replication_factor,
+            offsets: if is_left_out(OFFSETS_REPLICATION_FACTOR) {
+                1
+            } else {
+                groups.offsets_topic_replication_factor
             },
-            state_log: match is_left_out(STATE_LOG_REPLICATION_FACTOR) {
-                true => 1,
-                false => transactions.state_log_replication_factor,
+            state_log: if is_left_out(STATE_LOG_REPLICATION_FACTOR) {
+                1
+            } else {
+                transactions.state_log_replication_factor
             },
-            state_log_min_isr: match is_left_out(STATE_LOG_MIN_ISR) {
-                true => 1,
-                false => transactions.state_log_min_isr,
+            state_log_min_isr: if is_left_out(STATE_LOG_MIN_ISR) {
+                1
+            } else {
+                transactions.state_log_min_isr
             },
-            share_state: match is_left_out(SHARE_STATE_REPLICATION_FACTOR) {
-                true => 1,
-                false => share.state_topic_replication_factor,
+            share_state: if is_left_out(SHARE_STATE_REPLICATION_FACTOR) {
+                1
+            } else {
+                share.state_topic_replication_factor
             },
-            share_state_min_isr: match is_left_out(SHARE_STATE_MIN_ISR) {
-                true => 1,
-                false => share.state_topic_min_isr,
+            share_state_min_isr: if is_left_out(SHARE_STATE_MIN_ISR) {
+                1
+            } else {
+                share.state_topic_min_isr
             },
         }
     }
@@ -113,7 +119,9 @@ pub(super) fn higher_min_isr(
 
 /// How the internal topic `name` is created. `None` for an ordinary topic, and for that of tiered storage while it is off.
 pub(crate) fn new_topic(config: &Config, image: &ClusterImage, name: &str) -> Option<NewTopic> {
-    let (groups, transactions, share) = (&config.groups, &config.transactions, &config.share);
+    let groups = &config.groups;
+    let transactions = &config.transactions;
+    let share = &config.share;
     let replicas = Replicas::of(config, image);
     let topic = |partition_count, replication_factor, configs: &[(&str, &dyn ToString)]| {
         let configs = configs.iter();

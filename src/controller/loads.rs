@@ -49,7 +49,8 @@ impl Loads {
 
     /// The caller has checked that the broker is registered in this epoch.
     pub(crate) fn take(&self, id: i32, broker_epoch: i64, report: Report) {
-        let (at, report) = (clock::steady_now(), Arc::new(report));
+        let at = clock::steady_now();
+        let report = Arc::new(report);
         self.received.send_modify(|all| {
             all.insert(id, Received { broker_epoch, at, report });
         });

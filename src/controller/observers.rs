@@ -41,7 +41,8 @@ impl Observers {
         }
         let observer = self.0.entry(id).or_default();
         observer.directory = directory;
-        (observer.end_offset, observer.fetched_at) = (end_offset, now);
+        observer.end_offset = end_offset;
+        observer.fetched_at = now;
         if high_watermark <= end_offset {
             observer.caught_up_at = Some(now);
         }

@@ -36,7 +36,8 @@ impl ActiveController {
         };
         let suspects = lock(&own.evidence).take(&image, id, reports, clock::steady_now());
         for suspect in suspects {
-            let (id, responds) = (suspect.id, self.responds(suspect));
+            let id = suspect.id;
+            let responds = self.responds(suspect);
             let evidence = Arc::clone(&own.evidence);
             // The probe has a timeout.
             task::spawn(async move {
@@ -56,10 +57,12 @@ impl ActiveController {
         let Some(reports) = &self.reports else { return };
         loop {
             reports.arrived.notified().await;
-            let (image, now) = (self.image(), clock::steady_now());
+            let image = self.image();
+            let now = clock::steady_now();
             let verdicts = lock(&reports.evidence).verdicts(&image, self.node_id, now);
             for verdict in verdicts {
-                let (broker, epoch) = (verdict.broker_id, verdict.broker_epoch);
+                let broker = verdict.broker_id;
+                let epoch = verdict.broker_epoch;
                 let cause = Cause::Witnessed(verdict.witnesses.clone());
                 match self.fence_for(cause, broker, epoch).await {
                     Ok(Ok(())) => warn!(

@@ -69,7 +69,8 @@ pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> O
 /// More replicas in sync than `__transaction_state` will have.
 fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     let replicas = Replicas::of(config, image);
-    let (factor, min_isr) = (i32::from(replicas.state_log), replicas.state_log_min_isr);
+    let factor = i32::from(replicas.state_log);
+    let min_isr = replicas.state_log_min_isr;
     let is_there = image.topic(topic_name::TRANSACTIONS).is_some();
     (!is_there && factor < min_isr).then(|| {
         format!(

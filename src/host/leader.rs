@@ -200,9 +200,10 @@ impl Leader<'_> {
             return self.list_offset(CONSUMER, LATEST).await;
         };
         partition.check_epoch(self.leader_epoch).map_err(code_of)?;
-        match partition.knows_end() {
-            true => Ok(partition.high_watermark()),
-            false => Err(ErrorCode::OffsetNotAvailable),
+        if partition.knows_end() {
+            Ok(partition.high_watermark())
+        } else {
+            Err(ErrorCode::OffsetNotAvailable)
         }
     }
 
@@ -321,7 +322,8 @@ impl Leader<'_> {
         let now = clock::now();
         let admitted = admission::admit(batch.bytes().clone(), &partition.rules(), now)?;
         let appended = partition.append(&admitted, Origin::Client, true, now)?;
-        let (records, size) = (batch.header().record_count, batch.bytes().len());
+        let records = batch.header().record_count;
+        let size = batch.bytes().len();
         self.host
             .metrics()
             .count(&self.topic, |counts| counts.appended(u64::from(records.unsigned_abs()), size));

@@ -215,8 +215,10 @@ impl Router {
         is_retriable: impl Fn(&E) -> bool,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
-        let (began, mut backoff) = (Instant::now(), BACKOFF_MIN);
-        let (mut images, mut stopping) = (self.watch_image(), self.stopping.clone());
+        let began = Instant::now();
+        let mut backoff = BACKOFF_MIN;
+        let mut images = self.watch_image();
+        let mut stopping = self.stopping.clone();
         loop {
             let err = match attempt().await {
                 Err(err) if is_retriable(&err) => err,

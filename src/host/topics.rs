@@ -65,7 +65,8 @@ impl Host {
         self: &Arc<Self>,
         names: Vec<String>,
     ) -> Option<JoinHandle<Vec<String>>> {
-        let (config, image) = (self.config(), self.image());
+        let config = self.config();
+        let image = self.image();
         let topics: Vec<NewTopic> = names
             .into_iter()
             .filter_map(|name| match config.internal_topic(&name) {
@@ -73,13 +74,15 @@ impl Host {
                 None => config.auto_create_topics_enable.then(|| NewTopic {
                     name,
                     // -1 leaves it to the controller's configuration.
-                    partition_count: match config.is_set("num.partitions") {
-                        true => config.num_partitions,
-                        false => -1,
+                    partition_count: if config.is_set("num.partitions") {
+                        config.num_partitions
+                    } else {
+                        -1
                     },
-                    replication_factor: match config.is_set("default.replication.factor") {
-                        true => config.default_replication_factor,
-                        false => -1,
+                    replication_factor: if config.is_set("default.replication.factor") {
+                        config.default_replication_factor
+                    } else {
+                        -1
                     },
                     assignments: Vec::new(),
                     configs: Vec::new(),

@@ -71,7 +71,8 @@ impl Authenticator {
             Ok(identity) => return Ok(identity),
             Err(why) => why,
         };
-        let (listener, peer) = (&self.listener, client.address);
+        let listener = &self.listener;
+        let peer = client.address;
         self.broker.metrics().listener(listener).refused_login(None);
         let activity = Activity::new(&self.broker.services.events, peer, &listener.as_str().into());
         activity.record_failed_login("HTTP", &why);
@@ -124,9 +125,11 @@ impl Authenticator {
             }
         }
         let permit = Arc::clone(&self.deriving).acquire_owned().await;
-        let (verifier, password) = (Arc::clone(&self.verifier), password.clone());
+        let verifier = Arc::clone(&self.verifier);
+        let password = password.clone();
         let verified = task::spawn_blocking(move || {
-            let (_permit, mut credentials) = (permit, credentials.iter());
+            let _permit = permit;
+            let mut credentials = credentials.iter();
             credentials.any(|(hash, credential)| verifier.verify(*hash, credential, &password))
         });
         verified.await.ok()?.then(|| Identity::user(user))

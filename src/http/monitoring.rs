@@ -79,7 +79,8 @@ async fn authenticate(readers: State<Arc<Allowed>>, request: Request, next: Next
         let text = "a password or a token is needed\n";
         (StatusCode::UNAUTHORIZED, challenge, text).into_response()
     } else if !is_get {
-        let (allow, text) = ([(header::ALLOW, "GET")], "only GET is served\n");
+        let allow = [(header::ALLOW, "GET")];
+        let text = "only GET is served\n";
         (StatusCode::METHOD_NOT_ALLOWED, allow, text).into_response()
     } else {
         next.run(request).await

@@ -74,7 +74,8 @@ async fn handle(
     request: Request,
 ) -> Response {
     let (head, mut body) = request.into_parts();
-    let (is_read, mut known) = (head.method.is_safe(), Known::default());
+    let is_read = head.method.is_safe();
+    let mut known = Known::default();
     let served = service.serve(&client, head, &mut body, &mut known).await;
     // A connection that is closed with unread bytes is reset, and the client would not see the error.
     let _ = timeout(BODY_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;

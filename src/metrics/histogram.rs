@@ -49,7 +49,8 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> Snapshot {
-        let (mut counts, mut sum) = ([0; BUCKET_COUNT], 0_u64);
+        let mut counts = [0; BUCKET_COUNT];
+        let mut sum = 0_u64;
         for histogram in histograms {
             for (total, count) in counts.iter_mut().zip(&histogram.counts) {
                 *total += count.load(Relaxed);

@@ -102,7 +102,8 @@ impl Listener {
         let mechanisms = Mechanism::ALL.into_iter().map(Some).chain([None]);
         for mechanism in mechanisms {
             let Logins { successful, failed } = self.logins(mechanism);
-            let (successful, failed) = (successful.load(Relaxed), failed.load(Relaxed));
+            let successful = successful.load(Relaxed);
+            let failed = failed.load(Relaxed);
             if successful + failed == 0 {
                 continue;
             }

@@ -37,10 +37,7 @@ impl Rate {
         }
         let (since, before) = samples[0];
         let time = now.saturating_duration_since(since);
-        match before < total && !time.is_zero() {
-            true => (total - before) / time.as_secs_f64(),
-            false => 0.0,
-        }
+        if before < total && !time.is_zero() { (total - before) / time.as_secs_f64() } else { 0.0 }
     }
 }
 

@@ -293,7 +293,8 @@ impl Series {
 
     #[allow(clippy::cast_possible_truncation)] // `recorder_holds` has checked the value.
     fn record(&self, recorder: &impl Recorder) {
-        let (name, help) = (self.metric.name.into(), self.metric.help().into());
+        let name = self.metric.name.into();
+        let help = self.metric.help().into();
         let metadata = Metadata::new("", Level::INFO, None);
         if self.metric.kind == Kind::Counter {
             recorder.describe_counter(name, None, help);
@@ -345,10 +346,7 @@ fn heading(name: &str, help: &str, kind: Kind) -> String {
 fn client_heading(name: &str) -> String {
     let name = format!("{CLIENT_PREFIX}{name}");
     // The name decides, so that two clients cannot give one metric two types.
-    let kind = match name.ends_with("_total") {
-        true => Kind::Counter,
-        false => Kind::Gauge,
-    };
+    let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
     heading(&name, "A metric that clients push.", kind)
 }
 

@@ -38,7 +38,8 @@ pub(super) async fn watch(broker: Arc<Broker>) {
 }
 
 async fn warnings(broker: &Broker) -> Vec<String> {
-    let (image, id) = (broker.image(), broker.node_id());
+    let image = broker.image();
+    let id = broker.node_id();
     let Some(own) = image.brokers.get(&id) else {
         return Vec::new();
     };

@@ -258,7 +258,8 @@ fn finish_pending(broker: &Broker) {
 fn flush<'a>(broker: &Broker, directory: &Directory, logs: impl Iterator<Item = &'a Arc<Log>>) {
     let (sender, outcomes) = mpsc::channel();
     directory.flush_all_then(logs.map(move |log| {
-        let (sender, name) = (sender.clone(), log.name());
+        let sender = sender.clone();
+        let name = log.name();
         let done: Flushed = Box::new(move |outcome| drop(sender.send((name, outcome))));
         (Arc::clone(log), log.end_offset(), done)
     }));
@@ -301,7 +302,8 @@ fn retain(broker: &Broker) {
         if !broker.fixed_config().topic_allows(topic, TopicChange::ApplyRetention) {
             continue;
         }
-        let (log, now) = (partition.log(), clock::now());
+        let log = partition.log();
+        let now = clock::now();
         let retained = partition.retain(now).and_then(|_| log.postponed(now));
         match retained {
             Ok(segment) => postponed.extend(segment.map(|segment| (partition, segment))),

@@ -40,7 +40,8 @@ use crate::{
 pub(crate) fn register(broker: &Arc<Broker>) {
     let weak = Arc::downgrade(broker);
     let runtime = tokio::runtime::Handle::current();
-    let (workers, fetch_rates) = (Workers::of(&runtime), FetchRates::default());
+    let workers = Workers::of(&runtime);
+    let fetch_rates = FetchRates::default();
     let stalls = Stalls::of(broker);
     let depletion = Rate::default();
     broker.metrics().on_scrape(move |to| {
@@ -60,7 +61,8 @@ pub(crate) fn register(broker: &Arc<Broker>) {
 
 /// Registers the collector of the node's part in the quorum. On a node without a controller it reads `following`.
 pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
-    let (weak, observer) = (Arc::downgrade(broker), following.map(Task::monitor));
+    let weak = Arc::downgrade(broker);
+    let observer = following.map(Task::monitor);
     let status = move || match &observer {
         Some(observer) => Some(observer.status()),
         None => Some(weak.upgrade()?.link().own()?.decisions().status()),
@@ -112,8 +114,11 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
 
     let image = broker.image();
     let late_before = late_before(&broker.config(), clock::now());
-    let (mut led, mut late) = (0, 0);
-    let (mut under_replicated, mut under_min_isr, mut at_min_isr) = (0, 0, 0);
+    let mut led = 0;
+    let mut late = 0;
+    let mut under_replicated = 0;
+    let mut under_min_isr = 0;
+    let mut at_min_isr = 0;
     for partition in &partitions {
         scrape_log(partition, to);
         let leadership = partition.leadership();

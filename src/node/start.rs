@@ -146,11 +146,10 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let (controllers, listeners): (Vec<_>, Vec<_>) =
         listeners.into_iter().partition(|listener| listener.role == Role::Controller);
     let own: Vec<SocketAddr> = controllers.iter().map(|it| it.address()).collect();
-    let voters = match config.is_controller {
-        true => Some(
-            quorum::voters(&*disk, &config, known_id.clone(), &own, &outgoing.controllers).await?,
-        ),
-        false => None,
+    let voters = if config.is_controller {
+        Some(quorum::voters(&*disk, &config, known_id.clone(), &own, &outgoing.controllers).await?)
+    } else {
+        None
     };
     // Other controllers may wait for this one, and it for them.
     let (early, controllers) = match &voters {
@@ -188,12 +187,14 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
 
     let (open, added) = Listeners::new(addresses);
     let brokers_endpoints = open.endpoints(&config.advertised_listeners);
-    let (mut followed, mut announcing) = (None, None);
+    let mut followed = None;
+    let mut announcing = None;
     let (controller, images, active) = if let Some(voters) = voters {
         let home = metadata_dir::open(&disk, &config, &cluster_id, &directories, now)?;
         let endpoints = open.endpoints(&config.advertised_controller_listeners);
         if let Some(member) = &member {
-            let (home, shown) = ((&*disk, &*home), (voters.clone(), Arc::clone(&health)));
+            let home = (&*disk, &*home);
+            let shown = (voters.clone(), Arc::clone(&health));
             let stopping = stopping.subscribe();
             announcing = Some(member.announce(home, &cluster_id, &endpoints, shown, stopping)?);
         }
@@ -211,7 +212,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
             .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
         let controller = ActiveController::new(&config, controller, outgoing.brokers.clone());
         let decisions = controller.decisions();
-        let (images, active) = (decisions.images(), decisions.active_controller());
+        let images = decisions.images();
+        let active = decisions.active_controller();
         (Some(controller), images, active)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);
@@ -328,7 +330,8 @@ fn failed_directory(directories: &[Arc<Directory>]) -> Option<StartError> {
 
 /// The registration that this broker sends to the controller.
 fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
-    let (config, link) = (broker.fixed_config(), broker.link());
+    let config = broker.fixed_config();
+    let link = broker.link();
     let directories = broker.partitions().directories();
     let mut features = features::tolerated();
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
@@ -427,7 +430,8 @@ fn open_directories(
         directory::create(&**disk, path)?;
         Directory::open(Arc::clone(disk), path, &identity, files_max, now)
     };
-    let (mut directories, mut unusable) = (Vec::new(), Vec::new());
+    let mut directories = Vec::new();
+    let mut unusable = Vec::new();
     for path in &config.log_dirs {
         match open(path) {
             Ok(directory) => directories.push(Arc::new(directory)),

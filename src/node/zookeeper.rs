@@ -79,9 +79,10 @@ impl Member {
         if zookeeper.is_secured {
             let why = "the settings ask for TLS there, or for ACLs without a password, which is not supported";
             let is_new = !has_metadata(disk, &home)?;
-            let sign = match is_new || zookeeper.needs_several.is_some() {
-                true => discovery::sign_of_others(zookeeper.clone()).await,
-                false => None,
+            let sign = if is_new || zookeeper.needs_several.is_some() {
+                discovery::sign_of_others(zookeeper.clone()).await
+            } else {
+                None
             };
             discovery::start_alone(&zookeeper, why, sign)?;
             if is_new {
@@ -90,9 +91,10 @@ impl Member {
             }
             return Ok(None);
         }
-        let node_id = match zookeeper.generates_id {
-            true => (config.all_dirs()).find_map(|dir| directory::node_id(disk, dir)),
-            false => Some(config.node_id),
+        let node_id = if zookeeper.generates_id {
+            (config.all_dirs()).find_map(|dir| directory::node_id(disk, dir))
+        } else {
+            Some(config.node_id)
         };
         let advertised = inter_broker(config, &config.advertised_listeners);
         let mut member = Self {
@@ -194,7 +196,8 @@ impl Member {
 
     /// The system chooses the port if none is recorded, or another program has taken it. The other nodes read it from the list.
     async fn quorum(&self) -> Quorum {
-        let (host, recorded) = (&self.entry.host, self.membership.clone().unwrap_or_default());
+        let host = &self.entry.host;
+        let recorded = self.membership.clone().unwrap_or_default();
         let is_taken =
             recorded.port != 0 && accepts(&host_and_port(host, recorded.port.into())).await;
         Quorum {
@@ -220,11 +223,10 @@ impl Member {
             id: node_id,
             entry: self.entry.clone(),
             own_ports: own_ports.chain(config.metrics_listener.map(|it| it.port())).collect(),
-            history: match has_had_peers {
-                true => History::Member(membership.map(|it| it.incarnation)),
-                false => {
-                    History::Alone(Cluster { id: cluster_id.clone(), incarnation: Uuid::new_v4() })
-                }
+            history: if has_had_peers {
+                History::Member(membership.map(|it| it.incarnation))
+            } else {
+                History::Alone(Cluster { id: cluster_id.clone(), incarnation: Uuid::new_v4() })
             },
         };
         let found = discovery::run(&self.zookeeper, new).await?;

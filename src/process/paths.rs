@@ -115,11 +115,12 @@ pub fn why_unusable(dir: &Path, failed: Option<&Path>) -> Option<String> {
     }
     if statvfs(&found).is_ok_and(|it| it.flags().contains(FsFlags::ST_RDONLY)) {
         let shown = dir.display();
-        let systemd = match super::systemd::is_service() {
-            true => format!(
+        let systemd = if super::systemd::is_service() {
+            format!(
                 ". If the unit's ProtectSystem makes it so, create it, and add ReadWritePaths={shown} with `systemctl edit`"
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         return Some(format!("{shown} is on a file system that is mounted read-only{systemd}"));
     }
@@ -144,12 +145,13 @@ fn why_denied(dir: &Path, found: &Path, owner: u32) -> String {
         "Give the node a directory of its own".to_owned()
     };
     let found = found.display();
-    match owner == user {
-        true => format!("the mode of {found} shuts out this process. {remedy}"),
-        false => format!(
+    if owner == user {
+        format!("the mode of {found} shuts out this process. {remedy}")
+    } else {
+        format!(
             "{found} belongs to user {owner}, and this process runs as user {user}. {remedy}, or run as user {owner}: in a container \
              with --user {owner}"
-        ),
+        )
     }
 }
 

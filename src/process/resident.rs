@@ -37,12 +37,16 @@ fn unwritten(maps: &str) -> impl Iterator<Item = (usize, usize)> {
     maps.lines().filter_map(move |line| {
         let mut words = line.split_ascii_whitespace();
         let (start, end) = words.next()?.split_once('-')?;
-        let (permissions, offset) = (words.next()?, words.next()?);
-        let (device, inode, path) = (words.next()?, words.next()?, words.next()?);
+        let permissions = words.next()?;
+        let offset = words.next()?;
+        let device = words.next()?;
+        let inode = words.next()?;
+        let path = words.next()?;
         let is_beginning = files.insert((device, inode)) && offset.bytes().all(|it| it == b'0');
         let is_unwritten = permissions == "r-xp" || (permissions == "r--p" && is_beginning);
         let address = |hex| usize::from_str_radix(hex, 16).ok();
-        let (start, end) = (address(start)?, address(end)?);
+        let start = address(start)?;
+        let end = address(end)?;
         (is_unwritten && path.starts_with('/')).then(|| (start, end - start))
     })
 }

@@ -93,7 +93,9 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
         let due = std::mem::replace(&mut woken_at, Instant::now()) + pause;
         queue.check();
         record_delays(queue, due, woken_at);
-        let (mut is_awake, mut is_held_up, mut changes) = (false, false, 0);
+        let mut is_awake = false;
+        let mut is_held_up = false;
+        let mut changes = 0;
         for (worker, before) in counts.iter_mut().enumerate() {
             let count = metrics.worker_park_unpark_count(worker);
             is_awake |= !is_resting(count);

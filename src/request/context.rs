@@ -61,9 +61,10 @@ impl Software {
     /// `2.12.1-rdkafka-2.12.1`.
     pub(crate) fn of(said: &ApiVersionsRequest) -> Self {
         let named = [&said.client_software_name, &said.client_software_version];
-        match named.into_iter().any(|it| it.contains("rdkafka")) {
-            true => Self::Librdkafka,
-            false => Self::Other,
+        if named.into_iter().any(|it| it.contains("rdkafka")) {
+            Self::Librdkafka
+        } else {
+            Self::Other
         }
     }
 }

@@ -86,7 +86,8 @@ impl Quotas {
 
     /// From now on the quotas of this image hold.
     pub(crate) fn follow(&self, image: &ClusterImage) {
-        let (quotas, followed) = (image.quotas(), self.followed.load_full());
+        let quotas = image.quotas();
+        let followed = self.followed.load_full();
         // An image that was read from a snapshot shares nothing with the last one. It is kept even if its quotas are the same.
         let changes = quotas.changes_since(&followed.quotas, BTreeMap::eq);
         let mut rules = followed.rules.clone();
@@ -128,10 +129,7 @@ impl Quotas {
     /// The same for time of this broker's threads. Without `is_told` the client does not wait for it now.
     fn charge_time(&self, client: &Client, time: Duration, is_told: bool) -> Duration {
         let percent = time.as_secs_f64() * 100.0;
-        let longest_ms = match is_told {
-            true => SHORT_WAIT_SPANS * self.windows.clients.span_ms,
-            false => 0,
-        };
+        let longest_ms = if is_told { SHORT_WAIT_SPANS * self.windows.clients.span_ms } else { 0 };
         let key = Key::RequestPercentage;
         self.charge(key, &self.worked, client, percent, longest_ms)
     }
@@ -145,11 +143,13 @@ impl Quotas {
         longest_ms: i64,
     ) -> Duration {
         let followed = self.followed.load();
-        let (user, id) = (client.user.name(), &*client.id);
+        let user = client.user.name();
+        let id = &*client.id;
         let Some(rule) = followed.rules.of(key, user, id) else {
             return Duration::ZERO;
         };
-        let (window, now) = (self.windows.clients, clock::steady_now());
+        let window = self.windows.clients;
+        let now = clock::steady_now();
         let waits_ms = {
             let mut buckets = lock(buckets);
             let rate = buckets.of((rule.user, rule.client_id), now, window);
@@ -168,7 +168,8 @@ impl Quotas {
     /// The most bytes that a Fetch response may have: a larger one would be thrown away each time.
     fn fetch_max(&self, client: &Client) -> Option<usize> {
         let followed = self.followed.load();
-        let (user, id) = (client.user.name(), &*client.id);
+        let user = client.user.name();
+        let id = &*client.id;
         let rule = followed.rules.of(Key::ConsumerByteRate, user, id)?;
         let seconds = Duration::from_millis(self.windows.clients.shortest_ms().unsigned_abs());
         #[expect(
@@ -195,7 +196,8 @@ impl Quotas {
         let Some(rule) = followed.rules.of(key, principal.name(), id) else {
             return Duration::ZERO;
         };
-        let (window, now) = (self.windows.mutations, clock::steady_now());
+        let window = self.windows.mutations;
+        let now = clock::steady_now();
         let waits_ms = {
             let mut buckets = lock(&self.mutated);
             let tokens = buckets.of((rule.user, rule.client_id), now, window);
@@ -203,10 +205,7 @@ impl Quotas {
             if before_ms == 0 || must {
                 tokens.take(partitions as f64, rule.limit, now);
             }
-            match must {
-                true => tokens.wait_ms(rule.limit, now, window),
-                false => before_ms,
-            }
+            if must { tokens.wait_ms(rule.limit, now, window) } else { before_ms }
         };
         self.waits(key, rule.user, rule.client_id, waits_ms, now)
     }
@@ -221,7 +220,8 @@ impl Quotas {
         let Some(limit) = followed.rules.of_address(address) else {
             return Duration::ZERO;
         };
-        let (window, now) = (self.windows.clients, clock::steady_now());
+        let window = self.windows.clients;
+        let now = clock::steady_now();
         let longest_ms = SHORT_WAIT_SPANS * window.span_ms;
         let mut buckets = lock(&self.connected);
         let rate = buckets.of(address, now, window);
@@ -235,7 +235,8 @@ impl Quotas {
     /// Refunds a connection that [`Self::connect`] has counted, and that has turned out to be a node's.
     pub(crate) fn refund_connection(&self, address: IpAddr) {
         if let Some(limit) = self.followed.load().rules.of_address(address) {
-            let (window, now) = (self.windows.clients, clock::steady_now());
+            let window = self.windows.clients;
+            let now = clock::steady_now();
             let mut buckets = lock(&self.connected);
             let rate = buckets.of(address, now, window);
             rate.record(-1.0, limit, now, window);
@@ -249,7 +250,8 @@ impl Quotas {
 
     /// The same for one listener, whose connections `rate` counts.
     pub(crate) fn accept_at(&self, rate: &mut Rate, limit: f64) -> Duration {
-        let (window, now) = (self.windows.clients, clock::steady_now());
+        let window = self.windows.clients;
+        let now = clock::steady_now();
         let longest_ms = SHORT_WAIT_SPANS * window.span_ms;
         let waits_ms = rate.record(1.0, limit, now, window);
         milliseconds(waits_ms.min(longest_ms))

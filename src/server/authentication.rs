@@ -221,7 +221,8 @@ async fn frame(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Bytes, En
         }
         read => read?,
     };
-    let (size, max) = (u32::from_be_bytes(size) as usize, entrance.sasl.message_max);
+    let size = u32::from_be_bytes(size) as usize;
+    let max = entrance.sasl.message_max;
     if max < size {
         return Err(Ended::Protocol(format!(
             "a frame of {size} bytes came before a login, and {max} are allowed (sasl.server.max.receive.size)"

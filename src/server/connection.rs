@@ -189,7 +189,8 @@ impl Connection {
 
     /// Serves another controller, for as long as its session lasts and the ACLs allow it.
     pub(super) async fn serve_voter(mut self: Box<Self>, voters: &Voters) {
-        let (broker, principal) = (&self.broker, &self.principal);
+        let broker = &self.broker;
+        let principal = &self.principal;
         let is_authorized = || {
             let access = broker.access(principal, self.peer.ip(), ApiKey::Vote);
             access.cluster(Operation::CLUSTER_ACTION).is_ok()
@@ -206,7 +207,8 @@ impl Connection {
 
     /// Runs the SASL exchange. Returns whether the client has authenticated.
     pub(super) async fn authenticate(&mut self, sasl: Arc<Sasl>) -> bool {
-        let (broker, peer) = (Arc::clone(&self.broker), self.peer);
+        let broker = Arc::clone(&self.broker);
+        let peer = self.peer;
         let context = self.context(ApiKey::ApiVersions, 0, None);
         let entrance = Entrance {
             sasl: &sasl,
@@ -217,7 +219,8 @@ impl Connection {
                 dispatch::versions(&broker, &context, header, body, &self.activity)
             },
             take: &|exchange, message| {
-                let (image, config) = (broker.image(), broker.config());
+                let image = broker.image();
+                let config = broker.config();
                 let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
                 let accounts = Accounts::Metadata(&image, tokens);
                 exchange.take(message, &sasl, accounts, clock::now())
@@ -262,7 +265,8 @@ impl Connection {
     /// Checks a request against the SASL session, which may have expired or be re-authenticating. `None` lets the request be served.
     fn check_session(&mut self, request: &Request) -> Option<Met> {
         let session = self.session.as_mut()?;
-        let (image, config) = (self.broker.image(), self.broker.config());
+        let image = self.broker.image();
+        let config = self.broker.config();
         let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
         let accounts = Accounts::Metadata(&image, tokens);
         match session.meet(&request.body, accounts, Instant::now(), clock::now()) {
@@ -542,7 +546,8 @@ impl Connection {
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
         self.memory.limit_wait(&mut request);
-        let (broker, activity) = (&self.broker, Some(&self.activity));
+        let broker = &self.broker;
+        let activity = Some(&self.activity);
         let dispatched =
             match forwardable.filter(|_| forwarding::applies_to(broker, &ctx, &request)) {
                 Some(frame) => forwarding::forward(broker, ctx, request, activity, frame),
@@ -587,7 +592,8 @@ fn count_software(
     body: &ApiVersionsRequest,
     token: &OnceLock<SoftwareToken>,
 ) {
-    let (name, version) = (&body.client_software_name, &body.client_software_version);
+    let name = &body.client_software_name;
+    let version = &body.client_software_version;
     if token.get().is_none()
         && let Some(new) =
             broker.metrics().listener(&activity.listener).count_software(name, version)

@@ -240,7 +240,8 @@ fn produce(
             Dispatched::Ready(produced(broker, &header, activity, usage.as_ref(), outcome))
         }
         Produced::Preparing(preparing) => {
-            let (broker, activity) = (Arc::clone(broker), activity.cloned());
+            let broker = Arc::clone(broker);
+            let activity = activity.cloned();
             Dispatched::InOrder(Box::pin(async move {
                 let outcome = preparing.respond(&broker, activity.as_deref()).await;
                 produced(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
@@ -253,7 +254,8 @@ fn produce(
             }))
         }
         Produced::Waiting(waiting) => {
-            let (broker, activity) = (Arc::clone(broker), activity.cloned());
+            let broker = Arc::clone(broker);
+            let activity = activity.cloned();
             // Charged now: the records are in the log, whether or not the client waits for the response.
             let throttling = usage.map(|usage| usage.produced(true));
             let throttle_time_ms =
@@ -306,9 +308,10 @@ fn fetch(
                 let inputs = Inputs::unnamed(is_follower);
                 activity.record_response(broker, ApiKey::Fetch, &inputs, response);
             }
-            let api = match is_follower {
-                true => Some(broker.metrics().follower_fetches()),
-                false => broker.metrics().api(ApiKey::Fetch),
+            let api = if is_follower {
+                Some(broker.metrics().follower_fetches())
+            } else {
+                broker.metrics().api(ApiKey::Fetch)
             };
             if let Some(api) = api {
                 api.answered_with(|each| {
@@ -321,7 +324,8 @@ fn fetch(
     match fetch::start(broker, ctx, req) {
         Fetched::Ready(fetched) => Dispatched::Ready(reply(broker, activity, fetched)),
         Fetched::Waiting(waiting) => {
-            let (broker, activity) = (Arc::clone(broker), activity.cloned());
+            let broker = Arc::clone(broker);
+            let activity = activity.cloned();
             Dispatched::InOrder(Box::pin(async move {
                 let fetched = waiting.wait(held).await;
                 reply(&broker, activity.as_ref(), fetched)

@@ -36,7 +36,8 @@ pub(super) async fn enter(
 
 /// Counts a client that has not come in, and tells of it, unless the same was said of it a short while ago.
 pub(super) fn turn_away(broker: &Broker, activity: &Activity, counts: &Counts, failure: &Failure) {
-    let (peer, listener) = (activity.address, &*activity.listener);
+    let peer = activity.address;
+    let listener = &*activity.listener;
     // A client that leaves in the middle says nothing about TLS: load balancers look so whether somebody listens.
     let is_refusal = matches!(failure, Failure::Handshake(_));
     if is_refusal {

@@ -83,7 +83,8 @@ pub(super) fn forward(
     activity: Option<&Arc<Activity>>,
     frame: Bytes,
 ) -> Dispatched {
-    let (broker, activity) = (Arc::clone(broker), activity.cloned());
+    let broker = Arc::clone(broker);
+    let activity = activity.cloned();
     Dispatched::InOrder(Box::pin(async move {
         let activity = activity.as_ref();
         let started = match &request.body {
@@ -176,9 +177,10 @@ pub(super) async fn serve_envelope(
 ) -> EnvelopeResponse {
     let frame = async {
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
-        let reply = match is_for_controllers(&request) {
-            true => serve_if_active(broker, ctx, request, None).await,
-            false => Some(serve_here(broker, ctx, request, None).await),
+        let reply = if is_for_controllers(&request) {
+            serve_if_active(broker, ctx, request, None).await
+        } else {
+            Some(serve_here(broker, ctx, request, None).await)
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;

@@ -119,7 +119,8 @@ impl Listener {
     /// For how long the newest connection and all others have to wait (`max.connection.creation.rate`). `rate` counts those of
     /// this listener.
     fn pause(&self, broker: &Broker, rate: &mut Rate) -> Duration {
-        let (config, quotas) = (broker.config(), &broker.quotas);
+        let config = broker.config();
+        let quotas = &broker.quotas;
         let of_all = config.max_connection_creation_rate;
         let of_all = of_all.filter(|_| !admission::is_for_nodes(&config, &self.name, self.role));
         let own = config.limits_of(&self.name).max_connection_creation_rate;
@@ -171,8 +172,11 @@ impl Listener {
             Role::Broker => None,
             Role::Controller => broker.link().voters().cloned(),
         };
-        let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
-        let (name, role) = (Arc::clone(&self.name), self.role);
+        let server = Arc::clone(broker);
+        let tls = self.tls();
+        let sasl = self.sasl.clone();
+        let name = Arc::clone(&self.name);
+        let role = self.role;
         let watched = admission.permit.watch(&socket, peer);
         let expiry = admission.expiry();
         let serve = async move {

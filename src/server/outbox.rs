@@ -49,9 +49,10 @@ pub(super) struct Meter {
 impl Meter {
     /// Records a request whose response was written during `sending`.
     pub(super) fn record(&self, metrics: &Metrics, sending: Range<Instant>, response_size: usize) {
-        let api = match self.is_follower_fetch {
-            true => Some(metrics.follower_fetches()),
-            false => metrics.api(self.api_key),
+        let api = if self.is_follower_fetch {
+            Some(metrics.follower_fetches())
+        } else {
+            metrics.api(self.api_key)
         };
         let Some(api) = api else { return };
         let until_sending =

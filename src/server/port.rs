@@ -99,7 +99,8 @@ mod tests {
     #[tokio::test]
     async fn a_port_is_reserved_again_while_its_old_connections_are_closing() {
         let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
-        let (address, listener) = (port.address(), port.listen().unwrap());
+        let address = port.address();
+        let listener = port.listen().unwrap();
         let _client = TcpStream::connect(address).await.unwrap();
         drop(listener.accept().await.unwrap());
         drop(listener);

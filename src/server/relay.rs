@@ -132,11 +132,12 @@ async fn serve_frame(
         usage: usage.clone(),
         ..context(broker, user, listener, header.api_key)
     };
-    let dispatched =
-        match !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request) {
-            true => forwarding::forward(broker, ctx, request, None, frame),
-            false => dispatch(broker, ctx, request, None, Held::default()),
-        };
+    let dispatched = if !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request)
+    {
+        forwarding::forward(broker, ctx, request, None, frame)
+    } else {
+        dispatch(broker, ctx, request, None, Held::default())
+    };
     // A request that has begun to change something is finished, also if the browser has gone.
     let reply = task::spawn(dispatched.charged(usage).reply()).await;
     let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {

@@ -165,15 +165,16 @@ impl Call {
     }
 
     pub(super) fn reply(&self, response: impl Response) -> Reply {
-        match (self.withholds)(self, &response) {
-            true => Reply::None,
-            false => Reply::new(
+        if (self.withholds)(self, &response) {
+            Reply::None
+        } else {
+            Reply::new(
                 &self.broker,
                 (&self.header, &self.inputs),
                 self.activity.as_deref(),
                 self.ctx.usage.as_ref(),
                 response,
-            ),
+            )
         }
     }
 

@@ -231,7 +231,9 @@ async fn accept(
             Some(_) = connections.join_next() => continue,
             accepted = listener.accepted(), if connections.len() < EARLY_MAX => accepted,
         };
-        let (voters, door, tls) = (voters.clone(), Arc::clone(&door), listener.tls());
+        let voters = voters.clone();
+        let door = Arc::clone(&door);
+        let tls = listener.tls();
         connections.spawn(async move {
             // Whoever is refused comes again, and is told of when this node is a broker.
             let entered = door::enter(socket, tls.as_deref(), door.sasl.is_some()).await;

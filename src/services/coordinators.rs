@@ -51,9 +51,12 @@ pub(super) fn groups(
 ) -> Arc<Runtime<GroupCoordinator>> {
     let stats = Arc::clone(stats);
     let empty = move || GroupCoordinator::counting(Arc::clone(&stats));
-    let (resolver, shares, events) = (resolver.clone(), Arc::clone(shares), Arc::clone(events));
+    let resolver = resolver.clone();
+    let shares = Arc::clone(shares);
+    let events = Arc::clone(events);
     let begin = move |job: Job<GroupCoordinator>| {
-        let (groups, index) = (Arc::clone(&job.runtime), job.partition.name().index);
+        let groups = Arc::clone(&job.runtime);
+        let index = job.partition.name().index;
         match job.task {
             Task::Resolve(task) => {
                 drop(groups.host().spawn(resolver.clone().resolve(job.runtime, index, task)))

@@ -134,7 +134,8 @@ impl Registry {
     /// Serves a request to the REST API.
     pub(crate) async fn serve(&self, call: Call) -> Result<Response, rest::Error> {
         let host = &*self.host;
-        let (server, permissions) = (server(host), call.permissions(host));
+        let server = server(host);
+        let permissions = call.permissions(host);
         if let Some(response) = call.request.known(&self.state(), &server, &permissions) {
             return Ok(response);
         }
@@ -148,10 +149,7 @@ impl Registry {
                 return known.ok_or_else(|| unavailable(host, code));
             }
         };
-        let thread = match call.http.method().is_safe() {
-            true => &self.getting,
-            false => &self.proposing,
-        };
+        let thread = if call.http.method().is_safe() { &self.getting } else { &self.proposing };
         let decision = decide(host, &call, &snapshot, thread).await?;
         if decision.records.is_empty() {
             return Ok(decision.response);
@@ -278,8 +276,10 @@ async fn decide(
     snapshot: &Arc<Snapshot>,
     thread: &Arc<Semaphore>,
 ) -> Result<Decision, rest::Error> {
-    let (server, permissions) = (server(host), call.permissions(host));
-    let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
+    let server = server(host);
+    let permissions = call.permissions(host);
+    let call = Arc::clone(call);
+    let snapshot = Arc::clone(snapshot);
     blocking(thread, move || call.request.decide(&snapshot, &server, &permissions)).await
 }
 

@@ -218,9 +218,10 @@ impl Scrubber {
     }
 
     fn flow(&self) -> Flow {
-        match self.host.is_stopping() || self.directory.is_hung() || self.directory.is_offline() {
-            true => Flow::Stop,
-            false => Flow::Continue,
+        if self.host.is_stopping() || self.directory.is_hung() || self.directory.is_offline() {
+            Flow::Stop
+        } else {
+            Flow::Continue
         }
     }
 

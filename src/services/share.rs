@@ -258,7 +258,8 @@ impl Shares {
         let of_group = open.values().filter(|it| it.key.group_id == member.group_id);
         let of_group: Vec<Arc<Share>> = of_group.cloned().collect();
         drop(open);
-        let (shares, member) = (Arc::clone(self), member.clone());
+        let shares = Arc::clone(self);
+        let member = member.clone();
         task::spawn(async move {
             for share in &of_group {
                 let rules = rules(&share.config(&shares));
@@ -380,7 +381,8 @@ impl Share {
             Ok(Ok((_, None))) => Ok(None),
             Ok(Ok((state_epoch, Some(write)))) => Ok(Some(store(shares, self, state_epoch, write))),
         };
-        let (share, acknowledgements) = (Arc::clone(self), acknowledgements.to_vec());
+        let share = Arc::clone(self);
+        let acknowledgements = acknowledgements.to_vec();
         async move {
             if let Some(storing) = storing? {
                 storing.await?;
@@ -455,7 +457,8 @@ fn store(
     state_epoch: i32,
     write: Write,
 ) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
-    let (shares, share) = (Arc::clone(shares), Arc::clone(share));
+    let shares = Arc::clone(shares);
+    let share = Arc::clone(share);
     let task = task::spawn(async move {
         let request = Request::Write(
             share.key.clone(),
@@ -504,7 +507,8 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
     match ready {
         Ok(ready) => {
             share.counts.get_or_init(|| {
-                let (group_id, topic) = (&share.key.group_id, &share.partition.name().topic);
+                let group_id = &share.key.group_id;
+                let topic = &share.partition.name().topic;
                 lock(&shares.stats).of(group_id, topic, clock::steady_now())
             });
             let left = ready.records.dead_letters(&rules(&share.config(&shares)));

@@ -148,7 +148,8 @@ impl Telemetry {
             return Ok(None);
         };
         let decoded = task::spawn_blocking(move || {
-            let (_turn, began) = (turn, Instant::now());
+            let _turn = turn;
+            let began = Instant::now();
             (decode(codec, &payload, protocol::memory::scaled(DECOMPRESSED_MAX)), began.elapsed())
         });
         let Ok((outcome, time)) = decoded.await else {

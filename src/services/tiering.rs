@@ -278,9 +278,10 @@ impl Tiering {
             let mut segments = Vec::new();
             index.scan(partition, offset, |segment| {
                 segments.push(segment);
-                match segments.len() < max {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
+                if segments.len() < max {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
                 }
             })?;
             Ok(segments)
@@ -385,10 +386,7 @@ fn copied_end(
 
 /// Ends a scan of the index.
 fn stop_if(is_done: bool) -> ControlFlow<()> {
-    match is_done {
-        true => ControlFlow::Break(()),
-        false => ControlFlow::Continue(()),
-    }
+    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
 
 impl From<bucket::Error> for Error {

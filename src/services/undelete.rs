@@ -104,10 +104,7 @@ impl Undelete {
             if deletion.is_tiered() {
                 check_remote(self.tiering.as_ref(), deletion, &mut choices).await?;
             }
-            match decisions.is_partial {
-                true => Ok(choices),
-                false => complete(choices),
-            }
+            if decisions.is_partial { Ok(choices) } else { complete(choices) }
         };
         choose(&survey).await?;
 

@@ -60,11 +60,10 @@ impl Aborts {
         if !header.is_transactional() || !header.has_producer() {
             return Ok(());
         }
-        let marker = match header.is_control() {
-            true => {
-                Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |it| Marker::of(&it))?
-            }
-            false => None,
+        let marker = if header.is_control() {
+            Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |it| Marker::of(&it))?
+        } else {
+            None
         };
         let completed = self.producers.apply(header, header.base_offset, marker.as_ref(), 0);
         self.found.extend(completed.filter(|it| !it.commit).map(Aborted::from));
@@ -148,7 +147,8 @@ pub(crate) fn within(
 ) -> io::Result<Option<bool>> {
     // The bisection was right if the entries on both sides of its result are intact.
     let mut at = first_ending_at(file, from)?.saturating_sub(1);
-    let (mut bytes, mut sums) = ([0; CHUNK * ENTRY_SIZE], [0; CHUNK * CHECKSUM_SIZE]);
+    let mut bytes = [0; CHUNK * ENTRY_SIZE];
+    let mut sums = [0; CHUNK * CHECKSUM_SIZE];
     loop {
         // The checksums first, because they are written last.
         let known =
@@ -178,7 +178,8 @@ pub(crate) fn within(
 /// none.
 fn first_ending_at(file: &dyn File, offset: i64) -> io::Result<u64> {
     let mut bytes = [0; ENTRY_SIZE];
-    let (mut low, mut high) = (0, file.size()? / ENTRY_SIZE as u64);
+    let mut low = 0;
+    let mut high = file.size()? / ENTRY_SIZE as u64;
     while low < high {
         let middle = low.midpoint(high);
         let read = file.read_at(&mut bytes, middle * ENTRY_SIZE as u64)?;

@@ -481,7 +481,8 @@ impl Directory {
         if self.ignores_case && self.logs()?.iter().all(|it| it.name != name) {
             return Ok(None);
         }
-        let (dir, stray) = (self.path().join(name), State::Stray.name_of(name));
+        let dir = self.path().join(name);
+        let stray = State::Stray.name_of(name);
         match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
             renamed => {

@@ -288,7 +288,8 @@ impl Disk for RealDisk {
     #[allow(clippy::useless_conversion, reason = "macOS counts blocks in 32 bits")]
     fn space(&self, path: &Path) -> io::Result<Space> {
         let stat = nix::sys::statvfs::statvfs(path)?;
-        let (total, usable) = (stat.blocks().into(), stat.blocks_available().into());
+        let total = stat.blocks().into();
+        let usable = stat.blocks_available().into();
         Ok(Space::of_blocks(total, usable, stat.fragment_size()))
     }
 
@@ -315,7 +316,8 @@ impl Disk for RealDisk {
             return String::new();
         };
         let created = file.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-        let (created, device) = (created.unwrap_or_default().as_nanos(), file.dev());
+        let created = created.unwrap_or_default().as_nanos();
+        let device = file.dev();
         let superblock = file_system::superblock(device).unwrap_or(0);
         format!("{device} {superblock} {created}")
     }

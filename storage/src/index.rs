@@ -322,7 +322,8 @@ impl<E: Entry> Index<E> {
         }
         let file = self.handle.get(place)?;
         // Invariant: `holds` is true before `low` and false from `high` on.
-        let (mut low, mut high) = (0, written);
+        let mut low = 0;
+        let mut high = written;
         while high - low > BLOCK {
             let middle = low + (high - low) / 2;
             match self.read(place, &file, middle, 1)?.first() {

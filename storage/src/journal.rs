@@ -73,7 +73,8 @@ impl Journal {
             opened => opened.map_err(io_error("open", path))?.into(),
         };
         let size = file.size().map_err(io_error("stat", path))?;
-        let (mut end, mut durable) = (0, 0);
+        let mut end = 0;
+        let mut durable = 0;
         while let Some(frame) = Frame::read(&*file, end, size).map_err(io_error("read", path))? {
             visit(frame.place(end), frame.record().to_vec());
             durable = durable.max(frame.durable());

@@ -424,7 +424,8 @@ impl Producers {
         let producer = self.known.entry(header.producer_id).or_insert_with(Producer::unknown);
         producer.set_epoch(header.producer_epoch);
         if self.leader_epoch != header.leader_epoch {
-            (self.leader_epoch, self.leader_epoch_start) = (header.leader_epoch, base_offset);
+            self.leader_epoch = header.leader_epoch;
+            self.leader_epoch_start = base_offset;
         }
         let batch = Remembered {
             last_sequence: header.last_sequence(),
@@ -488,7 +489,8 @@ impl Producers {
     pub fn keep_only_open_transactions(&mut self) {
         self.known.retain(|_, it| it.current_txn_first_offset.is_some());
         for producer in self.known.values_mut() {
-            (producer.epoch, producer.coordinator_epoch) = (0, -1);
+            producer.epoch = 0;
+            producer.coordinator_epoch = -1;
             producer.batches.clear();
         }
     }
@@ -551,7 +553,8 @@ fn with_same_sequences(producer: &Producer, header: &Header) -> Option<Remembere
     if header.producer_epoch != producer.epoch || in_sequence(producer, header, false) {
         return None;
     }
-    let (first, last) = (header.base_sequence, header.last_sequence());
+    let first = header.base_sequence;
+    let last = header.last_sequence();
     let mut batches = producer.batches.iter().copied();
     batches.rfind(|it| it.last_sequence == last && it.first_sequence() == first)
 }
@@ -654,7 +657,8 @@ mod tests {
     /// The coordinator's log has lost its end, so it has given out the epoch again.
     #[test]
     fn another_transaction_with_the_same_epoch_and_sequence_is_no_duplicate() {
-        let (mut producers, first) = (Producers::default(), header(ID, 5, 0));
+        let mut producers = Producers::default();
+        let first = header(ID, 5, 0);
         write(&mut producers, &first);
         let origin = Origin::Transaction { standing: VerificationGuard::Open, bumps: true };
         assert!(matches!(producers.check(&first, None, origin), Ok(Verdict::Duplicate(_))));

@@ -128,7 +128,8 @@ impl<'a> Walk<'a> {
 
     /// Takes back the last batch, which is at this position, because it is damaged.
     pub(crate) fn reject(&mut self, at: u64) {
-        (self.position, self.last) = (at, None);
+        self.position = at;
+        self.last = None;
     }
 
     /// Where the next batch is, or where damage begins.

@@ -278,7 +278,8 @@ fn mend_aborted(
     may_be_compacted: bool,
     snapshots: &mut BTreeSet<i64>,
 ) -> Result<(), Error> {
-    let (index, place) = (segment.read_aborted()?, &segment.place);
+    let index = segment.read_aborted()?;
+    let place = &segment.place;
     if index.fails_checksum && may_be_compacted {
         place.suspect(segment.base_offset);
     } else if !index.is_whole() {
@@ -332,11 +333,13 @@ pub(crate) fn remove_epochs(place: &Place) -> Result<(), Error> {
 fn read_epochs(place: &Place) -> Result<Option<Epochs>, Error> {
     let path = place.path(EPOCHS);
     // One wrong digit would otherwise drop the entries that it contradicts.
-    let ascending =
-        |entries: Vec<(i32, i64)>| match entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
-            true => Ok(entries),
-            false => Err(io::ErrorKind::InvalidData.into()),
-        };
+    let ascending = |entries: Vec<(i32, i64)>| {
+        if entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
+            Ok(entries)
+        } else {
+            Err(io::ErrorKind::InvalidData.into())
+        }
+    };
     match checkpoint::read_epochs(place.disk(), &path).and_then(ascending) {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
             // Apache Kafka leaves it empty until the log has a record.

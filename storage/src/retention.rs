@@ -214,7 +214,8 @@ mod tests {
     #[test]
     fn what_one_rule_has_deleted_is_no_surplus_for_the_next() {
         let mut segments = hourly(2);
-        (segments[0].size, segments[1].size) = (1_000_000, 300_000);
+        segments[0].size = 1_000_000;
+        segments[1].size = 300_000;
         let keep = 900_000;
         let by_age = config(HOUR + HOUR / 2, keep);
         assert_eq!(count(&segments, 0, 20, &by_age, NOW), 1);

@@ -162,11 +162,13 @@ impl Segment {
     /// [`Error::Corrupt`] if there is damage where the batch should be. Damage before it is passed over.
     pub(crate) fn locate(&self, offset: i64, end: u64) -> Result<Option<Located>, Error> {
         let mut walk = self.walk_to(offset, end)?;
-        let (mut found, mut before) = (walk.next(), None);
+        let mut found = walk.next();
+        let mut before = None;
         loop {
             let damage = match found {
                 Ok(Some((at, header))) if header.last_offset() < offset => {
-                    (found, before) = (walk.next(), Some((at, header.size)));
+                    found = walk.next();
+                    before = Some((at, header.size));
                     continue;
                 }
                 Ok(batch) => {
@@ -181,7 +183,8 @@ impl Segment {
                     let Some((position, header)) = batch else {
                         return Ok(None);
                     };
-                    let (size, floor) = (header.size, walk.floor());
+                    let size = header.size;
+                    let floor = walk.floor();
                     let is_dense = header.base_offset == floor
                         && header.last_offset_delta < header.record_count;
                     if is_dense || !walk.is_misplaced()? {
@@ -196,7 +199,8 @@ impl Segment {
                 Err(err) => return Err(err),
             };
             let damage = self.suspect(damage);
-            (found, before) = (walk.next(), None);
+            found = walk.next();
+            before = None;
             let goes_on = matches!(&found, Ok(Some((_, next))) if next.base_offset <= offset);
             if !goes_on {
                 return Err(damage);
@@ -438,10 +442,8 @@ impl Segment {
         })?;
         let Some(entry) = entry else { return Ok(None) };
         // A damaged entry could hide aborted transactions.
-        let (at, bound) = (
-            u64::try_from(entry.position).unwrap_or(0),
-            self.base_offset + i64::from(entry.relative_offset),
-        );
+        let at = u64::try_from(entry.position).unwrap_or(0);
+        let bound = self.base_offset + i64::from(entry.relative_offset);
         let header = Walk::new(self, at, self.size(), 0)?.header_at(at)?;
         Ok(header.filter(|it| end <= at && it.last_offset() <= bound).map(|_| bound))
     }

@@ -197,7 +197,8 @@ mod tests {
 
     #[test]
     fn the_oldest_writes_are_evicted_and_the_size_stays_bounded() {
-        let (cache, mut log) = (TailCache::default(), Written::default());
+        let cache = TailCache::default();
+        let mut log = Written::default();
         let kept = RING_SIZE / WRITE_MAX;
         for _ in 0..=kept {
             log.write(&cache, WRITE_MAX, 0);

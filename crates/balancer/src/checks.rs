@@ -21,9 +21,10 @@ pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), Strin
     let Some(unknown) = items(value).find(|it| !known.contains(it)) else {
         return Ok(());
     };
-    let racks = match known.is_empty() {
-        true => "No broker has broker.rack".to_owned(),
-        false => format!("The racks are: {}", Vec::from_iter(known).join(", ")),
+    let racks = if known.is_empty() {
+        "No broker has broker.rack".to_owned()
+    } else {
+        format!("The racks are: {}", Vec::from_iter(known).join(", "))
     };
     Err(format!(
         "Invalid value for configuration {LEADER_RACKS}: no broker is in the rack '{unknown}'. {racks}."
@@ -114,10 +115,7 @@ pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Re
             .sentences(|goal, cause| goal == Goal::Factor(factor) && cause != Cause::Reassigned),
         _ => Vec::new(),
     };
-    match sentences.is_empty() {
-        true => Ok(()),
-        false => Err(sentences.join(" ")),
-    }
+    if sentences.is_empty() { Ok(()) } else { Err(sentences.join(" ")) }
 }
 
 /// Whether the broker was decommissioned to the end, and no partition has come back with a replica there.

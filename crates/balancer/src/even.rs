@@ -89,7 +89,8 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
         replicas.contains(&from) && !replicas.contains(&to) && field.may_move(model, *at)
     };
     let candidates = Vec::from_iter((0..model.partitions.len()).filter(is_candidate));
-    let (source, target) = (&model.brokers[from], &model.brokers[to]);
+    let source = &model.brokers[from];
+    let target = &model.brokers[to];
     let why = if candidates.is_empty() {
         "the partitions that could move are excluded, not in sync, or were moved a short while ago"
             .to_owned()
@@ -199,7 +200,8 @@ impl Field {
 
     /// Evens out one measure until no two brokers differ by more than `gap`.
     fn level(&self, model: &mut Model<'_>, measure: &Measure, gap: f64) {
-        let (kind, role) = (measure.kind, measure.kind.role());
+        let kind = measure.kind;
+        let role = measure.kind.role();
         let guards =
             self.of_replicas.iter().take_while(|it| role == Role::Replica && it.kind != kind);
         let guards: Vec<&Measure> = guards.collect();
@@ -333,7 +335,8 @@ impl Field {
     }
 
     fn may_move(&self, model: &Model<'_>, at: usize) -> bool {
-        let (partition, topic) = (&model.partitions[at], model.topic_of(at));
+        let partition = &model.partitions[at];
+        let topic = model.topic_of(at);
         (self.scope != Scope::NewReplicas || topic.factor.is_some())
             && !topic.is_excluded
             && !partition.is_resting

@@ -107,7 +107,8 @@ impl Report {
 
     /// Sentences on the stray logs. `id` is the broker's.
     pub(crate) fn describe_strays(&self, id: i32) -> impl Iterator<Item = String> {
-        let (count, size) = (self.unnamed_strays.0, format_size(self.unnamed_strays.1));
+        let count = self.unnamed_strays.0;
+        let size = format_size(self.unnamed_strays.1);
         let unnamed = (0 < count).then(|| {
             format!("Broker {id} keeps {count} more stray log(s) of {size}, which its log names.")
         });

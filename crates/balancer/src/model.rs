@@ -160,7 +160,8 @@ impl Model<'_> {
         broker: usize,
         used_bytes_max: fn(u64, &Settings) -> u64,
     ) -> bool {
-        let (partition, target) = (&self.partitions[partition], &self.brokers[broker]);
+        let partition = &self.partitions[partition];
+        let target = &self.brokers[broker];
         target.is_target()
             && !partition.replicas.contains(&broker)
             && Some(partition.size_bytes) <= target.space.replica_bytes_max
@@ -194,7 +195,8 @@ impl Model<'_> {
     /// Plans a move to these replicas. They are sorted by `sordini.leader.racks`, so that elections follow it.
     pub(crate) fn assign(&mut self, at: usize, mut replicas: Vec<usize>, reason: Reason) {
         replicas.sort_by_key(|it| self.rank(at, *it));
-        let (partition, topic) = (&self.partitions[at], self.topic_of(at));
+        let partition = &self.partitions[at];
+        let topic = self.topic_of(at);
         let ids = |replicas: &[usize]| replicas.iter().map(|it| self.brokers[*it].id).collect();
         let is_copy = replicas.iter().any(|it| !partition.replicas.contains(it));
         self.moves.push(Move {

@@ -59,9 +59,10 @@ pub(crate) fn plan(
         repair::pin_leaders(model, heals);
         if pass == 0 && balancing == Balancing::IfDue && awaited.is_none() {
             outcome.uneven = even::uneven(model);
-            outcome.balanced = match even::has_broker_to_fill(model) {
-                true => Some(Kind::Bytes),
-                false => outcome.uneven.iter().copied().find(|it| has_lasted(*it)),
+            outcome.balanced = if even::has_broker_to_fill(model) {
+                Some(Kind::Bytes)
+            } else {
+                outcome.uneven.iter().copied().find(|it| has_lasted(*it))
             };
         }
         match (awaited, outcome.balanced) {

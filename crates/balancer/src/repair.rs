@@ -91,12 +91,13 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
         }
         let goal = Goal::Replace(broker.id);
         for at in replicas_on(model, from) {
-            let target = match are_too_many {
-                true => Err(Cause::TooManyDead),
-                false => best_target(model, at, Some(from), limit_bytes, |_| true).map_or_else(
+            let target = if are_too_many {
+                Err(Cause::TooManyDead)
+            } else {
+                best_target(model, at, Some(from), limit_bytes, |_| true).map_or_else(
                     || target_in_best_rack(model, at, Some(from)),
                     |to| check_idle(model, at).map(|()| to),
-                ),
+                )
             };
             match target {
                 Ok(to) => model.copy(at, Some(from), to, Reason::DeadBroker),
@@ -189,7 +190,8 @@ pub(crate) fn relieve_disks(model: &mut Model<'_>) {
 /// Sorts the replicas of each partition by `sordini.leader.racks`. With `may_copy`, a partition without a replica in the first rack gets one.
 pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
     for at in 0..model.partitions.len() {
-        let (partition, topic) = (&model.partitions[at], model.topic_of(at));
+        let partition = &model.partitions[at];
+        let topic = model.topic_of(at);
         if topic.leader_racks.is_empty()
             || !partition.info.has_leader()
             || partition.info.is_reassigning()
@@ -197,9 +199,10 @@ pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
             continue;
         }
         if 0 < model.best_rank(at, None) {
-            match may_copy && !topic.is_excluded {
-                true => copy_to_leader_rack(model, at),
-                false => model.block(Goal::LeaderRacks, Cause::NoReplicaInRack, at),
+            if may_copy && !topic.is_excluded {
+                copy_to_leader_rack(model, at)
+            } else {
+                model.block(Goal::LeaderRacks, Cause::NoReplicaInRack, at)
             }
         }
         let replicas = &model.partitions[at].replicas;
@@ -284,7 +287,8 @@ fn best_target(
     used_bytes_max: fn(u64, &Settings) -> u64,
     is_allowed: impl Fn(usize) -> bool,
 ) -> Option<usize> {
-    let (topic, size_bytes) = (model.topic_of(at), model.partitions[at].size_bytes);
+    let topic = model.topic_of(at);
+    let size_bytes = model.partitions[at].size_bytes;
     let best_rank = model.best_rank(at, from);
     let fitting = (0..model.brokers.len())
         .filter(|to| model.fits(at, *to, used_bytes_max) && is_allowed(*to));

@@ -65,13 +65,16 @@ pub(crate) fn startable(
             slots.reloading.insert(&topic.name);
         }
     }
-    let (mut started, mut seen, mut has_passed_over) = (Vec::new(), HashSet::new(), false);
+    let mut started = Vec::new();
+    let mut seen = HashSet::new();
+    let mut has_passed_over = false;
     for planned in &model.moves {
         let is_first = seen.insert(planned.key());
         let is_next = !has_passed_over || !planned.reason.evens_out();
-        match is_first && is_next && slots.take(model, image, planned).is_some() {
-            true => started.push(planned.clone()),
-            false => has_passed_over = true,
+        if is_first && is_next && slots.take(model, image, planned).is_some() {
+            started.push(planned.clone())
+        } else {
+            has_passed_over = true
         }
     }
     started

@@ -24,7 +24,8 @@ impl Sizes {
     pub(crate) fn expire(&mut self, now: i64) {
         let age_ms = now.saturating_sub(self.since);
         if HALF_MS <= age_ms {
-            (self.older, self.since) = (std::mem::take(&mut self.newer), now);
+            self.older = std::mem::take(&mut self.newer);
+            self.since = now;
         }
         if 2 * HALF_MS <= age_ms {
             self.older.clear();

@@ -209,10 +209,7 @@ impl Consumer {
     async fn take_all(&mut self) -> Result<(), Error> {
         let known = self.fetcher.positions();
         // All records in a partition that has appeared meanwhile are new.
-        let start = match known.is_empty() {
-            true => self.config.start,
-            false => EARLIEST,
-        };
+        let start = if known.is_empty() { self.config.start } else { EARLIEST };
         let is_wanted = |partition: &Partition| match &self.subscription {
             Subscription::Partition(only) => partition == only,
             Subscription::Topic(_) | Subscription::Matching(_) => true,

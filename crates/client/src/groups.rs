@@ -157,9 +157,12 @@ impl Client {
         for broker in self.brokers().await?.into_keys() {
             let version = self.peer(broker).await?.version::<ListGroupsRequest>(5)?;
             // If the broker does not support a filter, the client applies it to the groups in the response.
-            let filter = |since: i16, texts: &[String]| match since <= version {
-                true => texts.iter().map(|text| text.clone().into()).collect(),
-                false => Vec::new(),
+            let filter = |since: i16, texts: &[String]| {
+                if since <= version {
+                    texts.iter().map(|text| text.clone().into()).collect()
+                } else {
+                    Vec::new()
+                }
             };
             let request = ListGroupsRequest::default()
                 .with_states_filter(filter(4, states))
@@ -220,11 +223,12 @@ impl Client {
         let coordinator = self.coordinator(id).await?;
         let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS)?;
         let group = GroupId(id.to_owned().into());
-        let request = match version < GROUPED {
-            true => OffsetFetchRequest::default().with_group_id(group).with_topics(None),
-            false => OffsetFetchRequest::default().with_groups(vec![
+        let request = if version < GROUPED {
+            OffsetFetchRequest::default().with_group_id(group).with_topics(None)
+        } else {
+            OffsetFetchRequest::default().with_groups(vec![
                 OffsetFetchRequestGroup::default().with_group_id(group).with_topics(None),
-            ]),
+            ])
         };
         let response = self
             .in_group(id, OFFSETS, &request, |response| {

@@ -325,9 +325,10 @@ impl Client {
 
     /// Very old brokers know no id.
     pub async fn cluster_id(&mut self) -> Result<Option<StrBytes>, Error> {
-        Ok(match self.uses_controllers {
-            true => Some(self.describe_controllers().await?.cluster_id),
-            false => self.metadata(Some(&[])).await?.cluster_id,
+        Ok(if self.uses_controllers {
+            Some(self.describe_controllers().await?.cluster_id)
+        } else {
+            self.metadata(Some(&[])).await?.cluster_id
         })
     }
 

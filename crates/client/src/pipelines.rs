@@ -140,9 +140,10 @@ impl<R: Throttled, T> Pipelines<R, T> {
                     return Poll::Ready(Event::Completed { node, state, response });
                 }
                 Poll::Ready(Some(Err(Failure::Connect(source)))) => {
-                    match self.reached.contains(&node) {
-                        true => Error::Unreachable { node, source },
-                        false => Error::Advertised { node, source },
+                    if self.reached.contains(&node) {
+                        Error::Unreachable { node, source }
+                    } else {
+                        Error::Advertised { node, source }
                     }
                 }
                 Poll::Ready(Some(Err(Failure::Broken(err)))) => err.into(),

@@ -115,9 +115,10 @@ impl<N: Default> Producer<N> {
         let lookups = Lookups::start(client.fork(), topic, &leaders, config.metadata_max_age);
         let request_timeout_ms = client.timeout_ms();
         let template = client.fork();
-        let coordinator = match config.is_idempotent {
-            true => Some(Coordinator::init(client, &config).await?),
-            false => None,
+        let coordinator = if config.is_idempotent {
+            Some(Coordinator::init(client, &config).await?)
+        } else {
+            None
         };
         let adds_partitions = coordinator.as_ref().is_some_and(|it| it.adds_partitions());
         let version = PRODUCE - i16::from(adds_partitions);
@@ -215,7 +216,8 @@ impl<N: Default> Producer<N> {
     /// The metrics of Kafka's group `producer-metrics` that this producer has, sorted.
     pub fn metrics(&self) -> Vec<Metric> {
         let of = &self.accumulator.statistics;
-        let (latency, throttle) = (&self.pipelines.latency_ms, &self.pipelines.throttle_time_ms);
+        let latency = &self.pipelines.latency_ms;
+        let throttle = &self.pipelines.throttle_time_ms;
         vec![
             ("batch-size-avg", of.batch_size.average()),
             ("batch-size-max", of.batch_size.max()),
@@ -331,15 +333,13 @@ impl Lookups {
     fn start(mut client: Client, topic: &str, known: &Leaders, max_age: Duration) -> Self {
         let wanted = Arc::new(Notify::new());
         let (sender, found) = mpsc::channel(1);
-        let (topic, notified) = (topic.to_owned(), Arc::clone(&wanted));
+        let topic = topic.to_owned();
+        let notified = Arc::clone(&wanted);
         let mut is_complete = !known.nodes.contains(&NO_LEADER);
         let mut task = JoinSet::new();
         task.spawn(async move {
             loop {
-                let interval = match is_complete {
-                    true => max_age,
-                    false => max_age.min(LEADERLESS_INTERVAL),
-                };
+                let interval = if is_complete { max_age } else { max_age.min(LEADERLESS_INTERVAL) };
                 let _ = tokio::time::timeout(interval, notified.notified()).await;
                 // After a failed lookup the producer keeps its leaders. Its batches report the error if it lasts.
                 is_complete = false;
@@ -415,8 +415,9 @@ async fn look_up(client: &mut Client, topic: &str) -> Result<Leaders, Error> {
             *node = partition.leader_id.0;
         }
     }
-    match nodes.iter().all(|node| *node == NO_LEADER) {
-        true => Err(leaderless().into()),
-        false => Ok(Leaders { nodes, addresses }),
+    if nodes.iter().all(|node| *node == NO_LEADER) {
+        Err(leaderless().into())
+    } else {
+        Ok(Leaders { nodes, addresses })
     }
 }

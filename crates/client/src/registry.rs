@@ -220,7 +220,8 @@ impl Registry {
         let body = body.map(|body| Bytes::from(body.to_string()));
         let deadline = Instant::now() + self.api_timeout;
         loop {
-            let (mut reasons, mut is_transient) = (Vec::new(), false);
+            let mut reasons = Vec::new();
+            let mut is_transient = false;
             for _ in 0..self.servers.len() {
                 let server = &self.servers[0];
                 let exchange = exchange(server, method.clone(), path, body.clone());
@@ -324,7 +325,8 @@ async fn exchange(
         request = request.header(header::CONTENT_TYPE, json);
     }
     let request = request.body(body.unwrap_or_default());
-    let (tls, request) = (server.tls.clone(), request.map_err(|err| err.to_string())?);
+    let tls = server.tls.clone();
+    let request = request.map_err(|err| err.to_string())?;
     server.url.exchange(tls, request, RESPONSE_SIZE_MAX).await
 }
 

@@ -298,9 +298,10 @@ mod tests {
         assert_eq!(login(&[scram, pair[0]]), Ok(None));
         // Kafka's default is Kerberos.
         let by_default = login(&[protocol]);
-        match gssapi::IS_PRESENT {
-            true => assert_eq!(by_default, Ok(Some("GSSAPI of the ticket cache".to_owned()))),
-            false => assert!(by_default.expect_err("no library").contains("GSSAPI")),
+        if gssapi::IS_PRESENT {
+            assert_eq!(by_default, Ok(Some("GSSAPI of the ticket cache".to_owned())))
+        } else {
+            assert!(by_default.expect_err("no library").contains("GSSAPI"))
         }
         let unfinished = format!("{module} password=geheim");
         for (lines, why) in [

@@ -203,10 +203,7 @@ impl Client {
             ErrorCode::UnknownTopicOrPartition => false,
             code => code.is_retriable(),
         };
-        match is_retriable && self.pause().await {
-            true => Ok(()),
-            false => Err(refusal),
-        }
+        if is_retriable && self.pause().await { Ok(()) } else { Err(refusal) }
     }
 }
 

@@ -60,7 +60,8 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         before: &'a Self,
         is_same: impl Fn(&V, &V) -> bool,
     ) -> impl Iterator<Item = Difference<'a, K, V>> {
-        let (mut old, mut new) = (Cursor::new(before), Cursor::new(self));
+        let mut old = Cursor::new(before);
+        let mut new = Cursor::new(self);
         let unshared = std::iter::from_fn(move || next_unshared(&mut old, &mut new));
         unshared.filter(move |(_, old, new)| !old.zip(*new).is_some_and(|(a, b)| is_same(a, b)))
     }
@@ -198,11 +199,14 @@ mod tests {
     #[test]
     fn copies_and_their_changes_are_those_of_a_btree_map() {
         let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
-        let (mut map, mut model) = (Map::default(), BTreeMap::new());
+        let mut map = Map::default();
+        let mut model = BTreeMap::new();
         for round in 0..200 {
-            let (before, model_before) = (map.clone(), model.clone());
+            let before = map.clone();
+            let model_before = model.clone();
             for _ in 0..rng.random_range(0..100) {
-                let (key, value) = (rng.random_range(0..1000), rng.random_range(0..3));
+                let key = rng.random_range(0..1000);
+                let value = rng.random_range(0..3);
                 // The map grows and shrinks in turn.
                 if rng.random_range(0..10) < 1 + 8 * (round / 50 % 2) {
                     assert_eq!(map.remove(&key), model.remove(&key));

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn the_rate_stays_near_the_limit() {
         let mut throttle = Throttle::new(1000, 11);
-        let (mut now, mut sum) = (0, 0);
+        let mut now = 0;
+        let mut sum = 0;
         while now < 60_000 {
             sum += 700;
             now = throttle.record(700, 1000, now).unwrap_or(now + 1);

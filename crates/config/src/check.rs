@@ -98,7 +98,8 @@ impl Config {
             settings.retain(|name, _| !JUDGED_BY_THE_BROKER.contains(&name.as_str()));
             settings
         };
-        let (proposed, existing) = (&judged(proposed), &judged(existing));
+        let proposed = &judged(proposed);
+        let existing = &judged(existing);
         let (_, ignored) = self.following(&self.settings.cluster, existing);
         let proposed = &without(Layer::ThisBroker, &ignored, proposed, existing);
         check_update(proposed)?;
@@ -137,7 +138,8 @@ impl Config {
                 continue;
             };
             let bound = |infix| self.limit(&format!("group.{}", name.replacen('.', infix, 1)));
-            let (min, max) = (bound(".min."), bound(".max."));
+            let min = bound(".min.");
+            let max = bound(".max.");
             if !(min..=max).contains(&value) {
                 return invalid(format!("{name} must be in the range {min} to {max} inclusive."));
             }
@@ -206,7 +208,8 @@ impl Config {
     /// time, and a limit on connections must not lock out every client. The limits of tiered topics must fit each other.
     fn check_change(&self, changed: &Config) -> Result<(), Refused> {
         for name in THREAD_POOLS {
-            let (old, new) = (self.limit(name), changed.limit(name));
+            let old = self.limit(name);
+            let new = changed.limit(name);
             let why = if new < old / 2 {
                 format!("value should be at least half the current value {old}")
             } else if old * 2 < new {
@@ -219,7 +222,8 @@ impl Config {
             ));
         }
         for name in ["max.connections", "max.connection.creation.rate"] {
-            let (old, new) = (self.limit(name), changed.limit(name));
+            let old = self.limit(name);
+            let new = changed.limit(name);
             if new != old && new == 0 {
                 return dynamic(&format!("Invalid {name} {new}"));
             }

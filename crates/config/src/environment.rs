@@ -165,10 +165,7 @@ fn unescaped(value: &str) -> String {
     let mut lines = value.split("\\\n");
     let first = lines.next();
     let joined: String = first.into_iter().chain(lines.map(str::trim_start)).collect();
-    match joined.contains("-----BEGIN ") {
-        true => joined.replace("\\n", "\n"),
-        false => joined,
-    }
+    if joined.contains("-----BEGIN ") { joined.replace("\\n", "\n") } else { joined }
 }
 
 /// The property this variable sets, if it is one that sets a property.

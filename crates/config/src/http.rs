@@ -35,7 +35,8 @@ impl HttpListener {
         keys: &Keys,
         listeners: Listeners<'_>,
     ) -> Option<Self> {
-        let (named, hosts) = (read.text(keys.security_listener), read.list(keys.hosts));
+        let named = read.text(keys.security_listener);
+        let hosts = read.list(keys.hosts);
         let address = read.text(keys.listener).parse().ok()?;
         if (hosts.iter()).any(|it| it != "*" && it.contains([':', '/', '*'])) {
             let why = "it takes host names without a scheme, a port or a wildcard, or * alone. IP addresses need no entry";

@@ -71,9 +71,12 @@ fn parse(options: &str) -> Vec<(String, String)> {
         }
     }
     // Several options within quotes.
-    let words = words.iter().flat_map(|word| match word.contains(" -D") {
-        true => word.split_whitespace().collect::<Vec<_>>(),
-        false => vec![word.as_str()],
+    let words = words.iter().flat_map(|word| {
+        if word.contains(" -D") {
+            word.split_whitespace().collect::<Vec<_>>()
+        } else {
+            vec![word.as_str()]
+        }
     });
     let properties = words.filter_map(|word| word.strip_prefix("-D")?.split_once('='));
     properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()

@@ -612,8 +612,8 @@ fn logins(
 ) -> (Option<Login>, Option<Login>) {
     let roles = read.list("process.roles");
     let is_alone = is_alone(read);
-    let (broker, controller) =
-        ("sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol");
+    let broker = "sasl.mechanism.inter.broker.protocol";
+    let controller = "sasl.mechanism.controller.protocol";
     let name = &network.inter_broker_listener_name;
     // A node that is only a controller just probes whether brokers are reachable, and needs no credentials for that.
     let is_needed = !is_alone && roles != ["controller"];

@@ -35,7 +35,8 @@ pub(super) fn shrink_defaults(
 /// A budget that Apache Kafka takes for "no limit", or refuses.
 pub(super) fn warning_of_budget(settings: &Settings, config: &Config) -> Option<String> {
     const KEY: &str = "queued.max.request.bytes";
-    let (origin, request_max) = (settings.origin(KEY)?, config.socket_request_max_bytes);
+    let origin = settings.origin(KEY)?;
+    let request_max = config.socket_request_max_bytes;
     match config.queued_max_request_bytes() {
         None => Some(format!(
             "{KEY} ({origin}) is not positive, which limits requests to a quarter of the memory and at most 1 GiB. Remove the key \

@@ -50,10 +50,7 @@ pub(super) fn resolve(
         });
         setting.value = resolved.into_owned();
     }
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(Error::Invalid(problems)),
-    }
+    if problems.is_empty() { Ok(()) } else { Err(Error::Invalid(problems)) }
 }
 
 pub(super) fn refuse_dynamic(read: &mut Reader<'_>) {
@@ -78,7 +75,8 @@ fn look_up(
     settings: &BTreeMap<String, Setting>,
     environment: &[(String, String)],
 ) -> Result<String, String> {
-    let (provider, key) = (&reference["provider"], &reference["key"]);
+    let provider = &reference["provider"];
+    let key = &reference["key"];
     let path = Path::new(reference.name("path").map_or("", |it| it.as_str()));
     let setting = |name: &str| {
         let setting = settings.get(&format!("{PROVIDERS}.{provider}.{name}"))?;
@@ -109,9 +107,10 @@ fn check_path(path: &Path, allowed: Option<&str>) -> Result<(), String> {
     };
     let path = fs::canonicalize(path).map_err(|err| err.to_string())?;
     let mut allowed = key::split(allowed).into_iter().flat_map(fs::canonicalize);
-    match allowed.any(|allowed| path.starts_with(allowed)) {
-        true => Ok(()),
-        false => Err("the file is outside of the provider's allowed.paths".to_owned()),
+    if allowed.any(|allowed| path.starts_with(allowed)) {
+        Ok(())
+    } else {
+        Err("the file is outside of the provider's allowed.paths".to_owned())
     }
 }
 

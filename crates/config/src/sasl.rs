@@ -194,9 +194,10 @@ pub(super) fn login(
     let is_optional = !is_needed
         && mechanism == Mechanism::OAuthBearer
         && oauthbearer::wants_signed(read, listener) == Some(true);
-    let entry = match is_optional {
-        true => parsed_entry(read, settings, listener, mechanism).unwrap_or_default(),
-        false => entry(read, settings, listener, mechanism),
+    let entry = if is_optional {
+        parsed_entry(read, settings, listener, mechanism).unwrap_or_default()
+    } else {
+        entry(read, settings, listener, mechanism)
     };
     let login = match (&entry, mechanism) {
         (Some(entry), Mechanism::Gssapi) => {

@@ -170,7 +170,8 @@ fn javas_revocation_options_cause_a_warning_until_each_listener_has_lists() {
         ("KAFKA_JMX_OPTS", "com.sun.security.enableCRLDP"),
         ("JAVA_TOOL_OPTIONS", "ocsp.enable"),
     ] {
-        let (on, off) = (format!("-Xmx1g -D{name}=TRUE"), format!("-D{name}=false"));
+        let on = format!("-Xmx1g -D{name}=TRUE");
+        let off = format!("-D{name}=false");
         let warned = warnings(variable, &on, "").concat();
         assert!(warned.contains(&format!("{name} in {variable}")), "{warned}");
         assert_eq!(warnings(variable, &off, ""), [""; 0]);
@@ -446,9 +447,10 @@ fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
     let error = refused(&[&format!("sasl.jaas.config={PLAIN} user_a=\"geheim\";")]);
     assert!(error.contains(&format!("{key} must say who may log in")), "{error}");
     let error = refused(&["sasl.enabled.mechanisms=GSSAPI"]);
-    let why = match security::sasl::gssapi::IS_PRESENT {
-        true => "gssapi.sasl.jaas.config must say who may log in by GSSAPI",
-        false => "built without it. The container image has it",
+    let why = if security::sasl::gssapi::IS_PRESENT {
+        "gssapi.sasl.jaas.config must say who may log in by GSSAPI"
+    } else {
+        "built without it. The container image has it"
     };
     assert!(error.contains(why), "{error}");
     let good = with_login(&[&format!("{key}={PLAIN} user_a=\"geheim\";")], &[]);

@@ -75,10 +75,7 @@ pub(super) enum Build {
 }
 
 impl Build {
-    pub(super) const THIS: Build = match tiered::IS_BUILT {
-        true => Build::Tiered,
-        false => Build::Plain,
-    };
+    pub(super) const THIS: Build = if tiered::IS_BUILT { Build::Tiered } else { Build::Plain };
 }
 
 impl TieringConfig {
@@ -192,7 +189,8 @@ fn text<'a>(settings: &'a Settings, name: &str) -> &'a str {
 }
 
 fn bucket(read: &mut Reader<'_>) -> Option<bucket::Settings> {
-    let (settings, prefix) = (read.settings(), read.text(STORAGE_PREFIX));
+    let settings = read.settings();
+    let prefix = read.text(STORAGE_PREFIX);
     let mut keys = BTreeMap::new();
     for (name, setting) in &settings.fixed {
         if let Some(key) = bucket_key(settings, name) {

@@ -44,9 +44,10 @@ fn respond(request: &HeaderMap, content_type: &str, content: &'static str) -> Re
     ];
     // A proxy that compresses puts `W/` before the tag.
     let cached = request.get(header::IF_NONE_MATCH);
-    match cached.is_some_and(|tags| tags.to_str().is_ok_and(|tags| tags.contains(&etag))) {
-        true => (StatusCode::NOT_MODIFIED, headers).into_response(),
-        false => (headers, content).into_response(),
+    if cached.is_some_and(|tags| tags.to_str().is_ok_and(|tags| tags.contains(&etag))) {
+        (StatusCode::NOT_MODIFIED, headers).into_response()
+    } else {
+        (headers, content).into_response()
     }
 }
 

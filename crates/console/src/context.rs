@@ -147,8 +147,9 @@ impl Cx {
     /// Like [`Self::client`], with another timeout.
     pub(crate) fn client_within(&self, timeout: Duration) -> Client {
         let mut settings = Settings::new(CLIENT_ID);
-        (settings.api_timeout, settings.request_timeout, settings.connect_timeout) =
-            (timeout, timeout, timeout);
+        settings.api_timeout = timeout;
+        settings.request_timeout = timeout;
+        settings.connect_timeout = timeout;
         Client::relayed(self.relay(), settings)
     }
 
@@ -175,13 +176,13 @@ impl Cx {
 
     /// Queries all brokers at once. No page waits for a fenced one.
     pub(crate) async fn query_all<Q: Query>(&self, query: &Q) -> Gathered<Q::Report> {
-        let (image, own_id) = (self.image(), self.config().node_id);
+        let image = self.image();
+        let own_id = self.config().node_id;
         let queries = image.brokers.iter().map(|(&id, broker)| async move {
-            match broker.fenced && id != own_id {
-                true => {
-                    (id, Err(Refusal::Failed(format!("Node {id} does not respond: it is fenced."))))
-                }
-                false => (id, self.query(id, query).await),
+            if broker.fenced && id != own_id {
+                (id, Err(Refusal::Failed(format!("Node {id} does not respond: it is fenced."))))
+            } else {
+                (id, self.query(id, query).await)
             }
         });
         let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
@@ -254,7 +255,8 @@ impl Params {
 impl Relay for UsersRelay {
     fn call<'a>(&'a self, address: &'a str, request: Bytes) -> relay::Response<'a> {
         Box::pin(async move {
-            let (node, image) = (&*self.node, self.node.image());
+            let node = &*self.node;
+            let image = self.node.image();
             let mut ids = image.brokers.keys().copied();
             let broker = match address {
                 "" => Some(node.config().node_id),

@@ -114,7 +114,8 @@ async fn log_out(State(console): State<Arc<Console>>, headers: HeaderMap) -> imp
 }
 
 fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&str>) -> Response {
-    let (config, listener) = (console.node.config(), &console.node.listener().security.name);
+    let config = console.node.config();
+    let listener = &console.node.listener().security.name;
     let sasl = config.sasl.get(listener).into_iter();
     let mechanisms = sasl.flat_map(|sasl| sasl.mechanisms.keys());
     let offers = |is_it: fn(&Mechanism) -> bool| mechanisms.clone().any(is_it);
@@ -146,10 +147,7 @@ fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&s
 fn next(params: &Params) -> &str {
     let next = params.get("next");
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-    match is_plain && next.starts_with('/') && !next.starts_with("//") {
-        true => next,
-        false => "/",
-    }
+    if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }
 
 impl Console {

@@ -69,7 +69,8 @@ mod tests {
         let slots = Slots::new(2);
         let take =
             |principal: &Principal, host: u8| slots.try_acquire(principal, [10, 0, 0, host].into());
-        let (alice, anonymous) = (Principal::user("alice"), Principal::anonymous());
+        let alice = Principal::user("alice");
+        let anonymous = Principal::anonymous();
         let first = take(&alice, 1);
         assert!(first.is_some() && take(&alice, 2).is_none());
         let second = take(&anonymous, 1);

@@ -208,9 +208,12 @@ impl Controller {
     #[doc(hidden)]
     pub fn confirmed(&self) -> Option<Duration> {
         let voters = &self.shared.voters;
-        let age = |id| match id == self.shared.node_id {
-            true => Some(Duration::ZERO),
-            false => voters.peers.progress(id).acknowledged_at.map(|at| at.elapsed()),
+        let age = |id| {
+            if id == self.shared.node_id {
+                Some(Duration::ZERO)
+            } else {
+                voters.peers.progress(id).acknowledged_at.map(|at| at.elapsed())
+            }
         };
         let ages: BTreeMap<i32, Duration> =
             voters.ids().filter_map(|id| Some((id, age(id)?))).collect();
@@ -241,10 +244,11 @@ impl Controller {
 
     /// Tracks the location of the active controller.
     pub fn active_controller(&self) -> ActiveController {
-        let (mut leader, mut active) = (self.leader(), self.active());
+        let mut leader = self.leader();
+        let mut active = self.active();
         let voters = self.shared.voters.clone();
-        let (mut observed, mut voter_sets) =
-            (voters.observer.watch_leader(), voters.membership.watch());
+        let mut observed = voters.observer.watch_leader();
+        let mut voter_sets = voters.membership.watch();
         let (locations, known) = watch::channel(None);
         task::spawn(async move {
             loop {

@@ -145,10 +145,7 @@ impl Group {
 
     /// May the group be deleted?
     fn check_delete(&self) -> Result<(), ErrorCode> {
-        match self.is_empty() {
-            true => Ok(()),
-            false => Err(ErrorCode::NonEmptyGroup),
-        }
+        if self.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
     /// May offsets of the group be deleted, of topics its members do not read?

@@ -230,9 +230,10 @@ fn check(key: &Key, image: &ClusterImage) -> Result<(), ErrorCode> {
         return Err(ErrorCode::InvalidRequest);
     }
     let topic = image.topic_by_id(key.topic_id);
-    match topic.is_some_and(|topic| topic.partitions.contains_key(&key.partition)) {
-        true => Ok(()),
-        false => Err(ErrorCode::UnknownTopicOrPartition),
+    if topic.is_some_and(|topic| topic.partitions.contains_key(&key.partition)) {
+        Ok(())
+    } else {
+        Err(ErrorCode::UnknownTopicOrPartition)
     }
 }
 
@@ -286,13 +287,12 @@ fn write(
         return Err(ErrorCode::FencedStateEpoch);
     }
     let update = known.written(write);
-    let record = match known.update_count() < updates_max {
-        true => ShareRecord::ShareUpdate { key: key.to_record(), value: Some(update) },
-        false => {
-            let mut after = known.clone();
-            after.update(update);
-            snapshot(key, after.snapshot(now))
-        }
+    let record = if known.update_count() < updates_max {
+        ShareRecord::ShareUpdate { key: key.to_record(), value: Some(update) }
+    } else {
+        let mut after = known.clone();
+        after.update(update);
+        snapshot(key, after.snapshot(now))
     };
     Ok((vec![record], Response::Done))
 }

@@ -121,9 +121,12 @@ impl Machine for TransactionCoordinator {
             }
             Request::End { transactional_id, producer, commit, bumps, new_id } => self
                 .find(&transactional_id)
-                .and_then(|known| match bumps {
-                    true => known.end_and_bump(producer, commit, new_id, env.now),
-                    false => known.end(producer, commit, env.now),
+                .and_then(|known| {
+                    if bumps {
+                        known.end_and_bump(producer, commit, new_id, env.now)
+                    } else {
+                        known.end(producer, commit, env.now)
+                    }
                 })
                 .map(|next| {
                     let told = |state: &State| Response::Producer(state.producer_afterwards());

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_wait_ends_when_the_disk_hangs() {
-        let (lock, checks) = (DiskLock::new(()), Cell::new(0));
+        let lock = DiskLock::new(());
+        let checks = Cell::new(0);
         let held = lock.lock();
         let hangs_later = || 3 <= checks.replace(checks.get() + 1);
         assert!(lock.lock_unless(hangs_later).is_none());

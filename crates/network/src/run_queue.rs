@@ -71,9 +71,10 @@ pub fn hand_over() {
 /// Runs `work`, which may wait for a disk. A task of the queue just calls it. Any other task first gives its worker to another thread.
 #[doc(hidden)]
 pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
-    match turn::BEGAN.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
-        true => work(),
-        false => tokio::task::block_in_place(work),
+    if turn::BEGAN.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
+        work()
+    } else {
+        tokio::task::block_in_place(work)
     }
 }
 

@@ -182,7 +182,8 @@ impl Session {
         request.extend(sized(path.as_bytes()));
         request.extend(fields);
         let mut response = within(REQUEST_TIMEOUT, self.exchange(&request)).await?;
-        let (_correlation_id, _transaction) = (response.try_get_i32()?, response.try_get_i64()?);
+        let _correlation_id = response.try_get_i32()?;
+        let _transaction = response.try_get_i64()?;
         match response.try_get_i32()? {
             0 => Ok(Some(response)),
             NO_NODE | BAD_VERSION | NODE_EXISTS => Ok(None),

@@ -15,7 +15,8 @@ fn a_range_is_sent_whole_through_a_socket_that_takes_it_in_parts() {
     let (near, mut far) = UnixStream::pair().unwrap();
     near.set_nonblocking(true).unwrap();
 
-    let (mut position, end) = (3, content.len() - 5);
+    let mut position = 3;
+    let end = content.len() - 5;
     let mut received = Vec::new();
     while position < end {
         match file::send(&source, near.as_fd(), position as u64, end - position) {

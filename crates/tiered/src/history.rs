@@ -91,7 +91,8 @@ pub fn is_same_batch(one: Option<Header>, other: Option<Header>) -> Option<bool>
     let is_as_written = |it: &Header| {
         i64::from(it.record_count) == it.next_offset() - it.base_offset && !it.has_delete_horizon()
     };
-    let (one, other) = (one.filter(is_as_written)?, other.filter(is_as_written)?);
+    let one = one.filter(is_as_written)?;
+    let other = other.filter(is_as_written)?;
     let overlap = one.base_offset <= other.last_offset() && other.base_offset <= one.last_offset();
     let identity = |it: Header| (it.base_offset, it.leader_epoch, it.crc);
     overlap.then(|| identity(one) == identity(other))
@@ -102,7 +103,8 @@ pub fn gaps<'a>(
     segments: impl Iterator<Item = &'a Segment>,
     offsets: &Range<i64>,
 ) -> Vec<Range<i64>> {
-    let (mut gaps, mut end) = (Vec::new(), offsets.start);
+    let mut gaps = Vec::new();
+    let mut end = offsets.start;
     for segment in segments {
         gaps.push(end..segment.start_offset.min(offsets.end));
         end = end.max(segment.next_offset());

@@ -39,9 +39,10 @@ impl Lineage {
 
     /// Extends the copied offsets, which end at `end`, by a segment that leaves no gap. Segments must come by ascending end.
     pub fn extend(&self, end: i64, segment: &Segment) -> i64 {
-        match segment.start_offset <= end && self.has(segment) {
-            true => end.max(segment.next_offset()),
-            false => end,
+        if segment.start_offset <= end && self.has(segment) {
+            end.max(segment.next_offset())
+        } else {
+            end
         }
     }
 

@@ -76,7 +76,8 @@ pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Byt
 /// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
 #[doc(hidden)]
 pub fn found(segment: &Segment) -> [Bytes; 2] {
-    let (broker_id, time) = (segment.broker_id, segment.event_timestamp_ms);
+    let broker_id = segment.broker_id;
+    let time = segment.event_timestamp_ms;
     [started(segment), updated(segment, State::CopyFinished, broker_id, time)]
 }
 
@@ -167,7 +168,8 @@ impl Change {
 }
 
 fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<Segment, String> {
-    let (start_offset, end_offset) = (record.start_offset, record.end_offset);
+    let start_offset = record.start_offset;
+    let end_offset = record.end_offset;
     if start_offset < 0 || end_offset < start_offset || end_offset == i64::MAX {
         return Err(format!("a segment has the offsets {start_offset} to {end_offset}"));
     }

@@ -87,7 +87,9 @@ pub fn chain(history: &History) -> Vec<Link> {
         source: source.clone(),
         open: Vec::new(),
     });
-    let (mut links, mut chain, mut end) = (links.peekable(), Vec::new(), 0);
+    let mut links = links.peekable();
+    let mut chain = Vec::new();
+    let mut end = 0;
     while let Some(first) = links.peek() {
         let reach = end.max(first.source.start_offset);
         let reaching = std::iter::from_fn(|| links.next_if(|it| it.source.start_offset <= reach));
@@ -118,9 +120,11 @@ pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<Restored<'a>> 
             all.push(Restored { segment, content, log_start_offset, is_last: false });
         };
         let mut copy = link.source.clone();
-        (copy.partition.topic_id, copy.topic) = (target.topic_id, target.topic.to_owned());
+        copy.partition.topic_id = target.topic_id;
+        copy.topic = target.topic.to_owned();
         (copy.end_offset, copy.epochs) = (link.next_offset - 1, vec![(0, copy.start_offset)]);
-        (copy.custom_metadata, copy.state) = (None, State::CopyFinished);
+        copy.custom_metadata = None;
+        copy.state = State::CopyFinished;
         push(copy.clone(), Content::Copy(link));
         if !open.is_empty() {
             let (segment, content) = markers(&copy, open);
@@ -240,8 +244,10 @@ impl Restored<'_> {
 /// The segment behind `previous` that aborts these transactions.
 fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'static>) {
     let (key, value) = ControlRecord::Abort(EndTxnMarker { coordinator_epoch: 0 }).encode();
-    let (mut batches, mut txn_index) = (Vec::new(), Vec::new());
-    let (start_offset, mut end_offset) = (previous.next_offset(), previous.end_offset);
+    let mut batches = Vec::new();
+    let mut txn_index = Vec::new();
+    let start_offset = previous.next_offset();
+    let mut end_offset = previous.end_offset;
     for (at, transaction) in open.iter().enumerate() {
         end_offset += 1;
         let mut marker = Builder::new()
@@ -270,7 +276,8 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
         txn_index_empty: false,
         ..previous.clone()
     };
-    let (batches, txn_index) = (batches.into(), txn_index.into());
+    let batches = batches.into();
+    let txn_index = txn_index.into();
     (segment, Content::Markers { batches, txn_index })
 }
 
@@ -339,7 +346,8 @@ mod tests {
             producer_id: first_offset,
             producer_epoch: 0,
         };
-        (chain[0].open, chain[2].open) = (vec![open(6)], vec![open(41), open(45)]);
+        chain[0].open = vec![open(6)];
+        chain[2].open = vec![open(41), open(45)];
         let restored = restored(&chain, TARGET);
         let offsets = restored.iter().map(|it| it.segment.start_offset..it.segment.next_offset());
         assert_eq!(offsets.collect::<Vec<_>>(), [5..10, 10..20, 20..40, 40..50, 50..52]);
@@ -358,7 +366,8 @@ mod tests {
             let chain = chain(segments.collect(), b"");
             Vec::from_iter(restored(&chain, TARGET).iter().map(|it| it.segment.id))
         };
-        let (first, later) = (ids(&[0, 10, 20]), ids(&[10, 20, 30]));
+        let first = ids(&[0, 10, 20]);
+        let later = ids(&[10, 20, 30]);
         assert_eq!(first[1], later[0]);
         // It was the last one, without producer state.
         assert_ne!(first[2], later[1]);

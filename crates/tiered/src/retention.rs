@@ -45,7 +45,8 @@ impl Retention<'_> {
         if !(delete && (is_old || is_excess) && segment.end_offset < self.high_watermark) {
             return ControlFlow::Break(());
         }
-        (self.start_offset, self.size_bytes) = (segment.next_offset(), left);
+        self.start_offset = segment.next_offset();
+        self.size_bytes = left;
         ControlFlow::Continue(true)
     }
 }

@@ -121,7 +121,8 @@ impl Resource {
 impl fmt::Display for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Entry { principal, host, operation, permission } = &self.entry;
-        let (kind, pattern_type) = (self.resource.kind.word(), self.resource.pattern_type);
+        let kind = self.resource.kind.word();
+        let pattern_type = self.resource.pattern_type;
         let name = self.resource.name.as_deref().unwrap_or_default();
         write!(
             f,
@@ -185,11 +186,12 @@ impl Options {
             ));
         };
         let is_one = [PatternType::LITERAL, PatternType::PREFIXED].contains(&pattern_type);
-        match self.add && !is_one {
-            true => usage(format!(
+        if self.add && !is_one {
+            usage(format!(
                 "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
-            )),
-            false => Ok(pattern_type),
+            ))
+        } else {
+            Ok(pattern_type)
         }
     }
 
@@ -280,10 +282,7 @@ impl Options {
             (&self.allow_principal, &self.allow_host, Permission::ALLOW),
             (&self.deny_principal, &self.deny_host, Permission::DENY),
         ] {
-            let hosts = match hosts.is_empty() {
-                true => &everywhere[..],
-                false => hosts,
-            };
+            let hosts = if hosts.is_empty() { &everywhere[..] } else { hosts };
             for principal in principals {
                 let Some(principal) = Principal::parse(principal.trim()) else {
                     return refuse(format!(
@@ -346,9 +345,10 @@ async fn remove(
         if !is_forced && !is_confirmed(resource, entries, console)? {
             continue;
         }
-        match entries.is_empty() {
-            true => requests::delete_all(client, resource).await?,
-            false => requests::delete(client, &bindings((resource, entries))).await?,
+        if entries.is_empty() {
+            requests::delete_all(client, resource).await?
+        } else {
+            requests::delete(client, &bindings((resource, entries))).await?
         }
     }
     Ok(())
@@ -383,10 +383,8 @@ async fn list(
     principals: &[String],
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let resources = match asked.is_empty() {
-        true => vec![Resource::ANY],
-        false => asked.keys().cloned().collect(),
-    };
+    let resources =
+        if asked.is_empty() { vec![Resource::ANY] } else { asked.keys().cloned().collect() };
     let mut found = Lists::new();
     for resource in resources {
         for acl in requests::describe(client, &resource).await? {

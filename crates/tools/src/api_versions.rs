@@ -44,21 +44,17 @@ fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
     let count = served.len();
     let line = |(at, served): (usize, &ApiVersion)| {
         let comma = if at + 1 < count { "," } else { "" };
-        let (min, max) = (served.min_version, served.max_version);
-        let range = match min == max {
-            true => min.to_string(),
-            false => format!("{min} to {max}"),
-        };
+        let min = served.min_version;
+        let max = served.max_version;
+        let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         match ApiKey::try_from(served.api_key) {
             Ok(key) => {
                 let known = key.in_codec().map(|key| key.valid_versions());
                 let known = known.map(|known| (known.min, known.max));
                 let (oldest, newest) = known.unwrap_or((min, max));
                 let usable = max.min(newest);
-                let usable = match min.max(oldest) <= usable {
-                    true => usable.to_string(),
-                    false => "none".to_owned(),
-                };
+                let usable =
+                    if min.max(oldest) <= usable { usable.to_string() } else { "none".to_owned() };
                 let name = format!("{key:?}");
                 format!("\t{name}({}): {range} [usable: {usable}]{comma}", served.api_key)
             }

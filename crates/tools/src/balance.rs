@@ -45,9 +45,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         report::describe(&client.call_balancer(&Call::Describe).await?, console)
     } else if options.plan {
         let status = plan(&mut client, console).await?;
-        match options.json {
-            true => console.bytes(format!("{}\n", reassignment(&status)).as_bytes()),
-            false => report::plan(&status, console),
+        if options.json {
+            console.bytes(format!("{}\n", reassignment(&status)).as_bytes())
+        } else {
+            report::plan(&status, console)
         }
     } else if options.execute {
         execute(&mut client, options.connection.wait, console).await

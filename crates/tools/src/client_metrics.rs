@@ -62,9 +62,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if options.describe {
         return describe(options.name, client, console).await;
     }
-    let (verb, values) = match options.alter {
-        true => ("Altered", options.values()),
-        false => ("Deleted", KEYS.map(|_| Some(String::new()))),
+    let (verb, values) = if options.alter {
+        ("Altered", options.values())
+    } else {
+        ("Deleted", KEYS.map(|_| Some(String::new())))
     };
     let changes = KEYS.into_iter().zip(values).filter_map(|(key, value)| {
         Some(configs::change(key, Some(value?).filter(|it| !it.is_empty())))
@@ -76,8 +77,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 impl Options {
     fn check(&self) -> Result<(), Failure> {
-        let (delete, describe, list) =
-            (("delete", self.delete), ("describe", self.describe), ("list", self.list));
+        let delete = ("delete", self.delete);
+        let describe = ("describe", self.describe);
+        let list = ("list", self.list);
         one_action(
             &[self.alter, self.delete, self.describe, self.list],
             "--alter, --delete, --describe or --list.",

@@ -108,10 +108,7 @@ async fn confirm_unregister(
 ) -> Result<(), Failure> {
     let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
     // A controller's listener does not list brokers.
-    let unfenced = match client.uses_controllers() {
-        true => None,
-        false => brokers(false, client).await.ok(),
-    };
+    let unfenced = if client.uses_controllers() { None } else { brokers(false, client).await.ok() };
     let state = match unfenced.map(|all| all.iter().any(|it| it.broker_id.0 == id)) {
         Some(true) => "is running",
         None if is_person => "may be running",
@@ -141,9 +138,10 @@ async fn list_endpoints(
     )?;
     let mut client = connection.open("sordini-cluster", console).await?;
     let lists_brokers = !client.uses_controllers();
-    let (mut nodes, endpoint_type) = match lists_brokers {
-        true => (brokers(fenced, &mut client).await?, "broker"),
-        false => (client.describe_controllers().await?.brokers, "controller"),
+    let (mut nodes, endpoint_type) = if lists_brokers {
+        (brokers(fenced, &mut client).await?, "broker")
+    } else {
+        (client.describe_controllers().await?.brokers, "controller")
     };
     nodes.sort_by_key(|node| node.broker_id.0);
     // The host's column has a width of its own only by its longest host.

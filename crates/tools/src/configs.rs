@@ -408,9 +408,10 @@ async fn check_loggers(
             unknown.push(change.name.to_string());
         }
     }
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => refuse(format!("Invalid broker logger(s): {}", unknown.join(","))),
+    if unknown.is_empty() {
+        Ok(())
+    } else {
+        refuse(format!("Invalid broker logger(s): {}", unknown.join(",")))
     }
 }
 
@@ -450,10 +451,7 @@ async fn describe(
             (false, true) => format!("All configs for {} {name} are:", entity.kind.singular()),
             (false, false) => format!("Dynamic configs for {} {name} are:", entity.kind.singular()),
         })?;
-        let source = match is_default {
-            true => DYNAMIC_DEFAULT_BROKER,
-            false => entity.kind.own_source(),
-        };
+        let source = if is_default { DYNAMIC_DEFAULT_BROKER } else { entity.kind.own_source() };
         for config in configs(entity.kind, name, client).await? {
             if all && !is_default || config.config_source == source {
                 let source = (!all || is_default).then_some(source);
@@ -547,10 +545,7 @@ fn synonym_text(synonym: &DescribeConfigsSynonym, is_sensitive: bool) -> String 
         8 => "DYNAMIC_GROUP_CONFIG",
         _ => "UNKNOWN",
     };
-    let value = match is_sensitive {
-        true => "null",
-        false => shown(synonym.value.as_deref()),
-    };
+    let value = if is_sensitive { "null" } else { shown(synonym.value.as_deref()) };
     format!("{source}:{}={value}", &*synonym.name)
 }
 

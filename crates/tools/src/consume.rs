@@ -133,7 +133,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let servers = options.connection.servers()?;
     check(&options)?;
     let mut settings = options.connection.settings("sordini-consume")?;
-    let (file, pairs) = (options.consumer_config.as_ref(), &options.command_property);
+    let file = options.consumer_config.as_ref();
+    let pairs = &options.command_property;
     let properties = options.connection.properties(file, pairs)?;
     let config = config(&options, properties.clone(), &mut settings, console)?;
     crate::warn_of_schema_properties(&options.formatting.formatter_property, console);

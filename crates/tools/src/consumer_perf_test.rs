@@ -100,9 +100,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let client_id = settings.client_id.clone();
     let client = crate::connect(servers, settings, console).await?;
     if !options.hide_header {
-        console.line(&match options.show_detailed_stats {
-            true => rows::detailed_header(),
-            false => rows::summary_header(),
+        console.line(&if options.show_detailed_stats {
+            rows::detailed_header()
+        } else {
+            rows::summary_header()
         })?;
     }
     console.flush()?;
@@ -129,7 +130,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 impl Test<'_> {
     async fn run(&mut self, console: &mut Console) -> Result<(), Failure> {
-        let (stopping, start) = (stop_on_signal(), self.time());
+        let stopping = stop_on_signal();
+        let start = self.time();
         let timeout = Duration::from_millis(self.options.timeout);
         let interval = Duration::from_millis(self.options.reporting_interval);
         self.consumer.subscribe().await?;
@@ -237,13 +239,15 @@ fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64)
 }
 
 fn configure(options: &Options, console: &mut Console) -> Result<(Settings, Config), Failure> {
-    let (connection, file) = (&options.connection, options.consumer_config.as_ref());
+    let connection = &options.connection;
+    let file = options.consumer_config.as_ref();
     let mut properties = perf_test::properties(connection, file, &options.command_property)?;
     perf_test::take(&mut properties, "bootstrap.servers");
     let new_group = || format!("perf-consumer-{}", Uuid::new_v4().as_fields().0);
     let group = options.group.clone().unwrap_or_else(new_group);
     let reset = if options.from_latest { "latest" } else { "earliest" };
-    let (fetch_size, buffer_size) = (options.fetch_size, options.socket_buffer_size);
+    let fetch_size = options.fetch_size;
+    let buffer_size = options.socket_buffer_size;
     // Kafka's tool overrides these properties, even with the defaults of its options.
     for (key, value, source) in [
         ("group.id", group, "--group"),

@@ -139,12 +139,13 @@ async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure>
 
 async fn describe(options: &Options, console: &mut Console) -> Result<(), Failure> {
     let owners = principals(&options.owner_principal)?;
-    console.line(&match owners.is_empty() {
-        true => "Calling describe token operation for current user.".to_owned(),
-        false => format!(
+    console.line(&if owners.is_empty() {
+        "Calling describe token operation for current user.".to_owned()
+    } else {
+        format!(
             "Calling describe token operation for owners: [{}]",
             options.owner_principal.join(", ")
-        ),
+        )
     })?;
     let owners: Vec<_> = owners
         .into_iter()

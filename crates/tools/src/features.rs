@@ -74,10 +74,7 @@ struct Levels {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let connection = &options.connection;
-    let downgrade = |is_unsafe| match is_unsafe {
-        true => UNSAFE_DOWNGRADE,
-        false => SAFE_DOWNGRADE,
-    };
+    let downgrade = |is_unsafe| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     let (verb, kind, dry_run, levels) = match options.action {
         Action::Describe => {
             let mut client = connection.open("sordini-features", console).await?;

@@ -98,7 +98,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         return dry_run::print(&response, partitions.filter(|_| !is_whole_topic), console);
     }
 
-    let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut elected = Vec::new();
+    let mut unneeded = Vec::new();
+    let mut failed = Vec::new();
     for topic in response.replica_election_results {
         for result in topic.partition_result {
             let name = format!("{}-{}", &**topic.topic, result.partition_id);

@@ -217,7 +217,8 @@ impl Command {
             // One thread leaves the other cores to a broker that is being measured.
             _ => Builder::new_current_thread(),
         };
-        let (manner, mut console) = (self.manner(), Console::new());
+        let manner = self.manner();
+        let mut console = Console::new();
         let runtime = match signals::exit_on_signal_as_process_1()
             .and_then(|()| runtime.enable_all().build())
         {
@@ -328,10 +329,7 @@ fn conclude(
             return failure;
         }
         Err(Failure::Client(client::Error::Refused(refusal))) => {
-            let code = match manner.refusal_is_success {
-                true => ExitCode::SUCCESS,
-                false => failure,
-            };
+            let code = if manner.refusal_is_success { ExitCode::SUCCESS } else { failure };
             (refusal.to_string(), code)
         }
         Err(Failure::Client(err)) => (err.to_string(), failure),
@@ -479,12 +477,13 @@ fn required<'a, T: ?Sized>(value: Option<&'a T>, option: &str) -> Result<&'a T, 
 
 /// Refuses two options that exclude each other.
 fn not_together(first: (&str, bool), second: (&str, bool)) -> Result<(), Failure> {
-    match first.1 && second.1 {
-        false => Ok(()),
-        true => Err(Failure::Usage(format!(
+    if first.1 && second.1 {
+        Err(Failure::Usage(format!(
             "Option \"[{}]\" can't be used with option \"[{}]\"",
             second.0, first.0
-        ))),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -40,9 +40,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     console.line("Querying brokers for log directories information")?;
 
     let topics: BTreeSet<&str> = words(&options.topic_list).collect();
-    let request = DescribeLogDirsRequest::default().with_topics(match topics.is_empty() {
-        true => None,
-        false => Some(named(&topics, &mut client).await?),
+    let request = DescribeLogDirsRequest::default().with_topics(if topics.is_empty() {
+        None
+    } else {
+        Some(named(&topics, &mut client).await?)
     });
     let mut responses = Vec::new();
     for broker in &brokers {

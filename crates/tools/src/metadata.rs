@@ -129,7 +129,9 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
 
 /// The stopped controller, and the id of its metadata directory.
 fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
-    let (node_id, home, disk) = (config.node_id, &config.metadata_log_dir, disk::real());
+    let node_id = config.node_id;
+    let home = &config.metadata_log_dir;
+    let disk = disk::real();
     if !config.is_controller {
         return refuse(format!(
             "Node {node_id} is only a broker. Run the command on a controller."
@@ -412,8 +414,9 @@ fn name_of(voter: &VoterNode, is_static: bool) -> String {
 
 /// One word for a shell.
 fn quoted(word: &str) -> String {
-    match word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+    if word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it)) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }

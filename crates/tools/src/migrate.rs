@@ -89,10 +89,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             check(&connections, &env, &files, console).await
         }
         Action::Status { connections, back, release_version } => {
-            let direction = match back {
-                true => Direction::Back,
-                false => Direction::Forward,
-            };
+            let direction = if back { Direction::Back } else { Direction::Forward };
             let cluster = connections.survey(console).await?.cluster;
             let status = Status::of(&cluster, direction, release_version);
             let code = if status.is_ready { 0 } else { NOT_YET };

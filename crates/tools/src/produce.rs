@@ -162,9 +162,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "Invalid value {id} for configuration transactional.id: this tool does not support transactions"
         )));
     }
-    let line_size_max = match properties.iter().any(|(key, _)| key == "max.request.size") {
-        true => config.request_size_max,
-        false => LINE_SIZE_MAX,
+    let line_size_max = if properties.iter().any(|(key, _)| key == "max.request.size") {
+        config.request_size_max
+    } else {
+        LINE_SIZE_MAX
     };
     let encoding = &options.encoding;
     let encoder = match options.connection.registry(encoding.registry.as_deref(), &properties)? {
@@ -380,7 +381,8 @@ fn properties(options: &Options) -> Result<Properties, Failure> {
         ("send.buffer.bytes", text(options.socket_buffer_size)),
     ];
     let named = named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
-    let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
+    let file = options.producer_config.as_ref();
+    let pairs = &options.command_property;
     let properties = options.connection.properties(file, pairs)?;
     Ok(named.chain(properties).collect())
 }

@@ -221,7 +221,8 @@ impl Test {
     /// Hands the producer the records that are due, for one turn or until its buffer is full.
     fn append_due(&mut self, now: Duration) {
         let due = self.plan.throttle.due_count(now).min(self.plan.count);
-        let (timestamp, instant) = (clock::now(), self.started_at + now);
+        let timestamp = clock::now();
+        let instant = self.started_at + now;
         let mut turn_size = 0;
         while self.sent < due && turn_size < TURN_SIZE {
             if self.sent == self.plan.steady_from {
@@ -333,7 +334,8 @@ fn configure(
     options: &Options,
     console: &mut Console,
 ) -> Result<(String, Settings, Config), Failure> {
-    let (connection, file) = (&options.connection, options.producer_config.as_ref());
+    let connection = &options.connection;
+    let file = options.producer_config.as_ref();
     for (is_given, old, new) in [
         (!options.producer_props.is_empty(), "producer-props", "command-property"),
         (file.is_some(), "producer.config", "command-config"),

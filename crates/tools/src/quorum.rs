@@ -171,9 +171,12 @@ fn replication_lines(
     let leader = quorum.current_voters.iter().find(is_leader);
     let end = leader.map_or(0, |leader| leader.log_end_offset);
     let followers = quorum.current_voters.iter().filter(|state| !is_leader(state));
-    let time = |time: i64| match human_readable && 0 <= time {
-        true => format!("{} ms ago", now - time),
-        false => time.to_string(),
+    let time = |time: i64| {
+        if human_readable && 0 <= time {
+            format!("{} ms ago", now - time)
+        } else {
+            time.to_string()
+        }
     };
     let row = |state: &ReplicaState, status: &str| {
         [

@@ -368,10 +368,7 @@ async fn cancel(
         console.line("None of the specified partition moves are active.")?;
     }
     move_to_directories(moving, options.timeout(), client, console).await?;
-    match options.preserve_throttles {
-        true => Ok(()),
-        false => take_limits_off(plan, client, console).await,
-    }
+    if options.preserve_throttles { Ok(()) } else { take_limits_off(plan, client, console).await }
 }
 
 async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure> {

@@ -22,9 +22,11 @@ pub(super) async fn parse(registry: &mut Registry, entry: Entry) -> Result<Schem
     };
     let format = entry.definition.format.parse::<Format>();
     let format = format.map_err(|_| invalid(&"its type is unknown"))?;
-    let (mut names, mut size) = (HashSet::new(), 0);
+    let mut names = HashSet::new();
+    let mut size = 0;
     // Depth first, so that each schema comes after those that it refers to. The root comes last.
-    let (mut path, mut closure) = (vec![Visit::new(String::new(), entry)], Vec::new());
+    let mut path = vec![Visit::new(String::new(), entry)];
+    let mut closure = Vec::new();
     while let Some(visit) = path.last_mut() {
         let Some(reference) = visit.references.next() else {
             closure.extend(path.pop());

@@ -206,7 +206,8 @@ async fn describe(
     registry: &mut Registry,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (version, deleted) = (options.version.unwrap_or(LATEST), options.include_deleted);
+    let version = options.version.unwrap_or(LATEST);
+    let deleted = options.include_deleted;
     let entry = match (options.id, options.subject.as_deref()) {
         (Some(id), subject) => registry.by_id(id, subject).await?,
         (None, Some(subject)) => registry.version(subject, version, deleted).await?,
@@ -291,10 +292,7 @@ async fn delete(
     }
     let deleted = registry.delete(subject, options.version, options.permanent);
     let versions = deleted.await?;
-    let verb = match options.permanent {
-        true => "Permanently deleted",
-        false => "Soft-deleted",
-    };
+    let verb = if options.permanent { "Permanently deleted" } else { "Soft-deleted" };
     let plural = if versions.len() == 1 { "" } else { "s" };
     let versions = joined(versions, ", ");
     console.line(&format!("{verb} version{plural} {versions} of subject {subject}."))

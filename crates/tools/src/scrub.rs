@@ -36,7 +36,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut active = Vec::from_iter(
         metadata.brokers.iter().map(|it| it.node_id.0).filter(|id| replicas.contains_key(id)),
     );
-    let (mut call, mut shown, mut brokers) = (Call { topic, begins: true }, None, BTreeMap::new());
+    let mut call = Call { topic, begins: true };
+    let mut shown = None;
+    let mut brokers = BTreeMap::new();
     loop {
         for &id in &active {
             match client.scrub(id, &call).await {
@@ -73,10 +75,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         }
         is_whole &= count <= checked_logs && damaged.is_empty();
     }
-    match is_whole {
-        true => console.line("All replicas are intact now."),
-        false => Err(Failure::refused(
+    if is_whole {
+        console.line("All replicas are intact now.")
+    } else {
+        Err(Failure::refused(
             "Some replicas are damaged, or were not checked. A broker checks none if it is away, has restarted or runs Apache Kafka.",
-        )),
+        ))
     }
 }

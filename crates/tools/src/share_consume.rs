@@ -125,13 +125,12 @@ async fn read(
             records_at = Instant::now();
             let mut responses = Vec::with_capacity(records.len());
             for record in records {
-                let said = match is_over(*printed) {
-                    true => RELEASE,
-                    false => {
-                        printer.print(&record, console).await?;
-                        *printed += 1;
-                        kind
-                    }
+                let said = if is_over(*printed) {
+                    RELEASE
+                } else {
+                    printer.print(&record, console).await?;
+                    *printed += 1;
+                    kind
                 };
                 responses.push((record.offset, said));
             }
@@ -362,7 +361,8 @@ impl Member {
             return Ok(());
         }
         self.epoch = ENDS;
-        let (group, request) = (self.group.clone(), self.heartbeat());
+        let group = self.group.clone();
+        let request = self.heartbeat();
         let left = self.client.in_group(&group, 1, &request, |response| response.error_code);
         refused(left.await?.error_code, None)?;
         Ok(())

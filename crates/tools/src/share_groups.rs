@@ -116,7 +116,8 @@ async fn delete(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (mut deleted, mut failed) = (Vec::new(), false);
+    let mut deleted = Vec::new();
+    let mut failed = false;
     for id in chosen(options, client).await? {
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => deleted.push(format!("'{id}'")),
@@ -132,10 +133,7 @@ async fn delete(
         let deleted = deleted.join(", ");
         console.line(&format!("Deletion of requested share groups ({deleted}) was successful."))?;
     }
-    match failed {
-        true => Err(Failure::Said(1)),
-        false => Ok(()),
-    }
+    if failed { Err(Failure::Said(1)) } else { Ok(()) }
 }
 
 async fn delete_offsets(

@@ -273,8 +273,5 @@ fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
             None => format!("{} is not formatted", path.display()),
         })?;
     }
-    match formatted {
-        true => Ok(()),
-        false => Err(Failure::Said(1)),
-    }
+    if formatted { Ok(()) } else { Err(Failure::Said(1)) }
 }

@@ -111,11 +111,14 @@ async fn delete(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (mut deleted, mut failures, mut internal) = (Vec::new(), Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut failures = Vec::new();
+    let mut internal = Vec::new();
     for id in chosen(options, client).await? {
-        let topics = match options.delete_all_internal_topics {
-            true => internal::of(&id, client, console).await?,
-            false => Vec::new(),
+        let topics = if options.delete_all_internal_topics {
+            internal::of(&id, client, console).await?
+        } else {
+            Vec::new()
         };
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => {

@@ -55,10 +55,7 @@ pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
         .map(|(at, column)| {
             let cells = rows.iter().filter_map(|row| row.get(at));
             let widest = cells.map(|cell| cell.chars().count()).max().unwrap_or(0);
-            match column.grows {
-                true => column.width.max(widest),
-                false => column.width,
-            }
+            if column.grows { column.width.max(widest) } else { column.width }
         })
         .collect();
     let lay = |cells: &mut dyn Iterator<Item = &str>| {

@@ -181,7 +181,8 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         ("unavailable-partitions", options.unavailable_partitions),
     ];
     let overrides = ("topics-with-overrides", options.topics_with_overrides);
-    let (describe, create) = (("describe", options.describe), ("create", options.create));
+    let describe = ("describe", options.describe);
+    let create = ("create", options.create);
     for (at, first) in narrowed.iter().enumerate() {
         not_together(overrides, *first)?;
         for second in &narrowed[at + 1..] {
@@ -193,19 +194,14 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
     only_with(("deleted", options.deleted), ("list", options.list))?;
     only_with(("if-not-exists", options.if_not_exists), create)?;
     only_with(("config", !options.config.is_empty()), create)?;
-    match options.alter {
-        true => Ok(()),
-        false => only_with(factor, create),
-    }
+    if options.alter { Ok(()) } else { only_with(factor, create) }
 }
 
 fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> {
-    match option.1 && !action.1 {
-        false => Ok(()),
-        true => usage(format!(
-            "Option \"[{}]\" can only be used with option \"[{}]\"",
-            option.0, action.0
-        )),
+    if option.1 && !action.1 {
+        usage(format!("Option \"[{}]\" can only be used with option \"[{}]\"", option.0, action.0))
+    } else {
+        Ok(())
     }
 }
 

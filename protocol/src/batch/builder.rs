@@ -184,9 +184,10 @@ impl Builder {
         value: Option<&[u8]>,
         headers: &[(&[u8], Option<&[u8]>)],
     ) -> usize {
-        let delta = match self.is_empty() && !self.header.has_delete_horizon() {
-            true => 0,
-            false => timestamp.wrapping_sub(self.header.base_timestamp),
+        let delta = if self.is_empty() && !self.header.has_delete_horizon() {
+            0
+        } else {
+            timestamp.wrapping_sub(self.header.base_timestamp)
         };
         let size = record::body_size(self.header.record_count, delta, key, value, headers);
         varint::signed_size(size as i64) + size

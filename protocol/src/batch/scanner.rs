@@ -38,7 +38,8 @@ pub struct Scanned<H> {
 impl Scanner {
     /// Records that decompress to at most `in_memory_max` bytes are decompressed only once, now.
     pub fn new(batch: &Batch, in_memory_max: usize) -> Result<Scanner, BatchError> {
-        let (header, stored) = (batch.header, batch.records_bytes());
+        let header = batch.header;
+        let stored = batch.records_bytes();
         let (codec, records) = match header.compression() {
             Compression::None => (Compression::None, stored),
             codec => match compression::decompress(codec, &stored, in_memory_max) {
@@ -98,7 +99,8 @@ impl Scanner {
             head: Vec::new(),
             left: 0,
         };
-        let (codec, mut kept) = (self.header.compression(), Kept::new(size_max));
+        let codec = self.header.compression();
+        let mut kept = Kept::new(size_max);
         compression::encode(codec, None, &mut retained, &mut kept)
             .map_err(|err| err.downcast().unwrap_or(BatchError::Decompress(codec)))?;
         Ok(kept.into_batch(retained.builder.header).ok())
@@ -115,7 +117,8 @@ fn scan<H: Hasher>(
         let head = walk::head(&mut source, usize::MAX)?;
         let offset = header.base_offset.saturating_add(head.offset_delta.into());
         let key_size = usize::try_from(varint::signed(source.unsigned()?)).ok();
-        let (mut key, mut left) = (key_size.and_then(|_| hasher(offset)), key_size.unwrap_or(0));
+        let mut key = key_size.and_then(|_| hasher(offset));
+        let mut left = key_size.unwrap_or(0);
         while let Some(key) = key.as_mut().filter(|_| 0 < left) {
             key.write(source.take(left.min(PIECE))?);
             left = left.saturating_sub(PIECE);
@@ -124,9 +127,10 @@ fn scan<H: Hasher>(
         let has_value = walk::tail(&mut source, &head)?;
         each(Scanned { offset, has_key: key_size.is_some(), has_value, key });
     }
-    match source.at_end()? {
-        true => Ok(()),
-        false => Err(BatchError::Record("the batch has more records than it counts")),
+    if source.at_end()? {
+        Ok(())
+    } else {
+        Err(BatchError::Record("the batch has more records than it counts"))
     }
 }
 
@@ -212,7 +216,8 @@ mod tests {
         let fields = [Some(&long[..]), Some(&b""[..]), None, Some(&long[..]), Some(&long[1..])];
         let push = |mut builder: Builder, indexes: &[u8]| {
             for &at in indexes {
-                let (key, value) = (fields[usize::from(at)], fields[usize::from(4 - at)]);
+                let key = fields[usize::from(at)];
+                let value = fields[usize::from(4 - at)];
                 builder.push_at(
                     at.into(),
                     9000 - 700 * i64::from(at),
@@ -244,7 +249,8 @@ mod tests {
                 let retain = |size_max| {
                     scanner.retain(builder.clone(), &|at| at % 2 == 1, size_max).unwrap()
                 };
-                let (retained, built) = (retain(1 << 20).unwrap(), push(builder.clone(), &[1, 3]));
+                let retained = retain(1 << 20).unwrap();
+                let built = push(builder.clone(), &[1, 3]);
                 let records = |it: &Batch| Vec::from_iter(it.records(1 << 20).unwrap());
                 assert_eq!(
                     records(&Batch::parse(retained.bytes().clone()).unwrap()),

@@ -64,7 +64,8 @@ pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) 
     let mut groups = Vec::new();
     while let Some(directory) = left.first().map(|(home, ..)| Arc::clone(&home.directory)) {
         let (sender, flushed) = oneshot::channel();
-        let (sender, mut partitions) = (Arc::new(sender), Vec::with_capacity(left.len()));
+        let sender = Arc::new(sender);
+        let mut partitions = Vec::with_capacity(left.len());
         let here = left.extract_if(.., |(home, ..)| Arc::ptr_eq(&home.directory, &directory));
         directory.flush_all_then(here.map(|(home, partition, end)| {
             partitions.push(partition);
@@ -92,7 +93,8 @@ impl Partition {
         deadline: Instant,
     ) -> Result<(), Error> {
         if appended.flush && !self.commit_if_flushed(appended) {
-            let (this, flushed) = (Arc::clone(self), self.flush(appended.end_offset));
+            let this = Arc::clone(self);
+            let flushed = self.flush(appended.end_offset);
             // A separate task advances the high watermark, because the caller may be cancelled.
             let committing =
                 task::spawn(async move { flushed.await.map(|()| this.commit_flushed()) });
@@ -157,7 +159,8 @@ impl Partition {
 
     /// A write below the high watermark would replace records that consumers have read. The caller holds the partition's lock.
     pub(super) fn check_positions(&self, log: &Log) -> Result<(), Error> {
-        let (high_watermark, end) = (self.high_watermark(), log.end_offset());
+        let high_watermark = self.high_watermark();
+        let end = log.end_offset();
         if high_watermark <= end {
             return Ok(());
         }

@@ -40,7 +40,8 @@ impl Partition {
         is_committed: impl Fn(i64, i64) -> Option<bool>,
         now: i64,
     ) -> Result<usize, Error> {
-        let (log, mut count) = (self.log(), 0);
+        let log = self.log();
+        let mut count = 0;
         for (producer_id, producer) in log.producers(now)? {
             let first_offset = producer.current_txn_first_offset;
             let Some(commit) = first_offset.and_then(|it| is_committed(producer_id, it)) else {

@@ -44,7 +44,8 @@ impl Partition {
 
     /// Where the log ends. If the partition has no leader, no response of an earlier one changes that any more.
     pub(crate) fn report(&self) -> Report {
-        let (leadership, log) = (self.leadership(), self.log());
+        let leadership = self.leadership();
+        let log = self.log();
         let mut end = LogEnd::new(log.end_offset(), log.epochs());
         end.start_offset = Some(self.position_of(&log).log_start_offset);
         end.high_watermark = Some(self.high_watermark());
@@ -132,7 +133,8 @@ impl Partition {
         let batches = &batches[..count];
         self.step(asked, |log| {
             if let Some(first) = batches.first() {
-                let (base_offset, end) = (first.header().base_offset, log.end_offset());
+                let base_offset = first.header().base_offset;
+                let end = log.end_offset();
                 let is_empty = log.start_offset() == end;
                 // The leader's log may begin inside a batch. The leader sends the whole batch.
                 if is_empty && base_offset < end && end < first.header().next_offset() {
@@ -164,10 +166,7 @@ impl Partition {
 
     /// Flushes the log if the topic asks for that. The leader may count only on records that are on disk then.
     pub async fn flush_fetched(&self, position: Position, now: i64) -> Result<(), Error> {
-        match self.log().flush_due(now) {
-            true => self.flush(position.offset).await,
-            false => Ok(()),
-        }
+        if self.log().flush_due(now) { self.flush(position.offset).await } else { Ok(()) }
     }
 
     pub(crate) fn truncation_offset(&self, leader: EpochEnd) -> i64 {
@@ -177,7 +176,8 @@ impl Partition {
 
     /// Truncates the log at the end of the leader's.
     pub fn truncate_to(&self, asked: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
-        let (high_watermark, leadership) = (self.high_watermark(), self.leadership());
+        let high_watermark = self.high_watermark();
+        let leadership = self.leadership();
         // Only an unclean election may take committed records, and it leaves no follower in the ISR.
         if to < high_watermark
             && leadership.isr.contains(&self.node_id)
@@ -192,14 +192,12 @@ impl Partition {
                  them, and stops following. Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
             );
             let reason = "the leader lacks committed records";
-            let (path, position) = (self.home().directory.path().join(self.name.to_string()), 0);
+            let path = self.home().directory.path().join(self.name.to_string());
+            let position = 0;
             return Err(StorageError::Corrupt { path, position, reason }.into());
         }
         // Not under the partition's lock, for which changes of leaders wait.
-        let copy = match to < self.kept_end() {
-            true => self.log().copy_before_cut(to, now)?,
-            false => None,
-        };
+        let copy = if to < self.kept_end() { self.log().copy_before_cut(to, now)? } else { None };
         self.step(asked, |log| self.truncate_followed(log, to, copy, now))
     }
 
@@ -266,7 +264,8 @@ impl Partition {
         let role = self.lock()?;
         let log = self.followed_log(asked.leader_epoch)?;
         self.assert_invariants(&role);
-        let (here, then) = (self.position_of(&log), asked.position);
+        let here = self.position_of(&log);
+        let then = asked.position;
         if (here.offset, here.last_epoch) == (then.offset, then.last_epoch) {
             self.check_positions(&log)?;
             change(&log)?;
@@ -281,17 +280,19 @@ impl Partition {
         copy: Option<PathBuf>,
         now: i64,
     ) -> Result<(), Error> {
-        let (end, high_watermark) = (log.end_offset(), self.high_watermark());
-        let (kept_end, acknowledged_end) =
-            (self.kept_end(), self.acknowledged_end.load(Ordering::Relaxed));
+        let end = log.end_offset();
+        let high_watermark = self.high_watermark();
+        let kept_end = self.kept_end();
+        let acknowledged_end = self.acknowledged_end.load(Ordering::Relaxed);
         if to < high_watermark {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
         }
         // After a kill the high watermark may be too low. A log that loses all records is therefore kept too: that takes only renames.
-        let (cut, renamed) = match to < kept_end || to <= log.start_offset() {
-            true => log.truncate_and_keep(to, now)?,
-            false => (log.truncate(to, now)?, Vec::new()),
+        let (cut, renamed) = if to < kept_end || to <= log.start_offset() {
+            log.truncate_and_keep(to, now)?
+        } else {
+            (log.truncate(to, now)?, Vec::new())
         };
         let files: Vec<PathBuf> = copy.into_iter().chain(renamed).collect();
         let recovered_end = self.recovered_end.fetch_min(cut, Ordering::Relaxed);
@@ -395,7 +396,8 @@ mod tests {
     #[test]
     fn a_bad_response_that_begins_below_an_empty_log_breaks_no_invariant() {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (leader, follower) = (partition(dirs.0.path()), partition(dirs.1.path()));
+        let leader = partition(dirs.0.path());
+        let follower = partition(dirs.1.path());
         let mut batch = Builder::new();
         for _ in 0..3 {
             batch.push(0, None, Some(b"value"), &[]);
@@ -442,7 +444,8 @@ mod tests {
     #[test]
     fn a_follower_forgets_transactions_below_the_high_watermark() {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (leader, follower) = (partition(dirs.0.path()), partition(dirs.1.path()));
+        let leader = partition(dirs.0.path());
+        let follower = partition(dirs.1.path());
         follower.lead(leadership(2, 4), 0);
         let mut batch = Builder::new().producer(7, 0, 0).transactional();
         batch.push(0, None, Some(b"value"), &[]);

@@ -11,7 +11,8 @@ impl Partition {
         if !cfg!(debug_assertions) {
             return;
         }
-        let (name, leadership) = (&self.name, self.leadership());
+        let name = &self.name;
+        let leadership = self.leadership();
         let led_since = self.led_since.load(Ordering::SeqCst);
         if let Role::Follower = role {
             debug_assert!(

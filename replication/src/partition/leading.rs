@@ -41,7 +41,8 @@ impl Partition {
         if leadership.leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
         }
-        let (log_end, high_watermark) = (self.log_end.get(), self.high_watermark.get());
+        let log_end = self.log_end.get();
+        let high_watermark = self.high_watermark.get();
         let followed = match &mut *role {
             Role::Leader(leader) => {
                 let starts_before = |offset| (0..offset).contains(&position.start_offset);
@@ -316,7 +317,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.lead(with_follower(4, &[NODE, 2]), 0);
-        let (follower, client) = (Arc::new(Waiter::default()), Arc::new(Waiter::default()));
+        let follower = Arc::new(Waiter::default());
+        let client = Arc::new(Waiter::default());
         let _listening = (
             partition.listen(Isolation::LogEnd, &follower),
             partition.listen(Isolation::ReadUncommitted, &client),

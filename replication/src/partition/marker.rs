@@ -22,10 +22,8 @@ impl Marker {
     /// The control batch, and the origin with which it is appended.
     pub fn batch(&self, now: i64) -> (Batch, Origin) {
         let marker = EndTxnMarker { coordinator_epoch: self.coordinator_epoch };
-        let record = match self.commit {
-            true => ControlRecord::Commit(marker),
-            false => ControlRecord::Abort(marker),
-        };
+        let record =
+            if self.commit { ControlRecord::Commit(marker) } else { ControlRecord::Abort(marker) };
         let (key, value) = record.encode();
         let mut batch = Builder::new()
             .producer(self.producer_id, self.producer_epoch, -1)

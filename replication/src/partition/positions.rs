@@ -7,7 +7,8 @@ impl Partition {
     /// both have, and its end offset in this log.
     pub fn divergence(&self, offset: i64, last_fetched: i32) -> Result<Option<(i32, i64)>, Error> {
         let log = self.log();
-        let (start, end) = (log.start_offset(), log.end_offset());
+        let start = log.start_offset();
+        let end = log.end_offset();
         let (epoch, end_of_epoch) = log.end_offset_for_epoch(last_fetched);
         // Without a common epoch there is no offset to truncate to.
         if epoch < 0 || offset < start {

@@ -62,10 +62,7 @@ impl Partition {
     }
 
     pub(super) fn check_not_suspended(&self) -> Result<(), Error> {
-        match self.is_suspended() {
-            true => Err(self.hang()),
-            false => Ok(()),
-        }
+        if self.is_suspended() { Err(self.hang()) } else { Ok(()) }
     }
 
     #[cold]

@@ -74,12 +74,13 @@ impl Partitions {
             self.forget(&closed, &index);
         }
         self.set_aside_removed(&mut state, &previous, image, &closed, now);
-        let restored = match is_first
+        let restored = if is_first
             || image.has_jumped_since(&previous)
             || image.has_undeleted_since(&previous)
         {
-            true => self.restore_undeleted(&mut state, image, now),
-            false => Restored::new(),
+            self.restore_undeleted(&mut state, image, now)
+        } else {
+            Restored::new()
         };
         gone |= !restored.is_empty();
         for topic in &changed {

@@ -105,7 +105,9 @@ impl Partitions {
             |it: &mut PendingRemoval| Arc::ptr_eq(&it.directory, directory) && it.at <= now;
         let mut folders: Vec<String> =
             deleted.logs.extract_if(.., is_due).map(|it| it.name).collect();
-        let (retention_ms, mut notes, mut expired) = (deleted.retention_ms, Vec::new(), Vec::new());
+        let retention_ms = deleted.retention_ms;
+        let mut notes = Vec::new();
+        let mut expired = Vec::new();
         deleted.topics.retain(|_, kept| {
             if !Arc::ptr_eq(&kept.directory, directory) {
                 return true;
@@ -266,11 +268,13 @@ impl PendingRemoval {
 impl Kept {
     /// Writes the note, without an fsync. A failure, as on a full disk, costs only the undelete after a restart.
     pub(super) fn write(&self) {
-        let (key, directory) = (self.note.key(), &self.directory);
+        let key = self.note.key();
+        let directory = &self.directory;
         if !directory.is_offline()
             && let Err(err) = directory.write_note(&key, &self.note.encode())
         {
-            let (topic, dir) = (&self.note.deletion.topic, directory.path().display());
+            let topic = &self.note.deletion.topic;
+            let dir = directory.path().display();
             warn!(topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
         }
     }

@@ -42,13 +42,15 @@ impl Partitions {
         now: i64,
     ) {
         let is_first = previous.offset < 0;
-        let fate = match is_first || image.has_jumped_since(previous) {
-            true => State::Stray,
-            false => State::Deleted,
+        let fate = if is_first || image.has_jumped_since(previous) {
+            State::Stray
+        } else {
+            State::Deleted
         };
         let mut by_topic: HashMap<Uuid, Vec<Leaving>> = HashMap::new();
         for partition in closed {
-            let (name, home) = (partition.name(), Home::clone(&partition.home()));
+            let name = partition.name();
+            let home = Home::clone(&partition.home());
             if image.removal(name.topic_id).is_some() {
                 let copy = describe(&home.log, partition.high_watermark());
                 let index = name.index;

@@ -99,7 +99,8 @@ impl Partitions {
         // The removal of a replica raises the leader epoch. Metadata without a later one is older than this log.
         self.on_other_brokers(image, name)
             .filter(|it| log.latest_epoch() < Some(it.leader_epoch))?;
-        let (size_bytes, end_offset) = (log.size(), log.end_offset());
+        let size_bytes = log.size();
+        let end_offset = log.end_offset();
         let end = match size_bytes {
             0 => None,
             _ => Some((

@@ -142,10 +142,8 @@ impl Opening {
         let name = self.name.to_string();
         let dir = other.path().display();
         let renamed = other.open_log(&name, self.config.log.clone(), now).and_then(|second| {
-            let state = match second.end_offset() <= log.end_offset() {
-                true => State::Deleted,
-                false => State::Stray,
-            };
+            let state =
+                if second.end_offset() <= log.end_offset() { State::Deleted } else { State::Stray };
             Ok((state, other.rename(&second, &name, state)?))
         });
         match renamed {

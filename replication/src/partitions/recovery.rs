@@ -35,7 +35,8 @@ pub(super) struct Noted {
 impl Partitions {
     /// The logs that the controller may want to compare, and the syncs that it waits for.
     pub fn reports(&self) -> BrokerReport {
-        let (index, mut report) = (self.index.load(), BrokerReport::default());
+        let index = self.index.load();
+        let mut report = BrokerReport::default();
         for (key, slot, info) in self.to_report(&index) {
             match slot {
                 _ if info.has_leader() => {
@@ -43,7 +44,8 @@ impl Partitions {
                 }
                 Slot::Here(partition) => _ = report.logs.insert(key, partition.report()),
                 Slot::Lost if !self.may_be_out_of_reach(info) => {
-                    let (leader_epoch, log) = (info.leader_epoch, None);
+                    let leader_epoch = info.leader_epoch;
+                    let log = None;
                     report.logs.insert(key, Report { leader_epoch, log });
                 }
                 Slot::Lost | Slot::Offline | Slot::Tiered(_) => (),
@@ -55,7 +57,8 @@ impl Partitions {
     /// Syncs the logs whose ISR a replica has left, with one call for each log directory. Blocks.
     pub fn sync_after_isr_shrinks(&self) {
         let (index, before) = (self.index.load_full(), lock(&self.synced).clone());
-        let (mut synced, mut outcomes) = (BTreeMap::new(), BTreeMap::new());
+        let mut synced = BTreeMap::new();
+        let mut outcomes = BTreeMap::new();
         for (key, slot, info) in self.to_report(&index) {
             let is_due = awaits_sync(info) && info.isr.contains(&self.node_id);
             let Some(partition) = slot.partition().filter(|it| is_due && !it.is_suspended()) else {
@@ -78,7 +81,8 @@ impl Partitions {
     pub fn advance_start_offsets(&self, deletions: &BrokerReport) {
         let index = self.index.load_full();
         let advanced = self.to_report(&index).filter_map(|(key, slot, _)| {
-            let (report, partition) = (deletions.logs.get(&key)?, slot.partition()?);
+            let report = deletions.logs.get(&key)?;
+            let partition = slot.partition()?;
             let start = report.log.as_ref()?.start_offset?;
             // The controller repeats its request, and an error of the disk takes the directory offline.
             partition.advance_start_offset(report.leader_epoch, start).ok()?;

@@ -334,7 +334,8 @@ fn key(partition: &Partition) -> (Uuid, i32) {
 /// Makes the copy start where the original does, or where its first batch does: that may begin below
 /// the start offset, and in a compacted log above.
 fn begin(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
-    let (start, local_start) = (original.start_offset(), original.local_start_offset());
+    let start = original.start_offset();
+    let local_start = original.local_start_offset();
     copy.set_config((*original.config()).clone());
     if start < local_start {
         return copy.begin_at(start, &original.state_at(local_start, now)?, now);
@@ -347,7 +348,8 @@ fn begin(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
 
 /// Copies a chunk. `false` when there is nothing left.
 fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
-    let (next, end) = (copy.end_offset(), original.end_offset());
+    let next = copy.end_offset();
+    let end = original.end_offset();
     if end <= next {
         return Ok(false);
     }

@@ -191,7 +191,8 @@ impl Partitions {
     ) {
         self.check_copies(kept, now);
         let directory = &kept.directory;
-        let (mut names, mut logs) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut logs = Vec::new();
         for (at, copy) in &kept.note.copies {
             // A replica outside the ISR takes its copy too. It then fetches only what it lacks.
             let is_wanted = |info: &Arc<PartitionInfo>| {
@@ -219,7 +220,8 @@ impl Partitions {
                 });
             }
         }
-        let (topic, dir) = (&*topic.name, directory.path().display());
+        let topic = &*topic.name;
+        let dir = directory.path().display();
         let logs = directory.forget(&names).and_then(|()| directory.restore(logs));
         let logs = logs.inspect_err(
             |err| error!(topic, %dir, %err, "cannot restore the logs of an undeleted topic"),
@@ -245,7 +247,8 @@ impl Partitions {
         if shutdown == Shutdown::Clean {
             return;
         }
-        let (directory, deletion) = (&kept.directory, &kept.note.deletion);
+        let directory = &kept.directory;
+        let deletion = &kept.note.deletion;
         let config = (self.config_of)(&deletion.configs).log;
         for copy in kept.note.copies.values_mut().filter(|it| it.remains.is_none()) {
             let Some(folder) = copy.folder.clone() else {
@@ -283,11 +286,10 @@ fn compare(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static st
         // Only a partial undelete takes this copy.
         log.accept_lost_segments()?;
     }
-    let copy = match has_lost || copy.flaw.is_some() {
-        true => {
-            copy.remains.insert(describe(log, copy.high_watermark.min(log.end_offset())).into())
-        }
-        false => copy,
+    let copy = if has_lost || copy.flaw.is_some() {
+        copy.remains.insert(describe(log, copy.high_watermark.min(log.end_offset())).into())
+    } else {
+        copy
     };
     let open = log.producers(now)?.into_iter().filter_map(|(producer_id, it)| {
         Some(OpenTransaction {

@@ -70,10 +70,7 @@ impl FetchError {
 
 impl From<PartitionError> for FetchError {
     fn from(err: PartitionError) -> Self {
-        match err.is_of_the_answer() {
-            true => Self::Unusable(err.to_string()),
-            false => Self::Here(err),
-        }
+        if err.is_of_the_answer() { Self::Unusable(err.to_string()) } else { Self::Here(err) }
     }
 }
 
@@ -158,10 +155,7 @@ impl Answer {
 
 /// Only a member of the ISR may write clients' records into the reserve.
 pub(super) fn purpose(partition: &Partition) -> Purpose {
-    match partition.is_in_isr() {
-        true => Purpose::Follow,
-        false => Purpose::Produce,
-    }
+    if partition.is_in_isr() { Purpose::Follow } else { Purpose::Produce }
 }
 
 fn whole(records: Bytes) -> Result<Vec<Batch>, FetchError> {
@@ -196,7 +190,8 @@ mod tests {
 
     /// The waits (ms) of a partition that has this trouble again and again.
     fn waits(error: &FetchError) -> Vec<i64> {
-        let (mut source, key) = (Source::default(), (Uuid::nil(), 0));
+        let mut source = Source::default();
+        let key = (Uuid::nil(), 0);
         let position = Position { offset: 0, last_epoch: -1, log_start_offset: 0 };
         source.follow(key, 1, position);
         let wait = |_| {

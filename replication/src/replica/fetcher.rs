@@ -309,7 +309,8 @@ impl Fetcher {
 
     /// The next request begins a new session, on a new connection.
     fn disconnect(&mut self) {
-        (self.connection, self.second) = (None, None);
+        self.connection = None;
+        self.second = None;
         self.source.lost();
     }
 
@@ -420,7 +421,8 @@ impl Fetcher {
         request: FetchRequest,
     ) -> impl Future<Output = Result<(Peer, FetchResponse), Failure>> + Send + use<> {
         let shared = Arc::clone(&self.shared);
-        let (broker, caller) = (self.broker, self.caller.clone());
+        let broker = self.broker;
+        let caller = self.caller.clone();
         async move {
             let settings = &shared.settings;
             // Brokers close connections that are idle for long.
@@ -455,7 +457,8 @@ impl Fetcher {
         response: FetchResponse,
         asked: Option<&[(Key, Wanted)]>,
     ) {
-        let (now, mut unflushed) = (self.shared.settings.now, Vec::new());
+        let now = self.shared.settings.now;
+        let mut unflushed = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
@@ -568,7 +571,8 @@ impl Fetcher {
         if lag == 0 {
             self.sync_move(key, partition);
         }
-        let (rate, now) = (self.shared.move_rate(partition)?, self.shared.now());
+        let rate = self.shared.move_rate(partition)?;
+        let now = self.shared.now();
         let mut budget = lock(&self.shared.moves);
         budget.spend(progress, rate, now);
         budget.due(now)
@@ -623,7 +627,8 @@ impl Fetcher {
     }
 
     fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, error: FetchError) {
-        let (name, broker) = (partition.name(), self.broker);
+        let name = partition.name();
+        let broker = self.broker;
         let max = clock::millis(self.shared.settings.backoff_max);
         let errors = error.settle(&mut self.source, key, max, self.shared.now());
         match error {

@@ -230,10 +230,7 @@ pub(super) enum Lane {
 
 impl Lane {
     pub(super) fn in_sync(partition: &Partition) -> Self {
-        match partition.is_synced() {
-            true => Self::Synced,
-            false => Self::Current,
-        }
+        if partition.is_synced() { Self::Synced } else { Self::Current }
     }
 }
 
@@ -432,7 +429,8 @@ impl Fetchers {
     /// balancer's limit.
     #[doc(hidden)]
     pub fn count_repair(&self, partition: &Partition, bytes: usize) -> Duration {
-        let (shared, now) = (&self.shared, self.shared.now());
+        let shared = &self.shared;
+        let now = self.shared.now();
         let move_due = shared.move_rate(partition).and_then(|rate| {
             let mut budget = lock(&shared.moves);
             budget.spend(bytes as u64, rate, now);

@@ -253,9 +253,10 @@ impl Source {
     /// Like [`Self::back_off`], after a refusal by a leader that may be ready at any moment.
     pub(super) fn back_off_refused(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
         let errors = self.partitions.get(&key).map_or(0, |it| it.errors);
-        match errors < QUICK_RETRIES {
-            true => self.back_off(key, max_ms.min(QUICK_BACKOFF_MS), now),
-            false => self.back_off(key, max_ms, now),
+        if errors < QUICK_RETRIES {
+            self.back_off(key, max_ms.min(QUICK_BACKOFF_MS), now)
+        } else {
+            self.back_off(key, max_ms, now)
         }
     }
 

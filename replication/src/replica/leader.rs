@@ -215,7 +215,8 @@ impl Leader {
             match follower.state {
                 IsrState::Close => follower.state = IsrState::Out,
                 IsrState::InSync => {
-                    (follower.end_offset, follower.fetched) = (None, None);
+                    follower.end_offset = None;
+                    follower.fetched = None;
                     follower.caught_up_at = None;
                 }
                 IsrState::Leaving | IsrState::Out | IsrState::Joining => (),
@@ -259,10 +260,8 @@ impl Leader {
         let followers = brokers.filter_map(|id| {
             let follower = self.followers.iter().find(|follower| follower.id == id)?;
             let end_offset = follower.end_offset?;
-            let caught_up_at = match end_offset == log_end {
-                true => Some(now),
-                false => follower.caught_up_at,
-            };
+            let caught_up_at =
+                if end_offset == log_end { Some(now) } else { follower.caught_up_at };
             let has_offset = (follower.start_offset..=end_offset).contains(&offset);
             has_offset.then_some((end_offset, caught_up_at, id))
         });
@@ -546,7 +545,9 @@ mod tests {
             let ids = text.trim_start_matches("isr=").split(',');
             ids.map(|id| id.parse().expect("ids")).collect()
         };
-        let (mut now, mut log_end, mut watermark) = (0, 0, 0);
+        let mut now = 0;
+        let mut log_end = 0;
+        let mut watermark = 0;
         let mut replicas = Vec::new();
         let mut leader = Leader::new(NODE, &[], &[], 0, 0);
         for line in script.lines().map(str::trim) {
@@ -602,9 +603,10 @@ mod tests {
                 let ids: Vec<String> = isr.iter().map(|it| it.broker_id.to_string()).collect();
                 format!(" wants {}", ids.join(","))
             });
-            let got = match is_known {
-                true => format!("{watermark}: {leader}{}", isr.unwrap_or_default()),
-                false => "no replica".to_owned(),
+            let got = if is_known {
+                format!("{watermark}: {leader}{}", isr.unwrap_or_default())
+            } else {
+                "no replica".to_owned()
             };
             assert_eq!(got.trim(), want.trim(), "after `{}`", event.trim());
         }

@@ -60,8 +60,10 @@ mod tests {
 
     /// How long (ms) a copy of 10 MB in records of 1,000 bytes takes, with 1 ms for a Fetch of up to 100 records.
     fn copy(written_per_ms: i64) -> i64 {
-        let (mut budget, mut backlog) = (Budget::default(), Backlog::default());
-        let (mut now, mut offset) = (0, 0);
+        let mut budget = Budget::default();
+        let mut backlog = Backlog::default();
+        let mut now = 0;
+        let mut offset = 0;
         while !backlog.has_caught_up() {
             now = budget.due(now).unwrap_or(now) + 1;
             let lag = 10_000 + now * written_per_ms - offset;
@@ -89,7 +91,8 @@ mod tests {
 
     #[test]
     fn an_idle_hour_allows_only_a_short_burst() {
-        let (mut budget, now) = (Budget::default(), 3_600_000);
+        let mut budget = Budget::default();
+        let now = 3_600_000;
         budget.spend(RATE, RATE, now);
         assert_eq!(budget.due(now), Some(now + 750));
     }

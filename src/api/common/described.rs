@@ -63,7 +63,8 @@ pub(crate) fn sort<T>(
     check: impl Fn(&str) -> Result<(), ErrorCode>,
     refused: fn(&str, ErrorCode) -> T,
 ) -> (Vec<T>, ByPartition) {
-    let (mut refusals, mut by_partition) = (Vec::new(), ByPartition::new());
+    let mut refusals = Vec::new();
+    let mut by_partition = ByPartition::new();
     for &group_id in group_ids {
         match check(group_id) {
             Ok(()) => {

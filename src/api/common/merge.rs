@@ -37,7 +37,8 @@ pub(crate) fn set_repeated_apart<T, K: Eq + Hash + Clone>(
 ) -> (Vec<T>, Vec<K>) {
     let counted = items.into_iter().map(|item| (item, 1_usize));
     let counted = merged(counted, |it| key(&it.0).clone(), |first, _| first.1 += 1);
-    let (mut once, mut repeated) = (Vec::new(), Vec::new());
+    let mut once = Vec::new();
+    let mut repeated = Vec::new();
     for (item, count) in counted {
         match count {
             1 => once.push(item),

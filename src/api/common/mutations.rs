@@ -38,7 +38,8 @@ impl<'a> Mutations<'a> {
     }
 
     fn allow(&mut self, partitions: usize) -> bool {
-        let (principal, client_id) = (&self.ctx.principal, self.ctx.client_id.as_ref());
+        let principal = &self.ctx.principal;
+        let client_id = self.ctx.client_id.as_ref();
         let quotas = &self.broker.quotas;
         let throttle_time = quotas.mutate(principal, client_id, partitions, !self.is_strict);
         self.throttle_time = self.throttle_time.max(throttle_time);

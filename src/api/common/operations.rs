@@ -31,9 +31,10 @@ pub(crate) fn of_group(ctx: &Context, id: &str) -> i32 {
 
 /// What the client may do to the cluster. Who may not describe it is told nothing.
 pub(crate) fn of_cluster(ctx: &Context) -> i32 {
-    match ctx.access.has_cluster(Operation::DESCRIBE) {
-        true => ctx.access.operations(CLUSTER, ResourceType::CLUSTER, CLUSTER_NAME),
-        false => 0,
+    if ctx.access.has_cluster(Operation::DESCRIBE) {
+        ctx.access.operations(CLUSTER, ResourceType::CLUSTER, CLUSTER_NAME)
+    } else {
+        0
     }
 }
 

@@ -79,7 +79,8 @@ fn started<'a>(
     topic: &str,
     configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Option<(String, Validation)> {
-    let (config, image) = (broker.fixed_config(), broker.image());
+    let config = broker.fixed_config();
+    let image = broker.image();
     let overrides = image.config(ResourceKind::Topic, topic);
     let mut overrides = overrides.map(|it| BTreeMap::clone(it)).unwrap_or_default();
     let before = config.schema_validation(&overrides);

@@ -22,7 +22,8 @@ pub(super) async fn handle(
 }
 
 fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
-    let (image, now) = (broker.image(), clock::now());
+    let image = broker.image();
+    let now = clock::now();
     let names = image.topics().map(|it| (topic_key(it.id), &*it.name));
     let names: HashMap<u64, &str> = names.collect();
     let topic_name = |key: u64| {
@@ -30,7 +31,8 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
         Some((*name).to_owned())
     };
     let is_wanted = |it: &Connection| {
-        let (client, topic) = (query.client.as_ref(), query.topic.as_ref());
+        let client = query.client.as_ref();
+        let topic = query.topic.as_ref();
         client.is_none_or(|(id, principal)| *id == it.client_id && *principal == it.principal)
             && topic.is_none_or(|name| it.topics.iter().any(|written| written.topic == *name))
     };

@@ -100,7 +100,8 @@ pub(super) async fn detail(
 ) -> Result<Option<Detail>, Refusal> {
     describe_group(ctx, &id)?;
     blocking(broker, ctx, move |broker, access| {
-        let (image, mut found) = (broker.image(), None);
+        let image = broker.image();
+        let mut found = None;
         let states = broker.groups().each(|coordinator| {
             found = found.take().or_else(|| coordinator.detail(&id, &image));
         });
@@ -143,9 +144,10 @@ pub(super) fn detail_of(
         progress.complete(&mut detail);
     }
     // Rates and lines are sums over all of the group's topics.
-    match sees_all {
-        true => detail.lines = broker.services.history.groups.lines(id),
-        false => detail.rates = None,
+    if sees_all {
+        detail.lines = broker.services.history.groups.lines(id)
+    } else {
+        detail.rates = None
     }
     detail
 }
@@ -156,8 +158,10 @@ pub(super) async fn examine(
     Examine { ids }: Examine,
 ) -> Result<Vec<Evidence>, Refusal> {
     blocking(broker, ctx, move |broker, access| {
-        let (image, mut rebalances) = (broker.image(), rebalances(broker, access));
-        let (mut all, mut row_count) = (Vec::new(), 0);
+        let image = broker.image();
+        let mut rebalances = rebalances(broker, access);
+        let mut all = Vec::new();
+        let mut row_count = 0;
         for id in ids.into_iter().take(EXAMINED_MAX).filter(|id| access.sees_group(id)) {
             let mut found = None;
             broker.groups().each(|coordinator| {
@@ -272,7 +276,8 @@ pub(super) async fn offsets(
                 }
             }
         }
-        let (image, mut queued) = (broker.image(), Vec::new());
+        let image = broker.image();
+        let mut queued = Vec::new();
         let coordinator = broker.shares().coordinator();
         coordinator.each(|states| queued.extend(states.positions()));
         for (key, at) in queued {
@@ -382,9 +387,10 @@ pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
 }
 
 pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {
-    match ctx.access.sees_group(id) {
-        true => Ok(()),
-        false => Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}"))),
+    if ctx.access.sees_group(id) {
+        Ok(())
+    } else {
+        Err(Refusal::Forbidden(format!("DESCRIBE on the group {id}")))
     }
 }
 

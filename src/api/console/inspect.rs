@@ -45,8 +45,10 @@ fn inspect(broker: &Broker, access: &Access, at: &Position, deadline: Instant) -
     if !partition.knows_end() {
         return None;
     }
-    let (log, high_watermark) = (partition.log(), partition.high_watermark());
-    let (start_offset, config) = (log.start_offset(), log.config());
+    let log = partition.log();
+    let high_watermark = partition.high_watermark();
+    let start_offset = log.start_offset();
+    let config = log.config();
     let has_retention = config.delete && access.sees_configs(&at.topic);
     let limit = |limit: i64| (has_retention && 0 <= limit).then_some(limit);
     let retention_records = limit(config.retention_bytes).and_then(|bytes| {
@@ -97,7 +99,8 @@ fn is_aborted(log: &log::Log, header: &Header) -> Option<bool> {
     if !header.is_transactional() {
         return Some(false);
     }
-    let (from, to) = (header.base_offset, header.next_offset());
+    let from = header.base_offset;
+    let to = header.next_offset();
     let mut aborted = log.aborted(from, to, clock::now()).ok()?.into_iter();
     Some(aborted.any(|it| {
         it.producer_id == header.producer_id && (it.first_offset..it.last_offset).contains(&from)

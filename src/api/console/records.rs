@@ -169,7 +169,8 @@ impl Step {
         let rank = |span: &Span| span.reached_ms.map(|time| order.rank(time));
         let spans = scanned.spans.iter().enumerate();
         let mut queue: BinaryHeap<_> = spans.map(|(at, it)| Reverse((rank(it), at))).collect();
-        let (mut freshness, mut finished) = (Freshness::Unknown, HashSet::new());
+        let mut freshness = Freshness::Unknown;
+        let mut finished = HashSet::new();
         while let Some(Reverse((next_rank, at))) = queue.pop() {
             let is_settled = surplus == Surplus::Keep
                 && hits_max <= scanned.hits.len()
@@ -213,7 +214,8 @@ impl Step {
         freshness: &mut Freshness,
     ) -> Result<Option<Found>, Error> {
         let partition = led(&self.broker, &self.query.topic, span.partition)?;
-        let (log, high_watermark) = (partition.log(), partition.high_watermark());
+        let log = partition.log();
+        let high_watermark = partition.high_watermark();
         // Retention may have passed the search.
         span.start = span.start.max(log.start_offset());
         if self.query.surplus == Surplus::Keep && high_watermark < span.end {
@@ -239,8 +241,10 @@ impl Step {
             }
         }
         loop {
-            let (step, partition) = (Arc::clone(self), Arc::clone(&partition));
-            let (remote, known) = (remote.clone(), *freshness);
+            let step = Arc::clone(self);
+            let partition = Arc::clone(&partition);
+            let remote = remote.clone();
+            let known = *freshness;
             let search = move || step.search(&partition, span, remote, known);
             let searched = task::spawn_blocking(search).await;
             match searched.map_err(|_| Error::ShuttingDown)? {
@@ -281,7 +285,10 @@ impl Step {
             return Ok(None);
         }
         loop {
-            let (step, read, span, known) = (Arc::clone(self), read.clone(), *span, *freshness);
+            let step = Arc::clone(self);
+            let read = read.clone();
+            let span = *span;
+            let known = *freshness;
             let searched = task::spawn_blocking(move || {
                 let mut found =
                     step.search_bytes(span, read.bytes.clone(), read.high_watermark, known)?;
@@ -350,8 +357,8 @@ impl Step {
     ) -> Option<Found> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
-        let (readable, is_stale) =
-            (Readable::new(&self.broker.services.registry, &self.access), Cell::new(false));
+        let readable = Readable::new(&self.broker.services.registry, &self.access);
+        let is_stale = Cell::new(false);
         let look_up = |part, id| {
             let schema = readable.schema(&format!("{}-{part}", self.query.topic), id);
             schema.map_err(|err| match (err, freshness) {
@@ -423,7 +430,8 @@ fn mark_transactions(
     let (Some(first), Some(last)) = (offsets.clone().min(), offsets.max()) else {
         return Ok(());
     };
-    let (log, now) = (partition.log(), clock::now());
+    let log = partition.log();
+    let now = clock::now();
     // The open ones come first, so that a transaction that is aborted meanwhile is never taken for committed.
     let mut open = Vec::new();
     if partition.end_for(Isolation::ReadCommitted, now)? <= last {
@@ -432,7 +440,8 @@ fn mark_transactions(
     }
     let aborted = aborted.map_or_else(|| log.aborted(first, last + 1, now), Ok)?;
     for hit in hits.iter_mut().filter(|it| it.transaction.is_some()) {
-        let (producer_id, offset) = (hit.producer_id, hit.offset);
+        let producer_id = hit.producer_id;
+        let offset = hit.offset;
         let has_hit = |it: &Aborted| {
             it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&offset)
         };

@@ -79,8 +79,10 @@ pub(super) async fn scrubs(
 }
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {
-    let (partitions, now) = (broker.partitions().all(), clock::now());
-    let (registry, age) = (&broker.fixed_config().registry, broker.services.registry.age());
+    let partitions = broker.partitions().all();
+    let now = clock::now();
+    let registry = &broker.fixed_config().registry;
+    let age = broker.services.registry.age();
     let in_ms = |(listener, seconds): (String, u64)| {
         let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
         (listener, seconds.saturating_mul(1000))
@@ -109,7 +111,8 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
     }
     let late_before = late_before(&broker.config(), now);
     for partition in &partitions {
-        let (name, log) = (partition.name(), partition.log());
+        let name = partition.name();
+        let log = partition.log();
         let is_led = partition.leadership().leader == broker.node_id();
         if is_led && is_late(log.oldest_transaction(), late_before) {
             add(&mut status.late_transactions, name);

@@ -66,7 +66,8 @@ pub(super) async fn logs(
     describe_topic(ctx, &topic)?;
     blocking(broker, ctx, move |broker, access| {
         let sees_sizes = access.has_cluster(Operation::DESCRIBE);
-        let (mut size_bytes, mut led) = (0, Vec::new());
+        let mut size_bytes = 0;
+        let mut led = Vec::new();
         let replicas = broker.partitions().topic(&topic);
         for partition in replicas.iter().flat_map(|topic| topic.iter()) {
             let log = partition.log();
@@ -99,9 +100,11 @@ pub(super) async fn check(
     ctx: &Context,
     Check { topic: only }: Check,
 ) -> Result<Checked, Refusal> {
-    let (deadline, now) = (Instant::now() + CHECK_TIMEOUT, ctx.now);
+    let deadline = Instant::now() + CHECK_TIMEOUT;
+    let now = ctx.now;
     blocking(broker, ctx, move |broker, access| {
-        let (image, mut checked) = (broker.image(), Checked::default());
+        let image = broker.image();
+        let mut checked = Checked::default();
         let sees_disks = access.has_cluster(Operation::DESCRIBE);
         let topics =
             image.topics().filter(|it| only.as_deref().is_none_or(|only| only == &*it.name));
@@ -172,7 +175,8 @@ pub(super) async fn remote_segments(
 /// `None` unless this broker leads the partition, and its oldest segment without a copy has waited too long.
 pub(super) fn late_copies(broker: &Broker, partition: &Partition, now: i64) -> Option<Cause> {
     let gauges = gauges(broker, partition)?;
-    let (bytes, since) = (gauges.copy_lag_bytes, gauges.waiting_since_ms?);
+    let bytes = gauges.copy_lag_bytes;
+    let since = gauges.waiting_since_ms?;
     (LATE_COPY_MS < now.saturating_sub(since)).then_some(Cause::LateCopies { bytes, since })
 }
 
@@ -181,15 +185,17 @@ fn gauges(broker: &Broker, partition: &Partition) -> Option<Gauges> {
 }
 
 pub(super) fn describe_cluster(ctx: &Context) -> Result<(), Refusal> {
-    match ctx.access.has_cluster(Operation::DESCRIBE) {
-        true => Ok(()),
-        false => Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned())),
+    if ctx.access.has_cluster(Operation::DESCRIBE) {
+        Ok(())
+    } else {
+        Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()))
     }
 }
 
 pub(super) fn describe_topic(ctx: &Context, name: &str) -> Result<(), Refusal> {
-    match ctx.access.sees_topic(name) {
-        true => Ok(()),
-        false => Err(Refusal::Forbidden(format!("DESCRIBE on the topic {name}"))),
+    if ctx.access.sees_topic(name) {
+        Ok(())
+    } else {
+        Err(Refusal::Forbidden(format!("DESCRIBE on the topic {name}")))
     }
 }

@@ -60,7 +60,8 @@ pub(super) async fn failures(
     query: Failures,
 ) -> Result<Vec<Failure>, Refusal> {
     blocking(broker, ctx, move |broker, access| {
-        let (since_ms, mut found) = (clock::now() - RECENT_MS, Vec::new());
+        let since_ms = clock::now() - RECENT_MS;
+        let mut found = Vec::new();
         broker.transactions().runtime().each(|coordinator| {
             for (id, state, aborts) in coordinator.aborts() {
                 let has_timed_out = since_ms < aborts.timed_out_ms;

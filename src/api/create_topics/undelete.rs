@@ -29,7 +29,8 @@ pub(super) async fn handle(
     ctx: &Context,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let (service, fields) = (&broker.services.undelete, &req.unknown_tagged_fields);
+    let service = &broker.services.undelete;
+    let fields = &req.unknown_tagged_fields;
     if let Some(call) = fields.get(&tag::UNDELETE_BETWEEN_NODES) {
         return match broker.admit_node(ctx) {
             Ok(()) => service.serve_node(ctx.role, call).await,

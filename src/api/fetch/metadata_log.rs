@@ -91,12 +91,11 @@ pub(crate) async fn handle(
             Err(_) | Ok(Err(_)) => break data,
         }
     };
-    let topic = match ctx.version < TOPIC_IDS {
-        true => FetchableTopicResponse::default()
-            .with_topic(TopicName(controller::metadata::log::TOPIC.to_owned().into())),
-        false => {
-            FetchableTopicResponse::default().with_topic_id(controller::metadata::log::TOPIC_ID)
-        }
+    let topic = if ctx.version < TOPIC_IDS {
+        FetchableTopicResponse::default()
+            .with_topic(TopicName(controller::metadata::log::TOPIC.to_owned().into()))
+    } else {
+        FetchableTopicResponse::default().with_topic_id(controller::metadata::log::TOPIC_ID)
     };
     let response = FetchResponse::default().with_responses(vec![topic.with_partitions(vec![data])]);
     if ctx.version < ENDPOINTS {
@@ -107,9 +106,10 @@ pub(crate) async fn handle(
 }
 
 fn is_metadata(ctx: &Context, name: &TopicName, id: uuid::Uuid) -> bool {
-    match ctx.version < TOPIC_IDS {
-        true => **name == *controller::metadata::log::TOPIC,
-        false => id == controller::metadata::log::TOPIC_ID,
+    if ctx.version < TOPIC_IDS {
+        **name == *controller::metadata::log::TOPIC
+    } else {
+        id == controller::metadata::log::TOPIC_ID
     }
 }
 
@@ -188,13 +188,15 @@ fn read(
     if quorum.epoch < requested.current_leader_epoch {
         return Err(P::UnknownLeaderEpoch.into());
     }
-    let (decisions, log) = (controller.decisions(), controller.decisions().log());
+    let decisions = controller.decisions();
+    let log = controller.decisions().log();
     // A voter that has applied an entry before this node has not diverged. The end offset is read last, so that it has what was applied.
     let may_be_ahead = requested.last_fetched_epoch == quorum.epoch
         && decisions.has_unapplied_entries()
         && log.end_offset() < requested.fetch_offset;
     if !decisions.is_active() || may_be_ahead {
-        let (leader, epoch) = (quorum.leader, quorum.epoch);
+        let leader = quorum.leader;
+        let epoch = quorum.epoch;
         return Err(P::NotLeader { leader, epoch }.into());
     }
     let offset = requested.fetch_offset;

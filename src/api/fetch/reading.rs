@@ -69,12 +69,14 @@ impl PartitionRead {
         let Some(partition) = &self.partition else {
             return;
         };
-        let (known, number) = (self.entry.interest.take(), self.entry.number);
+        let known = self.entry.interest.take();
+        let number = self.entry.number;
         let interest =
             known.filter(|it| it.is_for(partition, limits.isolation)).unwrap_or_else(|| {
-                Arc::new(match limits.follower_serves {
-                    true => Interest::of_serving_follower(partition, changes, number),
-                    false => Interest::new(partition, limits.isolation, changes, number),
+                Arc::new(if limits.follower_serves {
+                    Interest::of_serving_follower(partition, changes, number)
+                } else {
+                    Interest::new(partition, limits.isolation, changes, number)
                 })
             });
         interest.listen();
@@ -108,16 +110,18 @@ impl PartitionRead {
         let Some(partition) = &self.partition else {
             return 0;
         };
-        (self.inline, self.remote) = (None, None);
+        self.inline = None;
+        self.remote = None;
         let position = &self.entry.position;
         self.preferred = match limits.brokers_in_rack[..] {
             [] => None,
             _ => partition.follower_to_read(&limits.brokers_in_rack, position.offset, limits.now),
         };
         let is_held_back = throttled::holds_back(broker, partition, limits);
-        let room = match self.preferred.is_some() || is_held_back {
-            true => (0, false),
-            false => (max_bytes, min_one),
+        let room = if self.preferred.is_some() || is_held_back {
+            (0, false)
+        } else {
+            (max_bytes, min_one)
         };
         let source = match limits.source {
             // A fenced follower may be stale, so it serves no consumers.
@@ -258,7 +262,8 @@ impl PartitionRead {
         }
         let storage = |err| Error::Partition(PartitionError::Storage(err));
         let mut from_file = |slice: Slice| {
-            let (index, size) = (slices.len(), slice.size());
+            let index = slices.len();
+            let size = slice.size();
             slices.push(slice);
             Records::File { index, size }
         };
@@ -311,7 +316,8 @@ fn read_local(
     if limits.is_repair {
         partition.note_repair_read(limits.now);
     }
-    let (reader, now) = ((limits.isolation, source), limits.now);
+    let reader = (limits.isolation, source);
+    let now = limits.now;
     let divergence = match position.last_fetched_epoch {
         ..0 => None,
         last_fetched => partition.divergence(position.offset, last_fetched)?,

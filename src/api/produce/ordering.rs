@@ -89,10 +89,7 @@ impl<'a> Order<'a> {
             None if is_known && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
-        let retries_max = match is_known {
-            true => KNOWN_PRODUCER_RETRIES,
-            false => UNKNOWN_PRODUCER_RETRIES,
-        };
+        let retries_max = if is_known { KNOWN_PRODUCER_RETRIES } else { UNKNOWN_PRODUCER_RETRIES };
         if may_come && self.retries < retries_max {
             return Err(Error::Overtaking);
         }

@@ -138,9 +138,12 @@ impl Request {
         effort: Effort,
         is_wanted: impl Fn(&Partition) -> bool,
     ) -> bool {
-        let (mut quick, now) = (Quick::default(), self.now);
+        let mut quick = Quick::default();
+        let now = self.now;
         let mut pass = Pass { broker, schemas: &mut self.schemas, effort, deadline: None };
-        let (mut is_done, mut began, mut is_due) = (true, None, false);
+        let mut is_done = true;
+        let mut began = None;
+        let mut is_due = false;
         self.has_yielded = false;
         for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
@@ -154,7 +157,8 @@ impl Request {
                 self.has_yielded = true;
                 return false;
             }
-            let (records, rules) = (batch.records.clone(), partition.rules());
+            let records = batch.records.clone();
+            let rules = partition.rules();
             if effort == Effort::Quick && rules.compression.is_some() {
                 began.get_or_insert_with(Instant::now);
             }

@@ -45,7 +45,8 @@ fn the_default_is_a_quarter_of_the_memory_and_at_most_a_gibibyte() {
 #[test]
 fn a_charge_waits_until_it_fits() {
     let budget = budget();
-    let (mut first, second) = (granted(&budget, 90), granted(&budget, 80));
+    let mut first = granted(&budget, 90);
+    let second = granted(&budget, 80);
     assert!(!first.is_contended());
     let mut third = queued(&budget, 90);
     assert!(first.is_contended());
@@ -64,7 +65,8 @@ fn a_charge_waits_until_it_fits() {
 fn a_charge_that_fits_does_not_overtake_one_that_waits() {
     let budget = budget();
     let first = granted(&budget, 100);
-    let (mut second, mut third) = (queued(&budget, 170), queued(&budget, 3));
+    let mut second = queued(&budget, 170);
+    let mut third = queued(&budget, 3);
     drop(first);
     let second = poll(&mut second).expect("it came first");
     assert!(poll(&mut third).is_none());
@@ -120,7 +122,8 @@ fn borrowed_memory_goes_to_another_class_that_waits() {
 fn a_dropped_turn_makes_way_and_keeps_nothing() {
     let budget = budget();
     let first = granted(&budget, 100);
-    let (second, third) = (queued(&budget, 170), queued(&budget, 3));
+    let second = queued(&budget, 170);
+    let third = queued(&budget, 3);
     drop(second);
     assert_eq!(budget.usage().used, 103 * MIB);
     drop((third, first));
@@ -171,7 +174,8 @@ fn threads_that_charge_both_stages_finish_within_the_budget() {
 
 /// The tick at which a client is too slow that transfers these bytes of 6,000 before each tick.
 fn evicted_at(progress: impl IntoIterator<Item = usize>, is_contended: bool) -> Option<usize> {
-    let (mut pace, mut done) = (Pace::default(), 0);
+    let mut pace = Pace::default();
+    let mut done = 0;
     progress.into_iter().take(1000).position(|size| {
         done += size;
         pace.is_too_slow(done, 6000, is_contended)

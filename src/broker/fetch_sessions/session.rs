@@ -66,7 +66,8 @@ pub(crate) struct Recorder<'a> {
 impl Recorder<'_> {
     /// Records a partition's status, and returns whether the partition belongs in the response.
     pub(crate) fn record_status(&mut self, entry: &SessionEntry, status: PartitionStatus) -> bool {
-        let (plan, session) = (self.plan, &mut *self.session);
+        let plan = self.plan;
+        let session = &mut *self.session;
         let Some(cached) = session.partitions.get_mut(&entry.number) else {
             return true;
         };

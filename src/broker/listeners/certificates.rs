@@ -131,7 +131,8 @@ impl Certificates {
         mut stopping: watch::Receiver<bool>,
     ) {
         while timeout(RELOAD_INTERVAL, stopping.wait_for(|it| *it)).await.is_err() {
-            let (certificates, config) = (Arc::clone(&self), Arc::clone(&config));
+            let certificates = Arc::clone(&self);
+            let config = Arc::clone(&config);
             let reload = task::spawn_blocking(move || certificates.follow(&config.load_full()));
             // A file system that hangs must not hold up the stop.
             tokio::select! {

@@ -322,7 +322,8 @@ mod tests {
         let connections = Arc::new(Connections::new(usize::MAX, AddressLimits::default()));
         let limits = Limits { all: 3, from_one_ip: 2, of_listener: usize::MAX };
         let acquire = |ip, limits| connections.acquire(ip, &"PLAINTEXT".into(), limits);
-        let (here, there) = ([127, 0, 0, 1].into(), [127, 0, 0, 2].into());
+        let here = [127, 0, 0, 1].into();
+        let there = [127, 0, 0, 2].into();
         let first = acquire(here, limits).expect("the first of two");
         let _second = acquire(here, limits).expect("the second of two");
         assert!(acquire(here, limits).is_none(), "two from one address are enough");

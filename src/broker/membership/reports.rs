@@ -19,7 +19,8 @@ impl Broker {
         if places.is_empty() {
             return true;
         }
-        let (id, epoch) = (self.node_id(), self.epoch());
+        let id = self.node_id();
+        let epoch = self.epoch();
         let reporting = self.link().assign_directories(id, epoch, places);
         match reporting.await {
             Ok(Ok(())) => true,
@@ -79,7 +80,8 @@ impl Broker {
         let Some(cordoned) = self.newly_cordoned() else {
             return;
         };
-        let (id, epoch) = (self.node_id(), self.epoch());
+        let id = self.node_id();
+        let epoch = self.epoch();
         // A remote controller learns this from heartbeats.
         let Ok(controller) = self.controller() else {
             return;
@@ -126,7 +128,8 @@ impl Broker {
         } else if directories.iter().any(|one| has_metadata(&one) && one.is_offline()) {
             Failure::Directory(format!("the metadata log dir {} has failed", metadata.display()))
         } else {
-            let (id, epoch) = (self.node_id(), self.epoch());
+            let id = self.node_id();
+            let epoch = self.epoch();
             // A remote controller learns this from heartbeats.
             let Ok(controller) = self.controller() else {
                 return;

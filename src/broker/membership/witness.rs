@@ -71,8 +71,8 @@ struct Connected<'a>(&'a Witness, &'a Neighbour);
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
     pub(super) async fn probe_neighbours(self: &Arc<Self>) -> Infallible {
-        let (mut images, mut is_wanted) =
-            (self.router().watch_image(), self.membership.witness.is_wanted.subscribe());
+        let mut images = self.router().watch_image();
+        let mut is_wanted = self.membership.witness.is_wanted.subscribe();
         let mut tasks = JoinSet::new();
         let mut probed: Vec<(Neighbour, AbortHandle)> = Vec::new();
         loop {
@@ -90,7 +90,8 @@ impl Broker {
             }
             for neighbour in wanted {
                 if probed.iter().all(|(it, _)| *it != neighbour) {
-                    let (broker, own) = (Arc::clone(self), neighbour.clone());
+                    let broker = Arc::clone(self);
+                    let own = neighbour.clone();
                     let task =
                         tasks.spawn(async move { broker.membership.witness.watch(&own).await });
                     probed.push((neighbour, task));
@@ -111,7 +112,8 @@ impl Broker {
     }
 
     fn neighbours(&self) -> Vec<Neighbour> {
-        let (image, listener) = (self.image(), &self.fixed_config().inter_broker_listener_name);
+        let image = self.image();
+        let listener = &self.fixed_config().inter_broker_listener_name;
         let neighbours = neighbours(&image, self.node_id()).into_iter();
         let reachable = neighbours.filter_map(|broker| {
             Some(Neighbour {
@@ -152,8 +154,10 @@ impl Witness {
     }
 
     async fn watch(&self, neighbour: &Neighbour) {
-        let (broker, address) = (neighbour.id, &neighbour.address);
-        let (mut backoff, mut is_first) = (PROBE_INTERVAL, true);
+        let broker = neighbour.id;
+        let address = &neighbour.address;
+        let mut backoff = PROBE_INTERVAL;
+        let mut is_first = true;
         loop {
             match Peer::connect(address, &self.caller, TIMEOUT).await {
                 Ok(peer) => {
@@ -204,7 +208,8 @@ impl Witness {
         let request = ApiVersionsRequest::default();
         let mut response = pin!(peer.call(PROBE_VERSION, &request, TIMEOUT));
         let reporting = Reporting(self, neighbour);
-        let (mut wait, mut has_warned) = (Wait::begin(clock::steady_now()), false);
+        let mut wait = Wait::begin(clock::steady_now());
+        let mut has_warned = false;
         loop {
             tokio::select! {
                 biased;
@@ -246,9 +251,12 @@ impl Reporting<'_> {
     fn set(&self, silent_ms: i64) {
         let Reporting(witness, neighbour) = self;
         let report = Report { broker_id: neighbour.id, broker_epoch: neighbour.epoch, silent_ms };
-        witness.reports.send_if_modified(|reports| match OVERDUE_MS <= silent_ms {
-            true => reports.insert(neighbour.id, report) != Some(report),
-            false => reports.remove(&neighbour.id).is_some(),
+        witness.reports.send_if_modified(|reports| {
+            if OVERDUE_MS <= silent_ms {
+                reports.insert(neighbour.id, report) != Some(report)
+            } else {
+                reports.remove(&neighbour.id).is_some()
+            }
         });
     }
 }

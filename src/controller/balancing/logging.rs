@@ -17,9 +17,12 @@ pub(super) struct Logged(Option<(Vec<String>, Instant)>);
 
 impl Logged {
     pub(super) fn status(&mut self, status: &Status) {
-        let is_due = |(logged, at): &(Vec<String>, Instant)| match *logged == status.obstacles {
-            true => REPEAT <= at.elapsed(),
-            false => REPEAT / 10 <= at.elapsed(),
+        let is_due = |(logged, at): &(Vec<String>, Instant)| {
+            if *logged == status.obstacles {
+                REPEAT <= at.elapsed()
+            } else {
+                REPEAT / 10 <= at.elapsed()
+            }
         };
         if !status.obstacles.is_empty() && self.0.as_ref().is_none_or(is_due) {
             for obstacle in &status.obstacles {
@@ -34,8 +37,11 @@ impl Logged {
 pub(super) fn actions(image: &ClusterImage, done: &Actions) {
     let name = |id| image.topic_by_id(id).map(|it| &*it.name);
     for started in &done.start {
-        let (partition, reason) = (format!("{}-{}", started.topic, started.index), started.reason);
-        let (from, to, size_bytes) = (&started.before, &started.after, started.size_bytes);
+        let partition = format!("{}-{}", started.topic, started.index);
+        let reason = started.reason;
+        let from = &started.before;
+        let to = &started.after;
+        let size_bytes = started.size_bytes;
         info!(target: LOG, partition, ?from, ?to, %reason, size_bytes, "the balancer moves a partition");
     }
     for (id, index) in &done.cancel {

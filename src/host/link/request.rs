@@ -42,9 +42,10 @@ impl ControllerRequest for AlterPartitionRequest {
     fn error_code(response: &Self::Response) -> i16 {
         let not_controller = ErrorCode::NotController.code();
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        match partitions.any(|partition| partition.error_code == not_controller) {
-            true => not_controller,
-            false => response.error_code,
+        if partitions.any(|partition| partition.error_code == not_controller) {
+            not_controller
+        } else {
+            response.error_code
         }
     }
 }

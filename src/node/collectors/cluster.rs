@@ -12,7 +12,9 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let image = broker.image();
     let is_active = broker.link().active().is_some();
     let fenced = image.brokers.values().filter(|it| it.fenced).count();
-    let (mut partitions, mut leaderless, mut imbalanced) = (0, 0, 0);
+    let mut partitions = 0;
+    let mut leaderless = 0;
+    let mut imbalanced = 0;
     for partition in image.topics().flat_map(|topic| topic.partitions.values()) {
         partitions += 1;
         leaderless += usize::from(!partition.has_leader());
@@ -53,7 +55,8 @@ fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {
     }
     for (id, (cause, at_ms)) in &fencings.last {
         let witnesses: Vec<String> = cause.witnesses().iter().map(i32::to_string).collect();
-        let (id, witnesses) = (id.to_string(), witnesses.join(","));
+        let id = id.to_string();
+        let witnesses = witnesses.join(",");
         let labels = [("broker", &*id), ("reason", cause.label()), ("witnesses", &*witnesses)];
         to.gauge(&list::BROKER_LAST_FENCED, &labels, *at_ms as f64 / 1000.0);
     }

@@ -11,7 +11,8 @@ use crate::{
 };
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    let (image, own) = (broker.applied_image(), broker.node_id());
+    let image = broker.applied_image();
+    let own = broker.node_id();
     let lowest = image.brokers.values().find(|it| it.is_active());
     let shows_cluster = lowest.is_some_and(|it| it.id == own);
     if shows_cluster {
@@ -30,7 +31,8 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
                 let labels = [name, ("partition", &*number)];
                 scrape_replicas(info, &labels, to);
                 if leads && let Ok(partition) = broker.partition(&topic.name, *index) {
-                    let (start, end) = (partition.log().start_offset(), partition.high_watermark());
+                    let start = partition.log().start_offset();
+                    let end = partition.high_watermark();
                     to.gauge(&list::TOPIC_OLDEST_OFFSET, &labels, start as f64);
                     to.gauge(&list::TOPIC_CURRENT_OFFSET, &labels, end as f64);
                 }
@@ -54,7 +56,8 @@ fn scrape_brokers(image: &ClusterImage, to: &mut Scrape<'_>) {
 }
 
 fn scrape_replicas(info: &PartitionInfo, labels: &[(&str, &str)], to: &mut Scrape<'_>) {
-    let (replicas, isr) = (info.replicas.len(), info.isr.len());
+    let replicas = info.replicas.len();
+    let isr = info.isr.len();
     let is_preferred = info.leader == info.preferred_leader();
     for (metric, value) in [
         (&list::TOPIC_LEADER, f64::from(info.leader)),

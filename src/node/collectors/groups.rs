@@ -122,7 +122,8 @@ fn scrape_sums(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
     let id = ("consumergroup", &*id);
     to.gauge(&list::GROUP_MEMBERS, &[id], group.member_count as f64);
     for read in &group.topics {
-        let (mut offsets, mut lags) = (0_i64, 0_i64);
+        let mut offsets = 0_i64;
+        let mut lags = 0_i64;
         for &(index, offset) in &read.offsets {
             offsets = offsets.saturating_add(offset);
             lags = lags.saturating_add(ends.lag(&read.name, index, offset).unwrap_or(0));

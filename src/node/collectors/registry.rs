@@ -6,7 +6,8 @@ use crate::{
 };
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    let (registry, age) = (&broker.services.registry, broker.services.registry.age());
+    let registry = &broker.services.registry;
+    let age = broker.services.registry.age();
     if age.is_none() && broker.fixed_config().registry.listener.is_none() {
         return;
     }

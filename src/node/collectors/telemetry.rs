@@ -13,7 +13,8 @@ use crate::{
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let telemetry = &broker.services.telemetry;
-    let (pushes, counts) = (telemetry.instances().pushes_in_turns(), &telemetry.counts);
+    let pushes = telemetry.instances().pushes_in_turns();
+    let counts = &telemetry.counts;
     to.gauge(&list::CLIENT_INSTANCES, &[], pushes.len() as f64);
     for (metric, count) in [
         (&list::UNKNOWN_SUBSCRIPTIONS, &counts.unknown_subscriptions),

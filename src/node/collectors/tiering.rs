@@ -43,8 +43,10 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
 
 /// A partition without a limit by size has 0.
 fn scrape_retention(partition: &Partition, gauges: &Gauges, to: &mut Scrape<'_>) {
-    let (name, log) = (partition.name(), partition.log());
-    let (index, config) = (name.index.to_string(), log.config());
+    let name = partition.name();
+    let log = partition.log();
+    let index = name.index.to_string();
+    let config = log.config();
     let local_limit = config.tiering.map_or(-1, |it| it.local_retention_bytes);
     for (metric, size, limit) in [
         (&list::REMOTE_RETENTION_PERCENT, gauges.log_bytes, config.retention_bytes),

@@ -48,7 +48,8 @@ pub(super) fn listen(
     config: &Config,
 ) -> Result<Vec<Listener>, StartError> {
     let open = |listener: Listener<Port>| {
-        let (name, address) = (listener.name.to_string(), listener.address());
+        let name = listener.name.to_string();
+        let address = listener.address();
         let open = listener.listen().map_err(|source| {
             let mut all = config.listeners.iter().chain(&config.controller_listeners);
             let configured = all.find(|it| it.name == name);
@@ -156,7 +157,8 @@ impl HttpPort {
         broker: &Arc<Broker>,
         connections: usize,
     ) -> Result<JoinHandle<()>, StartError> {
-        let (address, security) = (self.address(), &self.listener.security);
+        let address = self.address();
+        let security = &self.listener.security;
         if !address.ip().to_canonical().is_loopback() && !authenticates(&broker.config(), security)
         {
             warn!(
@@ -189,11 +191,13 @@ impl HttpPort {
         routes: Router,
         connections: usize,
     ) -> Result<JoinHandle<()>, StartError> {
-        let (key, address, listener) = (self.key, self.address(), &self.listener.security.name);
+        let key = self.key;
+        let address = self.address();
+        let listener = &self.listener.security.name;
         let socket =
             self.port.listen().map_err(|source| StartError::Http { key, address, source })?;
-        let (tls, limits) =
-            (broker.certificates.server(listener), http::Limits::of_service(connections));
+        let tls = broker.certificates.server(listener);
+        let limits = http::Limits::of_service(connections);
         let scheme = if tls.is_some() { "https" } else { "http" };
         info!(target: LOG, %address, security_listener = listener, "serving {service} at {scheme}://{address}");
         Ok(broker.spawn_until_stop(|_| http::Endpoint(socket).serve_routes(routes, tls, limits)))

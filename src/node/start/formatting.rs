@@ -23,7 +23,8 @@ pub(super) fn format_initial_controller(
     cluster_id: &str,
     now: i64,
 ) -> Result<(), StartError> {
-    let (all, home) = (&config.initial_controllers, &config.metadata_log_dir);
+    let all = &config.initial_controllers;
+    let home = &config.metadata_log_dir;
     let own = all.iter().find(|it| it.id == config.node_id);
     let (Some(own), Some(listener)) = (own, &config.controller_listener_name) else {
         return Ok(());
@@ -46,7 +47,8 @@ pub(super) fn restore_meta(
     config: &Config,
     now: i64,
 ) -> Result<(), StartError> {
-    let (home, node_id) = (&config.metadata_log_dir, config.node_id);
+    let home = &config.metadata_log_dir;
+    let node_id = config.node_id;
     if directory::has_blank_meta(&**disk, home)
         && !directory::is_in_use(&**disk, home)
         && let Some(cluster_id) = cluster_of_journal(Arc::clone(disk), home, node_id)

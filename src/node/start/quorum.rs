@@ -49,7 +49,8 @@ pub(super) async fn voters(
     bound: &[SocketAddr],
     security: &Security,
 ) -> Result<Voters, StartError> {
-    let (home, node_id) = (&config.metadata_log_dir, config.node_id);
+    let home = &config.metadata_log_dir;
+    let node_id = config.node_id;
     let mut initial = initial_controllers(disk, home)?;
     // A controller that was formatted with a list of other nodes observes them, as in Apache Kafka.
     let is_unlisted = !initial.is_empty() && initial.iter().all(|it| it.voter_id != node_id);

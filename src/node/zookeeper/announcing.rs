@@ -78,9 +78,10 @@ pub(super) async fn run(
         announcer.voters.override_addresses(BTreeMap::new());
         announcer.probe_strangers().await;
         let outage = announcer.connected_at.elapsed().saturating_sub(LATE_START_MAX);
-        let backoff = match announcer.voters.are_several() {
-            true => BACKOFF_MIN,
-            false => (outage / 20).clamp(BACKOFF_MIN, BACKOFF_MAX),
+        let backoff = if announcer.voters.are_several() {
+            BACKOFF_MIN
+        } else {
+            (outage / 20).clamp(BACKOFF_MIN, BACKOFF_MAX)
         };
         sleep_until(began + backoff).await;
     }
@@ -106,7 +107,8 @@ impl Announcer {
                 sleep(BACKOFF_MIN).await;
                 continue;
             }
-            (was_listed, self.connected_at) = (true, Instant::now());
+            was_listed = true;
+            self.connected_at = Instant::now();
             if let Some(cluster) = &self.own.cluster {
                 (self.voters).override_addresses(brokers.addresses_in(cluster));
             }

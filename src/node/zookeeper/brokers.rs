@@ -101,11 +101,10 @@ impl Brokers {
         let is_gone = |it: &Entry| {
             own.replaces(it) || it.has_generated_id && generated == GeneratedIds::GivenUp
         };
-        match self.members().all(|(_, it, _)| is_gone(it)) {
-            true => Decision::Begin,
-            false => {
-                Decision::Await(self.members().map(|(id, it, _)| (id, it.address())).collect())
-            }
+        if self.members().all(|(_, it, _)| is_gone(it)) {
+            Decision::Begin
+        } else {
+            Decision::Await(self.members().map(|(id, it, _)| (id, it.address())).collect())
         }
     }
 }

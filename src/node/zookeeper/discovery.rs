@@ -216,16 +216,18 @@ impl Discovery<'_> {
         };
         let listed = store.read().await?;
         self.first_read_at.get_or_insert_with(Instant::now);
-        let round = match store.has_apache_kafka().await? {
-            true => Round::Conflict(APACHE_KAFKA.to_owned()),
-            false => self.update(&mut store, &listed).await?,
+        let round = if store.has_apache_kafka().await? {
+            Round::Conflict(APACHE_KAFKA.to_owned())
+        } else {
+            self.update(&mut store, &listed).await?
         };
         self.store = Some(store);
         Ok(round)
     }
 
     async fn update(&mut self, store: &mut Store, listed: &Brokers) -> Result<Round, Error> {
-        let (mut brokers, mut own) = (listed.clone(), self.node.entry.clone());
+        let mut brokers = listed.clone();
+        let mut own = self.node.entry.clone();
         let id = self.node.id.unwrap_or_else(|| listed.id_for(&own));
         let running = self.running(listed).await;
         // Another broker may have inherited the address of this node's predecessor.
@@ -256,7 +258,9 @@ impl Discovery<'_> {
         if (own.cluster.is_some() || brokers != *listed) && !store.write(&brokers).await? {
             return Ok(Round::Waiting(Addresses::new()));
         }
-        (self.node.id, self.node.entry.port, self.has_entry) = (Some(id), own.port, true);
+        self.node.id = Some(id);
+        self.node.entry.port = own.port;
+        self.has_entry = true;
         Ok(match (own.cluster, decision) {
             (Some(cluster), _) => Round::Found(found(&brokers, id, own.port, cluster)),
             (None, Decision::Await(ids)) => Round::Waiting(ids),
@@ -288,9 +292,10 @@ impl Discovery<'_> {
         if clusters != self.clusters.0 {
             self.clusters = (clusters, Instant::now());
         }
-        match self.clusters.1.elapsed() < self.zookeeper.connection_timeout {
-            true => GeneratedIds::Awaited,
-            false => GeneratedIds::GivenUp,
+        if self.clusters.1.elapsed() < self.zookeeper.connection_timeout {
+            GeneratedIds::Awaited
+        } else {
+            GeneratedIds::GivenUp
         }
     }
 
@@ -325,11 +330,13 @@ impl Discovery<'_> {
 }
 
 fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> Found {
-    let (members, cluster_id) = (brokers.addresses_in(&cluster), cluster.id);
+    let members = brokers.addresses_in(&cluster);
+    let cluster_id = cluster.id;
     let is_first = members.len() == 1;
-    match is_first {
-        true => info!(node_id, cluster_id, "this broker begins a new cluster"),
-        false => info!(node_id, cluster_id, "this broker joins {members:?}"),
+    if is_first {
+        info!(node_id, cluster_id, "this broker begins a new cluster")
+    } else {
+        info!(node_id, cluster_id, "this broker joins {members:?}")
     }
     let joining = brokers.entries.iter().filter(|it| it.1.cluster.is_none());
     let ids = members.keys().chain(joining.map(|(id, _)| id));

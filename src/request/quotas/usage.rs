@@ -61,10 +61,7 @@ impl QuotaUsage {
     pub(crate) fn produced(self: &Arc<Self>, has_response: bool) -> Throttling {
         let key = Key::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
-        let for_time = match has_response {
-            true => self.charge_time(),
-            false => Duration::ZERO,
-        };
+        let for_time = if has_response { self.charge_time() } else { Duration::ZERO };
         self.throttling(for_bytes.max(for_time))
     }
 

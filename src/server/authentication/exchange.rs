@@ -171,11 +171,12 @@ impl Exchange {
             }
             (Users::InMetadata, Mechanism::Scram(hash)) => {
                 let first = scram::ClientFirst::parse(message)?;
-                let known = match first.by_token {
-                    true => accounts.token(hash, &first.user, now_ms),
-                    false => accounts
+                let known = if first.by_token {
+                    accounts.token(hash, &first.user, now_ms)
+                } else {
+                    accounts
                         .find(hash, &first.user)
-                        .map(|credential| (Identity::user(&first.user), credential)),
+                        .map(|credential| (Identity::user(&first.user), credential))
                 };
                 let (identity, credential) = match known {
                     Some((identity, credential)) => (Some(identity), credential),

@@ -89,7 +89,8 @@ impl Connection {
 
     /// Logs why the connection is closed. A recent repetition for the same address is logged at debug level.
     pub(super) fn log_close(&self, reason: &str) {
-        let (peer, client_id) = (self.peer, self.client_id.as_deref());
+        let peer = self.peer;
+        let client_id = self.client_id.as_deref();
         if self.broker.should_log(peer.ip(), reason) {
             info!(target: LOG, %peer, client_id, "closing the connection: {reason}");
         } else {

@@ -282,7 +282,8 @@ impl Connection {
 
     /// Waits for a grant. `None` if the broker stops before a frame has one: a request that is read already is still served.
     async fn wait_for(&mut self, mut turn: Turn, stage: Stage) -> Result<Option<Grant>, Close> {
-        let (stopping, since) = (self.broker.stopping(), Instant::now());
+        let stopping = self.broker.stopping();
+        let since = Instant::now();
         tokio::pin!(stopping);
         self.memory.is_queued = true;
         let grant = loop {
@@ -321,10 +322,7 @@ impl Connection {
             _ => return Sender::Client,
         };
         let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
-        match access.has_cluster(Operation::CLUSTER_ACTION) {
-            true => claimed,
-            false => Sender::Client,
-        }
+        if access.has_cluster(Operation::CLUSTER_ACTION) { claimed } else { Sender::Client }
     }
 }
 
@@ -338,7 +336,8 @@ pub(super) fn evict(budget: &Budget, reason: &str) -> Close {
 
 /// The size of the frame that is arriving, if it has to be charged.
 fn chargeable_size(inbox: &Inbox) -> Option<usize> {
-    let (arrived, missing) = (inbox.frame_so_far().len(), inbox.missing());
+    let arrived = inbox.frame_so_far().len();
+    let missing = inbox.missing();
     let size = arrived + missing;
     (0 < missing && FREE_FRAME_MAX < size && ARRIVED_MIN <= inbox.arrived().len()).then_some(size)
 }
@@ -351,7 +350,8 @@ mod tests {
 
     #[test]
     fn a_buffer_is_kept_until_another_request_waits_for_it() {
-        let (budget, mut inbox) = (Budget::new(32 * SIZE), Inbox::default());
+        let budget = Budget::new(32 * SIZE);
+        let mut inbox = Inbox::default();
         let charge = || budget.charge(Sender::Client, Stage::Frame, SIZE);
         let mut holdings = Holdings { buffer: charge().ok(), ..Holdings::default() };
         inbox.reserve(SIZE);
@@ -373,7 +373,8 @@ mod tests {
     #[test]
     fn a_request_that_waits_for_the_broker_does_not_hold_contended_memory_for_ever() {
         for tick in [Holdings::tick_serving, Holdings::tick_between_requests] {
-            let (budget, mut inbox) = (Budget::new(1), Inbox::default());
+            let budget = Budget::new(1);
+            let mut inbox = Inbox::default();
             let charge = || budget.charge(Sender::Client, Stage::Decoded, SIZE);
             let mut holdings = Holdings::default();
             holdings.hold(charge().expect("the first charge is granted"));

@@ -31,7 +31,8 @@ impl Connection {
             return Err(Close::Protocol(format!("a multiplexer has sent {api_key:?}")));
         }
         self.memory.finish(&mut self.inbox);
-        let (broker, activity) = (Arc::clone(&self.broker), Arc::clone(&self.activity));
+        let broker = Arc::clone(&self.broker);
+        let activity = Arc::clone(&self.activity);
         self.outbox.spawn(meter, async move {
             let usage = ctx.usage.clone();
             let dispatched = dispatch(&broker, ctx, request, Some(&activity), Held::default());

@@ -27,9 +27,10 @@ impl Connection {
     /// Sends all responses.
     pub(super) async fn drain_outbox(&mut self) -> Result<(), Close> {
         while !self.outbox.is_empty() {
-            let next = match self.memory.is_empty() {
-                true => Ok(self.outbox.next().await),
-                false => timeout(TICK, self.outbox.next()).await,
+            let next = if self.memory.is_empty() {
+                Ok(self.outbox.next().await)
+            } else {
+                timeout(TICK, self.outbox.next()).await
             };
             match next {
                 Ok((meter, reply)) => self.write_in_order(meter, reply).await?,
@@ -131,7 +132,8 @@ impl Connection {
     pub(super) async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), Close> {
         // The idle timeout also applies to a client that does not read its responses.
         let deadline = began + self.idle_max.min(NEVER);
-        let (stream, progress) = (&mut self.stream, &Progress::default());
+        let stream = &mut self.stream;
+        let progress = &Progress::default();
         let mut sending = pin!(async move {
             match reply {
                 Reply::Bytes(bytes) => files::send_bytes(stream, bytes, progress).await,
@@ -142,12 +144,10 @@ impl Connection {
                 Reply::None | Reply::Close(_) | Reply::Charged(..) => Ok(()),
             }
         });
-        let (mut pace, mut now) = (Pace::default(), began);
+        let mut pace = Pace::default();
+        let mut now = began;
         loop {
-            let until = match self.memory.is_empty() {
-                true => deadline,
-                false => deadline.min(now + TICK),
-            };
+            let until = if self.memory.is_empty() { deadline } else { deadline.min(now + TICK) };
             match timeout_at(until.into(), &mut sending).await {
                 Ok(sent) => return Ok(sent?),
                 Err(_) if until == deadline => return Err(Close::Idle),

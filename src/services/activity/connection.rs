@@ -136,7 +136,8 @@ impl Activity {
     }
 
     pub(crate) fn set_software(&self, name: &str, version: &str) {
-        let (name, version) = (cut(name, SOFTWARE_MAX), cut(version, SOFTWARE_MAX));
+        let name = cut(name, SOFTWARE_MAX);
+        let version = cut(version, SOFTWARE_MAX);
         lock(&self.state).software = format!("{name} {version}").into();
     }
 
@@ -200,7 +201,8 @@ impl Activity {
     }
 
     pub(crate) fn count_throttling(&self, api_key: ApiKey, delay: Duration) {
-        let (now, delay_ms) = (clock::now(), clock::millis(delay));
+        let now = clock::now();
+        let delay_ms = clock::millis(delay);
         self.record_throttling(api_key, now);
         let throttling = &mut lock(&self.state).throttling;
         let before_ms = throttling.map_or(0, |(_, _, total_ms)| total_ms);

@@ -94,7 +94,8 @@ pub(crate) async fn keep(services: Arc<Services>, connection_count: impl Fn() ->
         tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
         // The timer's clock and the wall clock drift apart.
         let now = (clock::now() + STEP_MS / 2) / STEP_MS * STEP_MS;
-        let (sampled, connection_count) = (Arc::clone(&services), connection_count());
+        let sampled = Arc::clone(&services);
+        let connection_count = connection_count();
         let sampling = task::spawn_blocking(move || {
             sampler.sample(&sampled.host, &sampled.history, connection_count, now);
             groups::sample(&sampled, now);

@@ -47,7 +47,8 @@ pub(crate) struct Queued {
 
 /// A bounded copy of all groups and their offsets.
 pub(crate) fn view(groups: &Runtime<GroupCoordinator>) -> (View, States) {
-    let (mut view, mut rooms) = (View::default(), [protocol::memory::scaled(ROWS_MAX); 2]);
+    let mut view = View::default();
+    let mut rooms = [protocol::memory::scaled(ROWS_MAX); 2];
     let states = groups.each(|coordinator| coordinator.show_apart(&mut view, &mut rooms));
     (view, states)
 }

@@ -53,7 +53,8 @@ pub(crate) async fn share_last(services: &Services, failure: String) {
 
 /// Sends this broker's state to its keepers. It makes no call that a disk could block.
 async fn share(services: &Services, failure: Option<String>) {
-    let (host, image) = (&services.host, services.host.image());
+    let host = &services.host;
+    let image = services.host.image();
     let others = image.brokers.values().filter(|it| !it.fenced && it.id != host.node_id());
     let mut keepers: Vec<i32> = others.map(|it| it.id).collect();
     if keepers.is_empty() || !host.fixed_config().is_broker {
@@ -90,8 +91,8 @@ fn state(services: &Services, failure: Option<String>) -> LastState {
         ..LastState::default()
     };
     for directory in services.host.partitions().directories() {
-        let (path, space) =
-            (directory.path().to_string_lossy().into_owned(), directory.known_space());
+        let path = directory.path().to_string_lossy().into_owned();
+        let space = directory.known_space();
         let is_full = directory.file_system().is_some_and(|it| it.is_full());
         state.full_directories.extend(is_full.then(|| path.clone()));
         state.hung_directories.extend(directory.is_hung().then(|| path.clone()));

@@ -111,7 +111,8 @@ impl Activity {
         subject: Option<&str>,
         is_read: bool,
     ) {
-        let (error, severity) = (Error::Registry(code), severity::of_registry(code, is_read));
+        let error = Error::Registry(code);
+        let severity = severity::of_registry(code, is_read);
         let describe = |client| Refused {
             client,
             error,

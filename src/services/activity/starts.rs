@@ -85,8 +85,9 @@ impl Starts {
             } else if start.rebalance != *rebalance && start.client != client {
                 start.times_ms[0] = now;
                 start.times_ms.rotate_left(1);
-                (start.count, start.rebalance, start.client) =
-                    (start.count + 1, *rebalance, client);
+                start.count += 1;
+                start.rebalance = *rebalance;
+                start.client = client;
             }
         }
         self.partition_count += partitions.len();

@@ -17,7 +17,8 @@ pub(crate) async fn read(host: &Host, search: &mut Search) -> Result<(), ErrorCo
     let image = host.image();
     for index in image.topic(TRANSACTIONS).iter().flat_map(|it| it.partitions.keys()) {
         let leader = host.leader(TRANSACTIONS, *index)?;
-        let (mut offset, end) = (leader.start_offset().await?, leader.end_offset().await?);
+        let mut offset = leader.start_offset().await?;
+        let end = leader.end_offset().await?;
         while offset < end {
             let batches = leader.fetch(offset, FETCH_MAX_BYTES).await?;
             let next_offset = batches.last().map(|it| it.header().next_offset());

@@ -546,7 +546,8 @@ impl<M: Machine> Runtime<M> {
         let first = first.iter().flat_map(|it| it.chars());
         let first: String = first.take(RECORD_SHOWN_MAX).collect();
         if self.log_throttle.should_log(&format!("{partition} {first}")) {
-            let (record_count, max) = (records.len(), shard.partition.max_message_bytes());
+            let record_count = records.len();
+            let max = shard.partition.max_message_bytes();
             error!(
                 target: LOG,
                 %partition, record_count, max_message_bytes = max, first_record = first,

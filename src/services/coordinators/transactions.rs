@@ -27,9 +27,11 @@ pub(crate) struct Transactions {
 impl Transactions {
     pub(crate) fn new(host: &Arc<Host>, groups: &Arc<Runtime<GroupCoordinator>>) -> Self {
         let completed = Arc::new(Notify::new());
-        let (groups, notify) = (Arc::clone(groups), Arc::clone(&completed));
+        let groups = Arc::clone(groups);
+        let notify = Arc::clone(&completed);
         let begin = move |job| {
-            let (writer, completed) = (Arc::clone(&groups), Arc::clone(&notify));
+            let writer = Arc::clone(&groups);
+            let completed = Arc::clone(&notify);
             // In the run queue an append needs no change of thread.
             run_queue::spawn(async move {
                 let written = markers::complete(&writer, &job);

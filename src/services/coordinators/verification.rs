@@ -107,7 +107,8 @@ pub(crate) async fn verify(
 /// The request to a coordinator on this broker, and how long it is retried.
 fn local_request(transactions: &Transactions, verification: &Verification) -> (Request, Duration) {
     let transactional_id = Arc::clone(&verification.transactional_id);
-    let (producer, partitions) = (verification.producer, verification.partitions.clone());
+    let producer = verification.producer;
+    let partitions = verification.partitions.clone();
     match verification.client {
         Client::Adding => {
             let request =

@@ -104,7 +104,8 @@ impl Disks {
         let has_news = *report != Report::default() || *report != self.report();
         let can_decide = self.host.link().is_alone() && !self.host.link().is_metadata_hung();
         if has_news && can_decide && 1 < self.host.image().brokers.len() {
-            let (host, report) = (Arc::clone(&self.host), report.clone());
+            let host = Arc::clone(&self.host);
+            let report = report.clone();
             self.host.spawn(async move {
                 if let Some(controller) = host.link().own() {
                     // The next sample repeats it.
@@ -139,7 +140,8 @@ impl Disks {
             (true, false) => {
                 info!(target: LOG, %dir, "the log directory responds again");
                 directory.set_hung(false);
-                let (host, resume) = (Arc::clone(&self.host), resume.clone());
+                let host = Arc::clone(&self.host);
+                let resume = resume.clone();
                 drop(task::spawn_blocking(move || {
                     host.partitions().unsuspend(clock::now());
                     resume();

@@ -76,9 +76,10 @@ impl Disks {
                 return;
             };
             samples = kept;
-            match is_wanted {
-                true => self.send_load(report).await,
-                false => self.relieve_own_disk(&report, &disks),
+            if is_wanted {
+                self.send_load(report).await
+            } else {
+                self.relieve_own_disk(&report, &disks)
             }
         }
     }
@@ -115,8 +116,9 @@ impl Disks {
 
     /// Moves one replica at a time off a disk that is above the limit.
     fn relieve_own_disk(&self, report: &Report, disks: &[Directories]) {
-        let (config, image, partitions) =
-            (self.host.config(), self.host.image(), self.host.partitions());
+        let config = self.host.config();
+        let image = self.host.image();
+        let partitions = self.host.partitions();
         if config.balancer().mode < Mode::Heal || !partitions.relocations().is_empty() {
             return;
         }
@@ -152,7 +154,8 @@ impl Samples {
         let elapsed = self.at.replace(Instant::now()).map_or(Duration::ZERO, |at| at.elapsed());
         let elapsed_ms = u32::try_from(elapsed.as_millis()).unwrap_or(u32::MAX);
         let sample = |partition: Arc<Partition>| {
-            let (log, earlier) = (partition.log(), self.logs.get(&key(&partition)));
+            let log = partition.log();
+            let earlier = self.logs.get(&key(&partition));
             let mut sample = Sample {
                 size_bytes: log.size(),
                 local_start_offset: log.local_start_offset(),
@@ -183,7 +186,8 @@ impl Samples {
                 None => disks.push(vec![Arc::clone(directory)]),
             }
         }
-        let (all, relocations) = (partitions.all(), partitions.relocations());
+        let all = partitions.all();
+        let relocations = partitions.relocations();
         let mut disk = |directories: &Directories| {
             let is_here = |directory: &Arc<Directory>| {
                 directories.iter().any(|it| Arc::ptr_eq(it, directory))

@@ -21,9 +21,10 @@ impl Room {
         let file_system = directory.file_system();
         if !file_system.is_some_and(|it| it.is_full()) {
             self.full_samples = 0;
-            return match file_system.is_some_and(|it| it.is_low()) {
-                true => State::Low,
-                false => State::Healthy,
+            return if file_system.is_some_and(|it| it.is_low()) {
+                State::Low
+            } else {
+                State::Healthy
             };
         }
         self.full_samples = self.full_samples.saturating_add(1);
@@ -33,11 +34,11 @@ impl Room {
                 && !it.leadership().is_under_min_isr()
                 && it.has_acknowledged_ahead()
         };
-        match self.full_samples <= SAMPLES_BEFORE_FULL
-            || host.partitions().all().iter().any(is_ahead)
+        if self.full_samples <= SAMPLES_BEFORE_FULL || host.partitions().all().iter().any(is_ahead)
         {
-            true => State::Low,
-            false => State::Full,
+            State::Low
+        } else {
+            State::Full
         }
     }
 }

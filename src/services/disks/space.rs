@@ -58,7 +58,8 @@ pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
         Some((topic, _)) if topics.internal_topic(topic).is_some() => Class::State,
         _ => Class::Records,
     };
-    let (roots, reserve) = (config.all_dirs().cloned(), config.log_dir_reserve_bytes);
+    let roots = config.all_dirs().cloned();
+    let reserve = config.log_dir_reserve_bytes;
     Arc::new(Spaces::new(disk, roots, reserve, Box::new(classify)))
 }
 
@@ -93,7 +94,8 @@ fn partitions_in(host: &Host, directories: &[Arc<Directory>]) -> Vec<Arc<Partiti
 
 impl Keeper {
     async fn run(mut self) {
-        let (host, file_system) = (Arc::clone(&self.host), Arc::clone(&self.file_system));
+        let host = Arc::clone(&self.host);
+        let file_system = Arc::clone(&self.file_system);
         let low = Arc::new(Notify::new());
         file_system.when_low({
             let low = Arc::clone(&low);
@@ -108,9 +110,10 @@ impl Keeper {
                 Ok(keeper) => keeper,
                 Err(err) => return error!(target: LOG, %err, "free space is not measured any more"),
             };
-            let interval = match file_system.is_low() || file_system.is_full() {
-                true => INTERVAL_WHILE_LOW,
-                false => INTERVAL,
+            let interval = if file_system.is_low() || file_system.is_full() {
+                INTERVAL_WHILE_LOW
+            } else {
+                INTERVAL
             };
             let woken = tokio::time::timeout(interval, low.notified());
             if host.until_stop(woken).await.is_none() {
@@ -201,7 +204,8 @@ impl Keeper {
 
     fn log_changes(&mut self) {
         let file_system = &self.file_system;
-        let (is_full, is_exhausted) = (file_system.is_full(), file_system.is_exhausted());
+        let is_full = file_system.is_full();
+        let is_exhausted = file_system.is_exhausted();
         if (is_full, is_exhausted) == (self.was_full, self.was_exhausted) {
             return;
         }
@@ -233,7 +237,8 @@ impl Keeper {
         if !is_full && self.was_full {
             info!(target: LOG, dir, free_bytes, "the disk has room again: writes resume");
         }
-        (self.was_full, self.was_exhausted) = (is_full, is_exhausted);
+        self.was_full = is_full;
+        self.was_exhausted = is_exhausted;
     }
 
     fn online(&self) -> impl Iterator<Item = &Arc<Directory>> {

@@ -33,9 +33,10 @@ impl<const N: usize> Stall<N> {
     pub(super) fn sample(&mut self, samples: [Progress; N]) -> State {
         let mut longest = Duration::ZERO;
         for ((last, stalled), sample) in self.kinds.iter_mut().zip(samples) {
-            *stalled = match sample.is_waiting && sample == *last {
-                true => *stalled + SAMPLE_INTERVAL,
-                false => Duration::ZERO,
+            *stalled = if sample.is_waiting && sample == *last {
+                *stalled + SAMPLE_INTERVAL
+            } else {
+                Duration::ZERO
             };
             *last = sample;
             longest = longest.max(*stalled);

@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 impl Disks {
     /// Runs for as long as it is polled.
     pub(crate) async fn watch_strays(&self) {
-        let (mut unconfirmed, mut named) = (Vec::new(), BTreeSet::new());
+        let mut unconfirmed = Vec::new();
+        let mut named = BTreeSet::new();
         loop {
             unconfirmed.extend(self.host.partitions().take_moved());
             unconfirmed = self.delete_confirmed(unconfirmed).await;
@@ -61,7 +62,8 @@ impl Disks {
 
     /// Whether the partition has the records of this log. It fails while a replica is out of sync.
     async fn is_replicated(&self, log: &Moved) -> Result<bool, ErrorCode> {
-        let (name, image) = (&log.name, self.host.image());
+        let name = &log.name;
+        let image = self.host.image();
         let topic = image.topic_by_id(name.topic_id);
         let Some(info) = topic.and_then(|it| it.partitions.get(&name.index)) else {
             return Ok(false);

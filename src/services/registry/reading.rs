@@ -117,7 +117,8 @@ impl Registry {
     /// Without a leader, replays what this broker's own replica knows to be committed.
     async fn read_replica(&self) -> Option<()> {
         let replica = self.host.partition(&self.host.fixed_config().registry.topic, 0);
-        let (replica, _turn) = (replica.ok()?, self.reader.turn().await);
+        let replica = replica.ok()?;
+        let _turn = self.reader.turn().await;
         let topic_id = replica.name().topic_id;
         if self.state().topic_id.is_nil() {
             self.publish(Snapshot {
@@ -139,7 +140,8 @@ impl Registry {
     async fn replay(&self, batches: Vec<Batch>) -> Result<i64, ErrorCode> {
         let snapshot = self.snapshot.load_full();
         let replayed = task::spawn_blocking(move || {
-            let (mut snapshot, mut skipped) = (Snapshot::clone(&snapshot), Vec::new());
+            let mut snapshot = Snapshot::clone(&snapshot);
+            let mut skipped = Vec::new();
             for batch in &batches {
                 snapshot.replay(batch, &mut skipped);
             }
@@ -210,7 +212,8 @@ impl Replica for Registry {
 impl Snapshot {
     /// Adds the offset and the fault of each record that has no effect to `skipped`.
     fn replay(&mut self, batch: &Batch, skipped: &mut Vec<(i64, String)>) {
-        let (header, next) = (batch.header(), self.next_offset);
+        let header = batch.header();
+        let next = self.next_offset;
         self.next_offset = next.max(header.last_offset() + 1);
         if header.is_control() {
             return;

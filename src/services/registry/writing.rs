@@ -78,7 +78,8 @@ impl Registry {
             // This broker lets clients produce to the topic, and one of them may be another registry.
             return Err(forwarding::REGISTRY_IS_OFF);
         }
-        let (call, leader) = (Arc::new(call), self.host.leader(&config.topic, 0)?);
+        let call = Arc::new(call);
+        let leader = self.host.leader(&config.topic, 0)?;
         let led = timeout(WRITE_TIMEOUT, self.lead(&leader, &call, None));
         match led.await.unwrap_or_else(|_| Err(self.timed_out())) {
             Ok(response) => Ok(response),
@@ -127,7 +128,8 @@ impl Registry {
                 Err(err) => return Ok(err.response()),
             },
         };
-        let (mut batch, now) = (Builder::new(), clock::now());
+        let mut batch = Builder::new();
+        let now = clock::now();
         for record in &decision.records {
             batch.push(now, Some(&record.key), record.value.as_deref(), &[]);
         }

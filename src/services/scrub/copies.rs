@@ -104,16 +104,15 @@ impl Scrubber {
     }
 
     fn copy(&self, partition: &Arc<Partition>, purge: LeaderPurge) {
-        let (id, name, log) = (id_of(partition, 0), partition.name(), partition.log());
+        let id = id_of(partition, 0);
+        let name = partition.name();
+        let log = partition.log();
         let leader = self.replica(partition, Some(purge.leader));
         let mut pace = |bytes| {
             if 0 < bytes {
                 self.state().failed_copies.entry(id).and_modify(|it| it.is_running = true);
             }
-            match partition.leadership().leader == purge.leader {
-                true => self.flow(),
-                false => Flow::Stop,
-            }
+            if partition.leadership().leader == purge.leader { self.flow() } else { Flow::Stop }
         };
         self.state().copying = Some(id);
         let outcome = log.copy_in_place(&leader, purge.purges, clock::now(), &mut pace);
@@ -128,7 +127,8 @@ impl Scrubber {
             Unrepaired::Storage(err) if err.kind() == Kind::NoRoom => Obstacle::NoRoom,
             _ => Obstacle::Leader,
         };
-        let (now, before) = (Instant::now(), state.failed_copies.remove(&id));
+        let now = Instant::now();
+        let before = state.failed_copies.remove(&id);
         let since = before.as_ref().map_or(now, |it| it.since);
         let pause = match (obstacle, leader.fetched_bytes()) {
             (Obstacle::NoRoom, 0) => Duration::ZERO,

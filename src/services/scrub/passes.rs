@@ -40,7 +40,8 @@ impl Scrubber {
 
     fn pass(&self) {
         let (began, resumed) = (Instant::now(), self.state().note.position);
-        let (first, mut saved) = (resumed.unwrap_or_default(), began);
+        let first = resumed.unwrap_or_default();
+        let mut saved = began;
         for partition in self.partitions().into_iter().filter(|it| first <= id_of(it, i64::MAX)) {
             let mut offset = if id_of(&partition, first.2) == first { first.2 } else { 0 };
             // A log that grows faster than it is checked must not hold up the others.
@@ -61,10 +62,11 @@ impl Scrubber {
                 offset = base_offset + 1;
             }
         }
-        let (now, pause_ms) =
-            (clock::now(), clock::millis(began.elapsed()).saturating_mul(PAUSE_FACTOR));
+        let now = clock::now();
+        let pause_ms = clock::millis(began.elapsed()).saturating_mul(PAUSE_FACTOR);
         let mut state = self.state();
-        (state.note.position, state.note.last_pass_ms) = (None, Some(now));
+        state.note.position = None;
+        state.note.last_pass_ms = Some(now);
         state.note.next_pass_ms = now + pause_ms.min(PAUSE_MAX_MS);
         drop(state);
         // Repeating a short pass after a restart costs less than a sync after each.

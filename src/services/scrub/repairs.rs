@@ -64,8 +64,8 @@ impl Scrubber {
                 (known.get_mut().findings, known.get_mut().damaged.offsets) = (findings, offsets)
             }
             Entry::Vacant(entry) => {
-                let (topic, path) =
-                    (partition.name().topic.to_string(), path.display().to_string());
+                let topic = partition.name().topic.to_string();
+                let path = path.display().to_string();
                 let damaged = Damaged { topic, path, offsets, reason: None };
                 warn!(target: LOG, partition = %partition.name(), "{damaged}; the repair begins");
                 entry.insert(Repair {
@@ -126,8 +126,9 @@ impl Scrubber {
     }
 
     fn repair(&self, partition: &Arc<Partition>, findings: &Findings) {
-        let (id, name, remotes) =
-            (id_of(partition, findings.base_offset()), partition.name(), self.replicas(partition));
+        let id = id_of(partition, findings.base_offset());
+        let name = partition.name();
+        let remotes = self.replicas(partition);
         let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn Replica));
         let outcome =
             partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.flow());

@@ -63,7 +63,8 @@ impl Scrubber {
 
     /// Returns whether all segments were checked.
     fn check_log(&self, partition: &Partition) -> bool {
-        let (topic_id, mut offsets) = (partition.name().topic_id, 0..partition.log().end_offset());
+        let topic_id = partition.name().topic_id;
+        let mut offsets = 0..partition.log().end_offset();
         let mut pace = |bytes| {
             self.update(topic_id, |it| it.checked_bytes += bytes as u64);
             Flow::Continue

@@ -25,7 +25,8 @@ pub(crate) fn read(
     let mut acknowledgements: Vec<(Range, AcknowledgeType)> = Vec::with_capacity(batches.len());
     let mut next = 0;
     for batch in batches {
-        let (first, last) = (batch.first_offset, batch.last_offset);
+        let first = batch.first_offset;
+        let last = batch.last_offset;
         if first < next || last < first || last == i64::MAX {
             return Err(Malformed);
         }

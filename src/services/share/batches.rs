@@ -56,7 +56,8 @@ impl Batches {
     }
 
     pub(super) fn copied(bytes: Bytes) -> Self {
-        let (mut headers, mut at) = (Vec::new(), 0);
+        let mut headers = Vec::new();
+        let mut at = 0;
         while let Ok(header) = Header::parse(&bytes[at..])
             && at + header.size <= bytes.len()
         {
@@ -71,7 +72,9 @@ impl Batches {
     fn in_file(slice: &Slice) -> Option<Self> {
         let slice = slice.clone().sound().ok()?;
         let mut headers: Vec<Header> = Vec::new();
-        let (mut buffer, mut buffered, mut at) = ([0; CHUNK], 0..0, 0);
+        let mut buffer = [0; CHUNK];
+        let mut buffered = 0..0;
+        let mut at = 0;
         while at + HEADER_SIZE <= slice.size() {
             let before = headers.last();
             if buffered.end < at + HEADER_SIZE {

@@ -42,16 +42,18 @@ enum Problem {
 
 impl From<ErrorCode> for Problem {
     fn from(code: ErrorCode) -> Self {
-        match code.is_retriable() {
-            true => Self::Retriable(code),
-            false => Self::Permanent(format!("it refuses them: {code:?}")),
+        if code.is_retriable() {
+            Self::Retriable(code)
+        } else {
+            Self::Permanent(format!("it refuses them: {code:?}"))
         }
     }
 }
 
 /// Writes these records, which are stored as archiving, to the dead letter queue in the background.
 pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<Undeliverable>) {
-    let (shares, share) = (Arc::clone(shares), Arc::clone(share));
+    let shares = Arc::clone(shares);
+    let share = Arc::clone(share);
     Arc::clone(&shares.host).spawn(async move {
         for undeliverable in &records {
             write(&shares, &share, undeliverable).await;
@@ -65,7 +67,8 @@ pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec
 }
 
 async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverable) {
-    let (mut next, last) = (undeliverable.range.first, undeliverable.range.last);
+    let mut next = undeliverable.range.first;
+    let last = undeliverable.range.last;
     let mut backoff = BACKOFF;
     while next <= last && share.is_current() {
         match write_some(shares, share, undeliverable, next).await {
@@ -84,7 +87,8 @@ async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverabl
             }
             Err(Problem::Permanent(why)) => {
                 share.count(|it| it.lost(last - next + 1));
-                let (partition, group_id) = (share.partition.name(), &*share.key.group_id);
+                let partition = share.partition.name();
+                let group_id = &*share.key.group_id;
                 warn!(
                     target: LOG,
                     %partition, group_id, next, last, "records are not in the dead letter queue: {why}"
@@ -104,10 +108,7 @@ async fn write_some(
 ) -> Result<i64, Problem> {
     let config = share.config(shares);
     let (leader, max_message_bytes) = target(shares, share, &config).await?;
-    let originals = match config.copies_dead_letters {
-        true => read(shares, share, next).await,
-        false => None,
-    };
+    let originals = if config.copies_dead_letters { read(shares, share, next).await } else { None };
     let source = share.partition.name();
     let letters = Letters {
         topic: &source.topic,

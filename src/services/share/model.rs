@@ -62,7 +62,8 @@ fn every_record_is_accepted_or_given_up_by_one_member_at_a_time() {
         None => 0..SEEDS.max(10 * number("PROPTEST_CASES").unwrap_or(0)),
     };
     let config = config();
-    let (mut accepted_count, count) = (0, seeds.end - seeds.start);
+    let mut accepted_count = 0;
+    let count = seeds.end - seeds.start;
     for seed in seeds.chain(FAILED_SEEDS) {
         match run(seed, None, &config) {
             Ok(accepted) => accepted_count += accepted,
@@ -349,7 +350,8 @@ impl World<'_> {
     /// Releases expired locks on all brokers.
     fn expire(&mut self) {
         let ahead = if self.is(Fault::LocksEndTooSoon) { LOCK_MS / 2 } else { 0 };
-        let (rules, now) = (self.rules, self.now + ahead);
+        let rules = self.rules;
+        let now = self.now + ahead;
         self.change(|records| records.expire(&rules, now));
     }
 
@@ -459,8 +461,11 @@ impl World<'_> {
     }
 
     fn fetch(&mut self, at: usize) -> Result<(), String> {
-        let (count, records_max) = (1 + self.random.below(3), 1 + self.random.offset_below(5));
-        let (rules, now, log_end) = (self.rules, self.now, self.log_end);
+        let count = 1 + self.random.below(3);
+        let records_max = 1 + self.random.offset_below(5);
+        let rules = self.rules;
+        let now = self.now;
+        let log_end = self.log_end;
         let limits = RecordLimits {
             records_max,
             is_strict: self.random.one_in(3),
@@ -501,27 +506,31 @@ impl World<'_> {
     }
 
     fn acknowledge(&mut self, at: usize) -> Result<(), String> {
-        let kinds = match self.is_draining {
-            true => &[AcknowledgeType::Accept][..],
-            false => &[
+        let kinds = if self.is_draining {
+            &[AcknowledgeType::Accept][..]
+        } else {
+            &[
                 AcknowledgeType::Accept,
                 AcknowledgeType::Accept,
                 AcknowledgeType::Release,
                 AcknowledgeType::Reject,
                 AcknowledgeType::Renew,
-            ],
+            ]
         };
-        let (rules, now) = (self.rules, self.now);
+        let rules = self.rules;
+        let now = self.now;
         let member = &mut self.members[at];
-        let count = match self.is_draining {
-            true => member.held.len(),
-            false => member.held.len().min(1 + self.random.below(4)),
+        let count = if self.is_draining {
+            member.held.len()
+        } else {
+            member.held.len().min(1 + self.random.below(4))
         };
         let mut acks: Vec<(i64, i16, AcknowledgeType)> = Vec::new();
         for (offset, delivery_count) in member.held.iter().take(count) {
-            let response = match self.known[index(*offset)].is_record {
-                true => kinds[self.random.below(kinds.len())],
-                false => AcknowledgeType::Gap,
+            let response = if self.known[index(*offset)].is_record {
+                kinds[self.random.below(kinds.len())]
+            } else {
+                AcknowledgeType::Gap
             };
             acks.push((*offset, *delivery_count, response));
         }

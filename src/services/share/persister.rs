@@ -73,7 +73,8 @@ pub(crate) async fn call_with_retries(
 }
 
 async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode> {
-    let (host, coordinator) = (&shares.host, shares.coordinator());
+    let host = &shares.host;
+    let coordinator = shares.coordinator();
     match coordinator.leader_of(&request.key().text()) {
         Some(leader) if leader.is_local() => {
             coordinator.call_partition(leader.index, request.clone()).await

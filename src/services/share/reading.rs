@@ -58,9 +58,10 @@ impl Share {
     ) -> Result<Option<Delivery>, Error> {
         let config = self.config(shares);
         let rules = rules(&config);
-        let isolation = match config.is_read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
+        let isolation = if config.is_read_committed {
+            Isolation::ReadCommitted
+        } else {
+            Isolation::ReadUncommitted
         };
         // Members read one at a time, so that each starts after the records that the previous one has acquired.
         let _turn = self.turn.lock().await;
@@ -85,7 +86,8 @@ impl Share {
         let found = Read { from, batches: &batches.ranges(), aborted: &batches.aborted(&aborted) };
         let steady_now = clock::steady_now();
         let acquired = self.with_state(|ready| {
-            let (records, wanted) = (&mut ready.records, limits.wanted);
+            let records = &mut ready.records;
+            let wanted = limits.wanted;
             let acquired = records.acquire(member, &found, wanted, &rules, steady_now);
             (acquired, records.fetch_offset(&rules))
         });

@@ -114,7 +114,8 @@ impl Sessions {
             if self.max < sessions || self.partitions_max < partitions {
                 return Err(Refusal::Full);
             }
-            (self.count, self.partition_count) = (sessions, partitions);
+            self.count = sessions;
+            self.partition_count = partitions;
             let session = Session {
                 from,
                 next_epoch: 1,
@@ -127,7 +128,8 @@ impl Sessions {
             group.or_default().insert(Arc::clone(&member.id), session);
             return Ok(plan);
         }
-        let (partition_count, partitions_max) = (self.partition_count, self.partitions_max);
+        let partition_count = self.partition_count;
+        let partitions_max = self.partitions_max;
         let session = self.get_mut(member).ok_or(Refusal::NotFound)?;
         added.retain(|place| !session.partitions.contains(place));
         if partitions_max < partition_count + added.len() {
@@ -140,7 +142,8 @@ impl Sessions {
             session.partitions.remove(&place);
             session.failed.remove(&place);
         }
-        let (plan, after) = (session.plan(epoch, &added), session.partitions.len());
+        let plan = session.plan(epoch, &added);
+        let after = session.partitions.len();
         self.partition_count = partition_count - before + after;
         Ok(plan)
     }
@@ -181,12 +184,11 @@ impl Sessions {
         let Some(session) = self.get_mut(member) else {
             return is_error;
         };
-        match is_error {
-            true => {
-                session.failed.insert(place);
-                true
-            }
-            false => session.failed.remove(&place),
+        if is_error {
+            session.failed.insert(place);
+            true
+        } else {
+            session.failed.remove(&place)
         }
     }
 
@@ -249,7 +251,8 @@ mod tests {
     #[test]
     fn a_session_remembers_the_partitions_of_its_member() {
         let mut sessions = Sessions::new(2, 100);
-        let (a, none) = (member("a"), || std::iter::empty());
+        let a = member("a");
+        let none = || std::iter::empty();
         let plan = sessions.fetch(&a, HERE, 0, places(&[0, 1, 2]), none(), false);
         assert_eq!(indexes(plan), [0, 1, 2]);
         sessions.served_first(&a, places(&[0]).next().expect("one"));
@@ -269,7 +272,8 @@ mod tests {
     fn epochs_are_counted() {
         let mut sessions = Sessions::new(1, 100);
         let none = || std::iter::empty();
-        let (a, b) = (member("a"), member("b"));
+        let a = member("a");
+        let b = member("b");
         let mut fetch = |member: &Member, epoch, acknowledges| {
             let plan = sessions.fetch(member, HERE, epoch, none(), none(), acknowledges);
             plan.err()
@@ -291,10 +295,12 @@ mod tests {
     #[test]
     fn all_sessions_together_have_only_so_many_partitions() {
         let mut sessions = Sessions::new(9, 5);
-        let (a, b) = (member("a"), member("b"));
+        let a = member("a");
+        let b = member("b");
         let none = || std::iter::empty();
         let mut fetch = |member: &Member, epoch, added: &[i32], forgotten: &[i32]| {
-            let (added, forgotten) = (places(added), places(forgotten));
+            let added = places(added);
+            let forgotten = places(forgotten);
             let plan = sessions.fetch(member, HERE, epoch, added, forgotten, false);
             plan.map(|plan| plan.partitions.len())
         };

@@ -129,7 +129,8 @@ mod tests {
     #[test]
     fn counts_are_kept_for_an_hour_after_their_last_use() {
         let mut stats = Stats::default();
-        let (group, topic) = (Arc::from("g"), Arc::from("t"));
+        let group = Arc::from("g");
+        let topic = Arc::from("t");
         let used = stats.of(&group, &topic, 0);
         used.exhausted(2);
         assert_eq!(stats.all(2 * KEPT_MS).count(), 1);

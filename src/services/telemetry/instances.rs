@@ -72,9 +72,10 @@ impl Instances {
         }
         // A clock that is set back must not throttle until it has caught up.
         let is_early = (0..push.interval_ms.into()).contains(&(now - push.received_ms));
-        match is_early && !is_terminating && !has_subscribed_again {
-            true => Err(ErrorCode::ThrottlingQuotaExceeded),
-            false => Ok(()),
+        if is_early && !is_terminating && !has_subscribed_again {
+            Err(ErrorCode::ThrottlingQuotaExceeded)
+        } else {
+            Ok(())
         }
     }
 
@@ -88,7 +89,8 @@ impl Instances {
     /// Replaces the instance's last push. Returns how many pushes were dropped for lack of memory, which may include this one.
     pub(crate) fn insert(&mut self, push: Push) -> usize {
         let is_known = self.remove(&push.principal, push.instance_id);
-        let (size, mut dropped) = (push.size(), 0);
+        let size = push.size();
+        let mut dropped = 0;
         let own_size = size + self.owners.get(&push.principal).map_or(0, |it| it.size);
         while memory::scaled(SIZE_MAX) < self.size + size {
             dropped += 1;
@@ -151,9 +153,10 @@ impl Push {
     }
 
     fn is_expired(&self, now: i64) -> bool {
-        let kept_ms = match self.is_terminating {
-            true => KEPT_MIN_MS,
-            false => KEPT_MIN_MS.max(3 * i64::from(self.interval_ms)),
+        let kept_ms = if self.is_terminating {
+            KEPT_MIN_MS
+        } else {
+            KEPT_MIN_MS.max(3 * i64::from(self.interval_ms))
         };
         kept_ms < (now - self.received_ms).abs()
     }

@@ -65,9 +65,11 @@ struct Series {
 impl Points {
     /// `metrics_data` is OpenTelemetry's message. Points of single partitions get the room that the others leave.
     pub(super) fn decode(metrics_data: &[u8]) -> Result<Self, Malformed> {
-        let (mut all, mut of_partitions) = (Collected::default(), Collected::default());
+        let mut all = Collected::default();
+        let mut of_partitions = Collected::default();
         all.text.reserve(metrics_data.len().min(TEXT_MAX));
-        let (mut series, mut count) = (Series::default(), 0);
+        let mut series = Series::default();
+        let mut count = 0;
         otlp::walk(metrics_data, &mut |point| {
             // The Java client sends NaN for an average without samples.
             if !point.value.is_finite() {
@@ -162,7 +164,8 @@ impl Series {
         self.label_text.clear();
         let name = point.name.strip_prefix(b"org.apache.kafka.");
         let name = name.unwrap_or(point.name);
-        let (mut count, mut fits) = (0, (1..=NAME_MAX).contains(&name.len()));
+        let mut count = 0;
+        let mut fits = (1..=NAME_MAX).contains(&name.len());
         point.attributes(|key, value| {
             count += 1;
             fits &= key.len().max(value.len()) <= NAME_MAX && count <= LABELS_MAX;
@@ -184,7 +187,8 @@ impl Series {
     fn add_label(&mut self, key: &[u8], value: &[u8]) {
         let name_start = self.label_text.len();
         push_identifier(&mut self.label_text, key);
-        let (name, value_start) = (&self.label_text[name_start..], self.label_text.len());
+        let name = &self.label_text[name_start..];
+        let value_start = self.label_text.len();
         // librdkafka sends `1` where the Java client sends `node-1`.
         let value = (value.strip_prefix(b"node-").filter(|_| name == b"node_id")).unwrap_or(value);
         let is_valid = name.first().is_some_and(u8::is_ascii_alphabetic);
@@ -208,10 +212,7 @@ impl Series {
 }
 
 fn push_identifier(text: &mut Vec<u8>, name: &[u8]) {
-    text.extend(name.iter().map(|byte| match byte.is_ascii_alphanumeric() {
-        true => *byte,
-        false => b'_',
-    }));
+    text.extend(name.iter().map(|byte| if byte.is_ascii_alphanumeric() { *byte } else { b'_' }));
 }
 
 /// Control characters, and bytes that are not UTF-8, become U+FFFD.
@@ -230,7 +231,8 @@ mod tests {
     use super::*;
 
     fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-        let (mut encoded, mut size) = (vec![number << 3 | 2], bytes.len());
+        let mut encoded = vec![number << 3 | 2];
+        let mut size = bytes.len();
         while 0x7f < size {
             encoded.push(size.to_le_bytes()[0] | 0x80);
             size >>= 7;

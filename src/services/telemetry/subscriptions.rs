@@ -20,7 +20,8 @@ pub(crate) struct Subscribed {
 impl Subscribed {
     pub(super) fn of(subscriptions: &[Subscription], client: &Client<'_>) -> Self {
         let matching = subscriptions.iter().filter(|it| it.matches(client));
-        let (mut prefixes, mut interval_ms) = (Vec::new(), DEFAULT_INTERVAL_MS);
+        let mut prefixes = Vec::new();
+        let mut interval_ms = DEFAULT_INTERVAL_MS;
         for subscription in matching.filter(|_| !may_abort(client)) {
             prefixes.extend_from_slice(&subscription.metrics);
             interval_ms = interval_ms.min(subscription.interval_ms);
@@ -42,7 +43,8 @@ impl Subscribed {
 /// librdkafka 2.5.0 aborts its process if no prefix matches one of its metrics. Some bindings append its version to their own, and
 /// Confluent's others have the same version as it.
 fn may_abort(client: &Client<'_>) -> bool {
-    let (name, version) = (client.software_name, client.software_version);
+    let name = client.software_name;
+    let version = client.software_version;
     let version = match version.rsplit_once("rdkafka-") {
         Some((_, version)) => version,
         None if name.contains("rdkafka") || name.starts_with("confluent-kafka") => version,
@@ -68,7 +70,8 @@ mod tests {
     #[test]
     fn matching_subscriptions_are_merged_in_any_order() {
         let client = Client::default();
-        let (a, b) = (["x.y,z", "9000", ""], ["z,x.,x.y.z", "5000", ""]);
+        let a = ["x.y,z", "9000", ""];
+        let b = ["z,x.,x.y.z", "5000", ""];
         let merged = subscribed(&[a, b, ["w", "100", "client_id=other"]], &client);
         assert_eq!(merged.prefixes, ["x.", "z"]);
         assert_eq!(merged.interval_ms, 5000);

@@ -17,7 +17,8 @@ use crate::host::leader::{EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, Lea
 impl Tiering {
     pub(super) fn serve_followers(&self) {
         // The partitions own this hook, and must not keep their host alive.
-        let (host, remote) = (Arc::downgrade(&self.host), Arc::downgrade(&self.remote));
+        let host = Arc::downgrade(&self.host);
+        let remote = Arc::downgrade(&self.remote);
         let moved = move |partition: &Arc<Partition>, fetched| {
             let Some((host, remote)) = host.upgrade().zip(remote.upgrade()) else {
                 return;
@@ -44,7 +45,8 @@ impl Tiering {
     ) -> Result<(), Error> {
         let followers = &self.remote.limits.followers;
         let _follower = followers.enter(|| self.setting(|it| it.follower_threads)).await;
-        let (name, log) = (partition.name(), partition.log());
+        let name = partition.name();
+        let log = partition.log();
         let leader = self.host.leader(&name.topic, name.index).map_err(leader_error)?;
         // The leader may know before this broker that the topic is tiered.
         if (leader.topic_id, leader.leader_epoch) != (name.topic_id, fetched.leader_epoch)

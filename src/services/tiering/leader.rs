@@ -82,7 +82,8 @@ impl Tiering {
             Ok(index) => index,
             Err(err) => {
                 // The backlog also grows while the metadata is unavailable. The outdated index serves only for these gauges.
-                let (index, partition) = (self.remote.index(), Arc::clone(partition));
+                let index = self.remote.index();
+                let partition = Arc::clone(partition);
                 let backlog = self.blocking(move || {
                     Ok(Backlog::of(&index, &partition, &partition.log())?.gauges)
                 });
@@ -121,7 +122,8 @@ struct Backlog {
 
 impl Backlog {
     fn of(index: &Index, partition: &Partition, log: &Log) -> Result<Self, Error> {
-        let (id, now) = (id_of(partition), clock::now());
+        let id = id_of(partition);
+        let now = clock::now();
         let tiering = log.config().tiering.ok_or(Error::Superseded)?;
         let stable = partition.end_for(Isolation::ReadCommitted, now)?;
         let lineage = lineage_of(log);
@@ -150,11 +152,15 @@ impl Backlog {
 
 /// Plans a round. Raises the log start offset, durably, before the round deletes segments below it. Blocks.
 fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<Plan, Error> {
-    let (id, log) = (id_of(partition), partition.log());
+    let id = id_of(partition);
+    let log = partition.log();
     let backlog = Backlog::of(index, partition, &log)?;
-    let (lineage, config, start_offset) = (&backlog.lineage, log.config(), log.start_offset());
+    let lineage = &backlog.lineage;
+    let config = log.config();
+    let start_offset = log.start_offset();
 
-    let (mut to_delete, mut replaced) = (Vec::new(), Vec::new());
+    let mut to_delete = Vec::new();
+    let mut replaced = Vec::new();
     for segment in index.unfinished(id)? {
         match verdict(index, lineage, start_offset, &segment)? {
             Verdict::Keep => (),

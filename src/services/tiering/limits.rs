@@ -78,7 +78,8 @@ impl Quota {
     /// the quota's windows.
     pub(super) async fn charge(&self, mut bytes: u64, bytes_per_second: impl Fn() -> Option<u64>) {
         while let Some(limit) = bytes_per_second().filter(|_| 0 < bytes) {
-            let (part, now) = (bytes.min(limit.max(1)), clock::steady_now());
+            let part = bytes.min(limit.max(1));
+            let now = clock::steady_now();
             bytes -= part;
             let until = lock(&self.0).record(part, limit, now);
             if let Some(until) = until {

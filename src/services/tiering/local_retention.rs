@@ -38,10 +38,12 @@ impl Tiering {
 
     /// Advances the offset below which the partition's copies were found in the bucket.
     async fn find_copies(&self, index: Arc<Index>, partition: &Partition) -> Result<(), Error> {
-        let (id, log) = (id_of(partition), partition.log());
+        let id = id_of(partition);
+        let log = partition.log();
         let mut end = self.found_end(partition).max(log.local_start_offset());
         let chain = move || {
-            let (lineage, mut copies) = (lineage_of(&log), Vec::new());
+            let lineage = lineage_of(&log);
+            let mut copies = Vec::new();
             index.scan(id, end, |segment| {
                 let extended = lineage.extend(end, &segment);
                 copies.extend(Some(segment).filter(|_| end < extended));
@@ -66,7 +68,8 @@ impl Tiering {
         {
             return Ok(());
         }
-        let (log, offset) = (partition.log(), copy.end_offset);
+        let log = partition.log();
+        let offset = copy.end_offset;
         let theirs = self.remote.bucket.batch_at(copy, offset).await?;
         let own = self.blocking(move || Ok(batch_at(&log, offset))).await?;
         match history::is_same_batch(own, theirs) {
@@ -98,7 +101,8 @@ impl Tiering {
             // The deletion of a copy may have been written while the topic was not tiered, and not be committed yet.
             index = self.settled_index(id).await?;
         }
-        let (found_end, partition) = (self.found_end(partition), Arc::clone(partition));
+        let found_end = self.found_end(partition);
+        let partition = Arc::clone(partition);
         let retain = move || {
             let log = partition.log();
             let end = copied_end(&index, id, &lineage_of(&log), log.local_start_offset())?;

@@ -75,9 +75,10 @@ impl Tiering {
     pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         self.retry(|| async {
             let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
-            match leader.log_end_offset().await? <= leader.end_offset().await? {
-                true => self.read_to_end(leader.index, Some(Instant::now())).await,
-                false => Err(ErrorCode::OffsetNotAvailable.into()),
+            if leader.log_end_offset().await? <= leader.end_offset().await? {
+                self.read_to_end(leader.index, Some(Instant::now())).await
+            } else {
+                Err(ErrorCode::OffsetNotAvailable.into())
             }
         })
         .await
@@ -85,7 +86,8 @@ impl Tiering {
 
     /// The committed state of a segment. `None` if it is unknown, or its deletion has finished.
     pub(super) async fn state_of(&self, segment: &Segment) -> Result<Option<State>, Error> {
-        let (partition, id) = (segment.partition, segment.id);
+        let partition = segment.partition;
+        let id = segment.id;
         let index = self.current_index(partition).await?;
         self.blocking(move || Ok(index.segment(partition, id)?.map(|it| it.state))).await
     }
@@ -99,7 +101,8 @@ impl Tiering {
     pub(super) async fn read_all(&self) -> Result<(Arc<Index>, Vec<i32>), Error> {
         let count = self.retry(|| self.create_topic()).await?;
         self.move_index_to_disk().await;
-        let (index, since) = (self.remote.index(), Some(Instant::now()));
+        let index = self.remote.index();
+        let since = Some(Instant::now());
         let mut read = Vec::new();
         for partition in 0..count {
             // The partitions' own tasks report a metadata partition that they need.
@@ -252,7 +255,9 @@ impl Replica for IndexReplica<'_> {
     }
 
     async fn apply(&self, leader: &Leader<'_>, batches: Vec<Batch>) -> Result<i64, Failure> {
-        let (index, topic_id, partition) = (Arc::clone(&self.index), leader.topic_id, leader.index);
+        let index = Arc::clone(&self.index);
+        let topic_id = leader.topic_id;
+        let partition = leader.index;
         let applied = self.tiering.blocking(move || {
             if !batches.is_empty() {
                 index.apply(topic_id, partition, &batches)?;

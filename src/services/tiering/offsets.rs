@@ -42,7 +42,8 @@ pub(crate) async fn offset_for_timestamp(
 impl Tiering {
     /// The first offset that is not copied. `None` if no record at or after the log start offset has been copied.
     pub(crate) async fn first_uncopied(&self, partition: &Partition) -> Result<Option<i64>, Error> {
-        let (id, log) = (id_of(partition), partition.log());
+        let id = id_of(partition);
+        let log = partition.log();
         let index = self.current_index(id).await?;
         let find = move || {
             let end = copied_end(&index, id, &lineage_of(&log), log.local_start_offset())?;
@@ -60,13 +61,16 @@ impl Tiering {
         timestamp: i64,
         local_start: i64,
     ) -> Result<Option<TimestampOffset>, Error> {
-        let (id, log) = (id_of(partition), partition.log());
-        let (mut from, mut is_at_gap) = (log.start_offset(), false);
+        let id = id_of(partition);
+        let log = partition.log();
+        let mut from = log.start_offset();
+        let mut is_at_gap = false;
         while from < local_start {
             let lineage = self.lineage_from(partition, from).await?;
-            let index = match is_at_gap {
-                true => self.current_index(id).await?,
-                false => self.loaded_index(id).await?,
+            let index = if is_at_gap {
+                self.current_index(id).await?
+            } else {
+                self.loaded_index(id).await?
             };
             let scan = move || next_candidate(&index, id, &lineage, timestamp, from..local_start);
             let (mut next, candidate) = self.blocking(scan).await?;
@@ -104,13 +108,15 @@ fn next_candidate(
     timestamp: i64,
     offsets: Range<i64>,
 ) -> Result<(i64, Option<(Segment, i64)>), Error> {
-    let (mut next, mut candidate) = (offsets.start, None);
+    let mut next = offsets.start;
+    let mut candidate = None;
     index.scan(id, next, |segment| {
         let shared = lineage.shared(&segment);
         if shared.contains(&next) {
-            match timestamp <= segment.max_timestamp_ms {
-                true => candidate = Some((segment, shared.end.min(offsets.end))),
-                false => next = shared.end,
+            if timestamp <= segment.max_timestamp_ms {
+                candidate = Some((segment, shared.end.min(offsets.end)))
+            } else {
+                next = shared.end
             }
         }
         stop_if(candidate.is_some() || offsets.end <= next)

@@ -118,7 +118,8 @@ impl Tiering {
     }
 
     fn begin_read(&self, partition: &Arc<Partition>, wanted: RemoteRead, pending_max: usize) {
-        let (pending, key) = (&self.remote.pending, key(partition, wanted));
+        let pending = &self.remote.pending;
+        let key = key(partition, wanted);
         if pending_max <= pending.len() {
             pending.forget_unclaimed();
         }
@@ -128,7 +129,8 @@ impl Tiering {
         }
         reads.insert(key, Read::Running);
         drop(reads);
-        let (tiering, partition) = (self.clone(), Arc::clone(partition));
+        let tiering = self.clone();
+        let partition = Arc::clone(partition);
         self.host.spawn(async move {
             let outcome = tiering.read(&partition, wanted).await;
             lock(&tiering.remote.pending.0).insert(key, Read::Done(Instant::now(), outcome));

@@ -36,7 +36,8 @@ impl RemoteRecords {
     /// Keeps the whole batches that fit into `max_bytes`, and with `min_one` the first in any case. Returns the offset after them, or
     /// `None` if there are none.
     pub(crate) fn truncate(&mut self, max_bytes: usize, min_one: bool) -> Option<i64> {
-        let (mut size, mut next_offset) = (0, None);
+        let mut size = 0;
+        let mut next_offset = None;
         while let Ok(header) = Header::parse(&self.bytes[size..])
             && size + header.size <= self.bytes.len()
             && (size + header.size <= max_bytes || (min_one && size == 0))
@@ -141,7 +142,8 @@ impl Tiering {
         partition: &Partition,
         offset: i64,
     ) -> Result<(Segment, i64), Error> {
-        let (id, lineage) = (id_of(partition), self.lineage_from(partition, offset).await?);
+        let id = id_of(partition);
+        let lineage = self.lineage_from(partition, offset).await?;
         let find = |index: Arc<Index>| {
             let lineage = Arc::clone(&lineage);
             self.blocking(move || {
@@ -176,7 +178,8 @@ impl Tiering {
             Ok((log.aborted(from, to, clock::now())?, log.local_start_offset(), lineage_of(&log)))
         });
         let (mut found, local_start, lineage) = local.await?;
-        let (id, lineage) = (first.partition, Arc::new(lineage));
+        let id = first.partition;
+        let lineage = Arc::new(lineage);
         let mut searched = lineage.shared(&first).end;
         let mut segments = Vec::from_iter(Some(first).filter(|it| !it.txn_index_empty));
         'search: loop {
@@ -192,7 +195,8 @@ impl Tiering {
                 }
                 searched = searched.max(shared_end);
             }
-            let (index, lineage) = (self.loaded_index(id).await?, Arc::clone(&lineage));
+            let index = self.loaded_index(id).await?;
+            let lineage = Arc::clone(&lineage);
             segments = self
                 .blocking(move || with_aborted(&index, id, &lineage, searched..local_start))
                 .await?;

@@ -25,17 +25,19 @@ impl Tiering {
         partition: &Partition,
         offset: i64,
     ) -> Result<Arc<Lineage>, Error> {
-        let (id, log) = (id_of(partition), partition.log());
+        let id = id_of(partition);
+        let log = partition.log();
         let mut lineage = lineage_of(&log);
         if offset < lineage.start_offset() {
             let index = self.loaded_index(id).await?;
             lineage = self.blocking(move || restore_epochs(&index, id, &log)).await?;
         }
-        match lineage.start_offset() <= offset {
-            true => Ok(Arc::new(lineage)),
-            false => Err(Error::Unavailable(format!(
+        if lineage.start_offset() <= offset {
+            Ok(Arc::new(lineage))
+        } else {
+            Err(Error::Unavailable(format!(
                 "neither the log nor the metadata has the leader epoch of offset {offset}"
-            ))),
+            )))
         }
     }
 
@@ -47,7 +49,9 @@ impl Tiering {
         partition: &Arc<Partition>,
         leader_epoch: i32,
     ) -> Result<(), Error> {
-        let (id, log, index) = (id_of(partition), partition.log(), Arc::clone(index));
+        let id = id_of(partition);
+        let log = partition.log();
+        let index = Arc::clone(index);
         let start = log.start_offset();
         if start == log.local_start_offset() {
             return Ok(());
@@ -95,7 +99,8 @@ pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Res
 
 /// The first offset of the remote and local segments that belong, or may belong, to this log.
 fn first_offset(index: &Index, id: PartitionId, log: &Log) -> Result<i64, Error> {
-    let (start, mut first) = (log.start_offset(), log.local_start_offset());
+    let start = log.start_offset();
+    let mut first = log.local_start_offset();
     let lineage = restore_epochs(index, id, log)?;
     index.scan(id, start, |segment| {
         // A segment with an unknown epoch may still belong to this log.
@@ -110,7 +115,8 @@ fn first_offset(index: &Index, id: PartitionId, log: &Log) -> Result<i64, Error>
 }
 
 fn restore_epochs(index: &Index, id: PartitionId, log: &Log) -> Result<Lineage, Error> {
-    let (start, lineage) = (log.start_offset(), lineage_of(log));
+    let start = log.start_offset();
+    let lineage = lineage_of(log);
     if lineage.start_offset() <= start {
         return Ok(lineage);
     }

@@ -27,7 +27,8 @@ impl Tiering {
         local: Upload,
         damage: &str,
     ) -> Result<(), Error> {
-        let (name, bucket) = (partition.name(), &self.remote.bucket);
+        let name = partition.name();
+        let bucket = &self.remote.bucket;
         partition.log().suspect(segment.start_offset);
         let indexes = IndexFiles {
             offset_index: local.offset_index.clone(),

@@ -72,9 +72,10 @@ impl Tiering {
         let comparison =
             Comparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
         let mut attempts = pin!(comparison.repeat());
-        let hold_timeout = match partition.is_replacement() {
-            true => self.remote.fixed_config.metadata_timeout,
-            false => HOLD_TIMEOUT,
+        let hold_timeout = if partition.is_replacement() {
+            self.remote.fixed_config.metadata_timeout
+        } else {
+            HOLD_TIMEOUT
         };
         let mut count = self.remote.comparison_count.load(Relaxed);
         while timeout(hold_timeout, &mut attempts).await.is_err() {
@@ -96,7 +97,8 @@ impl Tiering {
 
 impl Comparison<'_> {
     async fn repeat(&self) {
-        let (tiering, partition) = (self.tiering, self.partition);
+        let tiering = self.tiering;
+        let partition = self.partition;
         while let Some(end) = partition.leader_end() {
             // The tool writes metadata for its segments, so a log that only waits for those needs no listing.
             let is_unconfirmed = partition.is_end_unconfirmed();
@@ -117,7 +119,8 @@ impl Comparison<'_> {
     }
 
     async fn attempt(&self, end: LeaderEnd, lists: bool) -> Result<(), Error> {
-        let (tiering, partition) = (self.tiering, self.partition);
+        let tiering = self.tiering;
+        let partition = self.partition;
         let lineage = Lineage { end_offset: end.end_offset, ..lineage_of(&partition.log()) };
         let (unrecorded, is_recorded_beyond) = self.survey(&lineage, lists).await?;
         if !is_recorded_beyond && !unrecorded.iter().any(|it| may_continue(it, &lineage)) {
@@ -152,7 +155,8 @@ impl Comparison<'_> {
     /// The whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one beyond
     /// the log's end. Either source alone can show that the log is behind, so neither waits for the other.
     async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<Segment>, bool), Error> {
-        let (bucket, name) = (&self.tiering.remote.bucket, self.partition.name());
+        let bucket = &self.tiering.remote.bucket;
+        let name = self.partition.name();
         let local_start = self.partition.log().local_start_offset();
         let note = |is_behind| self.is_behind.fetch_or(is_behind, Relaxed);
         let listing = async {
@@ -175,7 +179,8 @@ impl Comparison<'_> {
             Ok::<_, Error>(is_beyond)
         };
         let (listed, is_recorded_beyond) = tokio::join!(listing, reading);
-        let (listed, is_recorded_beyond) = (listed?, is_recorded_beyond?);
+        let listed = listed?;
+        let is_recorded_beyond = is_recorded_beyond?;
         let describe = async |listed: Listed| {
             if self.is_in_metadata(&listed).await? {
                 return Ok(None);
@@ -210,14 +215,17 @@ impl Comparison<'_> {
 
     /// A copy that has a manifest is whole, even if the record of its end is missing.
     async fn is_in_metadata(&self, listed: &Listed) -> Result<bool, Error> {
-        let (index, partition, id) = (self.tiering.remote.index(), listed.partition(), listed.id());
+        let index = self.tiering.remote.index();
+        let partition = listed.partition();
+        let id = listed.id();
         let find = move || Ok(index.segment(partition, id)?);
         Ok(self.tiering.blocking(find).await?.is_some_and(|it| it.state != State::CopyStarted))
     }
 
     /// Whether the history has the log's last batch, and all of its local records that it has not deleted.
     async fn is_beginning_of(&self, history: &History, lineage: &Lineage) -> Result<bool, Error> {
-        let (log, offset) = (self.partition.log(), lineage.end_offset - 1);
+        let log = self.partition.log();
+        let offset = lineage.end_offset - 1;
         let theirs = &history.lineage;
         if lineage.end_offset <= log.start_offset() {
             return Ok(true);
@@ -243,14 +251,13 @@ impl Comparison<'_> {
             return Ok(true);
         };
         let bucket = &self.tiering.remote.bucket;
-        let own = match local.is_empty() {
-            false => self.tiering.blocking(move || Ok(batch_at(&log, offset))).await?,
-            true => {
-                match self.recorded(offset).await?.iter().filter(holds).find(|it| lineage.has(it)) {
-                    Some(copy) => bucket.batch_at(copy, offset).await?,
-                    None => None,
-                }
+        let own = if local.is_empty() {
+            match self.recorded(offset).await?.iter().filter(holds).find(|it| lineage.has(it)) {
+                Some(copy) => bucket.batch_at(copy, offset).await?,
+                None => None,
             }
+        } else {
+            self.tiering.blocking(move || Ok(batch_at(&log, offset))).await?
         };
         Ok(history::is_same_batch(own, bucket.batch_at(segment, offset).await?) != Some(false))
     }
@@ -262,7 +269,8 @@ impl Comparison<'_> {
         end: LeaderEnd,
         has_lost: bool,
     ) -> Result<(), Error> {
-        let (tiering, last) = (self.tiering, &history.last);
+        let tiering = self.tiering;
+        let last = &history.last;
         let used = last.epoch_at(last.end_offset).unwrap_or(0);
         if end.leader_epoch < used || (has_lost && end.leader_epoch == used) {
             self.raise_leader_epoch(used).await?;
@@ -315,7 +323,8 @@ impl Comparison<'_> {
 
     /// Returns when this broker has applied the new epoch.
     async fn raise_leader_epoch(&self, above: i32) -> Result<(), Error> {
-        let (host, name) = (&self.tiering.host, self.partition.name());
+        let host = &self.tiering.host;
+        let name = self.partition.name();
         let raise = Raise {
             broker_id: host.node_id(),
             broker_epoch: host.epoch(),

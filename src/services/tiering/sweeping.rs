@@ -151,7 +151,8 @@ impl Tiering {
     }
 
     async fn sweep_restores(&self) {
-        let (image, none) = (self.host.image(), ClusterImage::empty(""));
+        let image = self.host.image();
+        let none = ClusterImage::empty("");
         let is_restore =
             |it: &&Arc<Removal>| it.configs.get(NO_WRITES.0).is_some_and(|it| it == NO_WRITES.1);
         lock(&self.remote.swept_restores).retain(|it| image.removal(it.topic_id).is_some());
@@ -213,10 +214,7 @@ impl Tiering {
         let partitions = self.host.partitions();
         // A topic that was undeleted and deleted again has a new note.
         partitions.applied(image.offset).await;
-        match self.recorded_end(&image, id) == Some(end) {
-            true => Ok(()),
-            false => Err(Error::Superseded),
-        }
+        if self.recorded_end(&image, id) == Some(end) { Ok(()) } else { Err(Error::Superseded) }
     }
 
     fn is_kept_for_undelete(&self, id: PartitionId) -> Option<bool> {

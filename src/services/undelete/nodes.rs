@@ -108,9 +108,10 @@ pub(super) async fn hold(
 /// Sends the plan to the active controller, and again if another one becomes active.
 pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
-    let call = match plan.endings.is_empty() && plan.partial.is_empty() {
-        true => Call::Decide(plan.clone()),
-        false => Call::DecideWithMarks(plan.clone()),
+    let call = if plan.endings.is_empty() && plan.partial.is_empty() {
+        Call::Decide(plan.clone())
+    } else {
+        Call::DecideWithMarks(plan.clone())
     };
     let call = request(tag::UNDELETE_BETWEEN_NODES, &call);
     let attempts = async {
@@ -165,7 +166,8 @@ async fn gather(
         outcome(&response, &format!("Broker {id}"))
     };
     let outcomes = join_all(ids.iter().map(|id| timeout(limit, ask(*id)))).await;
-    let (mut survey, mut failure) = (Survey::default(), None);
+    let mut survey = Survey::default();
+    let mut failure = None;
     for (&id, outcome) in ids.iter().zip(outcomes) {
         match outcome.unwrap_or_else(|_| {
             Err(Refusal::new(ErrorCode::RequestTimedOut, "it has not finished in time"))

@@ -44,7 +44,8 @@ pub(super) async fn endings(
     let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
     let unreadable = outcomes::read(host, &mut search).await.err();
 
-    let (mut endings, mut unknown) = (Vec::new(), BTreeSet::new());
+    let mut endings = Vec::new();
+    let mut unknown = BTreeSet::new();
     for (Choice { index, .. }, transaction) in open {
         let id = transaction.producer_id;
         let is_committed = match search.outcome(*index, id).filter(|_| unreadable.is_none()) {

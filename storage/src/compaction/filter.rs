@@ -91,7 +91,9 @@ pub(crate) fn filter(
     }
     // A bit for each record.
     let mut kept: Vec<u64> = Vec::new();
-    let (mut read_count, mut kept_count, mut tombstones) = (0_usize, 0, false);
+    let mut read_count = 0_usize;
+    let mut kept_count = 0;
+    let mut tombstones = false;
     let scanner = Scanner::new(batch, in_memory_max)?;
     let hasher = |offset| keys.hasher(offset);
     scanner.scan(hasher, |record| {

@@ -38,7 +38,8 @@ pub(crate) struct KeyHasher([DefaultHasher; 2]);
 
 impl KeyHasher {
     pub(crate) fn tag(&self) -> Tag {
-        let (high, low) = (u128::from(self.finish()), u128::from(self.0[1].finish()));
+        let high = u128::from(self.finish());
+        let low = u128::from(self.0[1].finish());
         Tag((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
     }
 }

@@ -79,9 +79,10 @@ impl<'a> Source<'a> {
             return Err(self.corrupt("the batch is cut off"));
         }
         let bytes = self.buffer.split_to(header.size);
-        let batch = match self.checked.contains(&header.base_offset) {
-            true => Batch::parse_checked(bytes),
-            false => Batch::parse(bytes),
+        let batch = if self.checked.contains(&header.base_offset) {
+            Batch::parse_checked(bytes)
+        } else {
+            Batch::parse(bytes)
         };
         let batch = batch.map_err(|_| self.corrupt("the batch's CRC is wrong"))?;
         self.position += header.size as u64;

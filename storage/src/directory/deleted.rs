@@ -29,7 +29,8 @@ pub struct Returning {
 impl Directory {
     /// The keys and contents of all notes. A power cut may have left any part of one that was not synced.
     pub fn notes(&self) -> Result<Vec<(String, Vec<u8>)>, Error> {
-        let (disk, root) = (&*self.volume.disk, self.path());
+        let disk = &*self.volume.disk;
+        let root = self.path();
         let mut notes = Vec::new();
         for entry in self.volume.done("list", root, disk.list(root))? {
             if let Some(key) = entry.name.strip_prefix(NOTE) {
@@ -96,7 +97,8 @@ impl Directory {
         }
         self.volume.write_positions()?;
         for log in &logs {
-            let (from, to) = (self.path().join(&log.folder), self.path().join(&log.name));
+            let from = self.path().join(&log.folder);
+            let to = self.path().join(&log.name);
             self.volume.done("rename", &from, disk.rename(&from, &to))?;
         }
         self.sync_names().map(|()| logs)

@@ -192,7 +192,8 @@ impl Volume {
                 return;
             }
             let has_pressure = std::mem::take(&mut queue.pressure);
-            let (grown, checkpoint) = (std::mem::take(&mut queue.grown), queue.checkpoint.take());
+            let grown = std::mem::take(&mut queue.grown);
+            let checkpoint = queue.checkpoint.take();
             drop(queue);
             // A failure has taken the directory offline.
             let _ = checkpoint.map(|it| self.checkpoint(it));

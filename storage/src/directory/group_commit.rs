@@ -175,7 +175,8 @@ impl Volume {
             && is_full
             && !self.is_replayed(files.generation - 1)
         {
-            let (generation, logs) = (files.generation, std::mem::take(&mut files.logs));
+            let generation = files.generation;
+            let logs = std::mem::take(&mut files.logs);
             self.queue_checkpoint(Checkpoint { generation, file, logs });
             files.begin_generation();
         }
@@ -215,15 +216,14 @@ impl Volume {
         };
         let frame = files.frame.seal(files.generation, files.salt);
         let end = files.end + frame.len() as u64;
-        let grown = match *size < end && end < files.size_max {
-            true => end.next_multiple_of(step),
-            false => end,
-        };
+        let grown =
+            if *size < end && end < files.size_max { end.next_multiple_of(step) } else { end };
         let zeros = vec![0; usize::try_from(grown - end).unwrap_or(0)];
         write_all(&**file, &mut [IoSlice::new(frame), IoSlice::new(&zeros)], files.end)
             .map_err(|err| fail("write", err))?;
         file.sync().map_err(|err| fail("fsync", err))?;
-        (*size, files.end) = (grown.max(*size), end);
+        *size = grown.max(*size);
+        files.end = end;
         Ok(())
     }
 }
@@ -238,7 +238,8 @@ impl Journal {
 impl Files {
     fn begin_generation(&mut self) {
         self.generation += 1;
-        (self.salt, self.end) = (Uuid::new_v4().as_u64_pair().1, 0);
+        self.salt = Uuid::new_v4().as_u64_pair().1;
+        self.end = 0;
     }
 }
 

@@ -241,9 +241,10 @@ impl FileSystem {
     /// Keeps `size` bytes of ballast, and at most half as much as the reserve. It grows only into free space. Blocks.
     pub fn keep_ballast(&self, size: u64) {
         let reserve = self.marks().reserve;
-        let spare = match self.has_failed_lately() {
-            true => 0,
-            false => (self.free.load(Relaxed) - reserve / 2).max(0),
+        let spare = if self.has_failed_lately() {
+            0
+        } else {
+            (self.free.load(Relaxed) - reserve / 2).max(0)
         };
         let size = size.min(reserve.unsigned_abs() / 2);
         let grown = self.ballast.keep(size, spare.unsigned_abs());
@@ -252,7 +253,8 @@ impl FileSystem {
 
     /// Would [`Self::admit`] let `size` bytes in?
     pub fn fits(&self, purpose: Purpose, size: u64) -> bool {
-        let (marks, left) = (self.marks(), self.free.load(Relaxed) - signed(size));
+        let marks = self.marks();
+        let left = self.free.load(Relaxed) - signed(size);
         match purpose {
             Purpose::Produce => !self.is_full() && marks.reserve <= left,
             Purpose::Move => !self.is_full() && marks.reserve + marks.margin <= left,

@@ -37,7 +37,8 @@ impl Directory {
         self.volume.check()?;
         self.volume.release(folder)?;
         self.abandon(folder);
-        let (from, deleted) = (self.path().join(folder), State::Deleted.name_of(live_name(folder)));
+        let from = self.path().join(folder);
+        let deleted = State::Deleted.name_of(live_name(folder));
         match self.volume.disk.rename(&from, &self.path().join(&deleted)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
             renamed => self.volume.done("rename", &from, renamed.map(|()| Some(deleted))),

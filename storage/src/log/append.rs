@@ -57,7 +57,8 @@ impl Log {
         let config = self.config();
         let marker = marker(batch)?;
         let mut writer = self.writer()?;
-        let (base_offset, led_epoch) = (writer.next_offset, writer.led_epoch);
+        let base_offset = writer.next_offset;
+        let led_epoch = writer.led_epoch;
         if leader_epoch < led_epoch {
             return Err(self.fail_invariant(format_args!(
                 "an append in leader epoch {leader_epoch} follows the start of epoch {led_epoch}"
@@ -143,7 +144,8 @@ impl Log {
             while let Some((header, _)) = rest.get(count) {
                 let active = &mut writer.active;
                 size += header.size;
-                let (last, newest) = (header.last_offset(), header.max_timestamp);
+                let last = header.last_offset();
+                let newest = header.max_timestamp;
                 if active.is_full(size, last, newest, &config, now)? {
                     break;
                 }
@@ -183,7 +185,8 @@ impl Log {
     #[cold]
     pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
         let why = format!("an invariant is broken, which is a bug in sordini: {what}");
-        let (volume, path) = (&self.place.volume, self.place.path(""));
+        let volume = &self.place.volume;
+        let path = self.place.path("");
         volume.fail("write", &path, io::Error::other(why))
     }
 
@@ -195,7 +198,8 @@ impl Log {
         config: &Config,
         now: i64,
     ) -> Result<(), Error> {
-        let (last, newest) = (header.last_offset(), header.max_timestamp);
+        let last = header.last_offset();
+        let newest = header.max_timestamp;
         if writer.active.is_full(header.size, last, newest, config, now)? {
             let roll = || self.roll(writer, header.base_offset, config, now);
             self.place.volume.watched(roll)?;
@@ -217,7 +221,8 @@ impl Log {
         };
         let mut end = writer.next_offset;
         for (header, _) in batches {
-            let (first, next) = (header.base_offset, header.next_offset());
+            let first = header.base_offset;
+            let next = header.next_offset();
             if first < end || next <= first {
                 let what = format_args!("the offsets {first}..{next} do not ascend from {end}");
                 return Err(self.fail_invariant(what));

@@ -101,9 +101,10 @@ impl Log {
         }
         let mut writer = self.writer()?;
         let end = writer.next_offset;
-        match writer.active.is_overdue(config.max_compaction_lag_ms, now)? {
-            true => self.roll(&mut writer, end, &config, now),
-            false => Ok(()),
+        if writer.active.is_overdue(config.max_compaction_lag_ms, now)? {
+            self.roll(&mut writer, end, &config, now)
+        } else {
+            Ok(())
         }
     }
 
@@ -324,7 +325,8 @@ impl Run<'_> {
     ) -> Result<Result<(), Full>, BatchError> {
         // The CPU looks up several keys at a time when it need not hash in between.
         const TAGS_MAX: usize = 1024;
-        let (hasher, first_dirty) = (self.keys.hasher(), self.dirty.first_dirty);
+        let hasher = self.keys.hasher();
+        let first_dirty = self.dirty.first_dirty;
         let mut noted = Ok(());
         let mut put = |tags: &mut Vec<(Tag, i64)>| {
             let mut tags = tags.drain(..);

@@ -30,7 +30,8 @@ impl Log {
         let no_retention = self.removing();
         let mut writer = self.writer()?;
         let target = writer.next_offset;
-        let (active, size) = (Arc::clone(&writer.active.segment), writer.active.size);
+        let active = Arc::clone(&writer.active.segment);
+        let size = writer.active.size;
         if self.view().recovery_point == target && !writer.dir_changed && !writer.epochs_changed {
             return Ok((target, active, size));
         }
@@ -65,7 +66,8 @@ impl Log {
         view.recovery_point = view.recovery_point.max(target.min(view.end_offset));
         view.flushed_offset = view.flushed_offset.max(view.recovery_point);
         view.assert_invariants();
-        let (recovery_point, flushed) = (view.recovery_point, view.flushed_offset);
+        let recovery_point = view.recovery_point;
+        let flushed = view.flushed_offset;
         drop(view);
         self.place.volume.set_recovery_point(self, recovery_point);
         Ok((flushed, active, size))

@@ -12,8 +12,10 @@ impl View {
         if !cfg!(debug_assertions) {
             return;
         }
-        let (start, end) = (self.start_offset, self.end_offset);
-        let (synced, flushed) = (self.recovery_point, self.flushed_offset);
+        let start = self.start_offset;
+        let end = self.end_offset;
+        let synced = self.recovery_point;
+        let flushed = self.flushed_offset;
         debug_assert!(start <= end, "the log starts at {start}, after its end {end}");
         debug_assert!(flushed <= end, "the flushed offset {flushed} is beyond the log end {end}");
         debug_assert!(
@@ -35,7 +37,8 @@ impl View {
             return;
         }
         self.assert_invariants();
-        let (end, next) = (self.end_offset, writer.next_offset);
+        let end = self.end_offset;
+        let next = writer.next_offset;
         debug_assert!(
             end == next,
             "the log ends at {end} for readers, and at {next} for the writer"

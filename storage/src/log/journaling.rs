@@ -56,12 +56,14 @@ impl Log {
         let position = || u64::try_from(self.journaling.position.load(Relaxed)).ok();
         position()?;
         let mut writer = self.writer().ok()?;
-        let (position, end) = (position()?, writer.active.size);
+        let position = position()?;
+        let end = writer.active.size;
         if !(1..=ENTRY_MAX).contains(&(end - position)) {
             return None;
         }
         let segment = &writer.active.segment;
-        let (cache, cached) = (&self.place.volume.tail_cache, self.view().tail.cached);
+        let cache = &self.place.volume.tail_cache;
+        let cached = self.view().tail.cached;
         let read = |buffer: &mut [u8], from| {
             cached.and_then(|it| cache.fill(it, from, buffer)).or_else(|| {
                 let file = segment.log.get(&self.place).ok()?;

@@ -209,9 +209,10 @@ impl Log {
 
     fn read_marks(&self) -> Result<Marks, Error> {
         let read = |path: &_| read_small(self.place.disk(), path);
-        let bytes = match self.marks.exists.load(Ordering::Relaxed) {
-            true => self.place.at("read", MARKS, read)?,
-            false => None,
+        let bytes = if self.marks.exists.load(Ordering::Relaxed) {
+            self.place.at("read", MARKS, read)?
+        } else {
+            None
         };
         let stored = bytes.and_then(|it| Marks::decode(&it));
         let mut marks = stored.unwrap_or_default();

@@ -45,9 +45,10 @@ impl Log {
     pub fn check_readable(&self, offset: i64) -> Result<(), Error> {
         self.place.volume.check()?;
         let view = self.view();
-        match (view.start_offset..=view.end_offset).contains(&offset) {
-            true => Ok(()),
-            false => Err(view.out_of_range(offset)),
+        if (view.start_offset..=view.end_offset).contains(&offset) {
+            Ok(())
+        } else {
+            Err(view.out_of_range(offset))
         }
     }
 
@@ -144,12 +145,14 @@ impl Log {
 
     fn plan(&self, from: i64, requested: i64, end: i64) -> Result<Plan, Error> {
         let view = self.view();
-        let (start_offset, end_offset) = (view.start_offset, view.end_offset);
+        let start_offset = view.start_offset;
+        let end_offset = view.end_offset;
         if requested < start_offset || requested > end_offset {
             return Err(view.out_of_range(requested));
         }
         let Some((_, segment)) = view.segments.range(..=from).next_back() else {
-            let (offset, local_start) = (requested, view.first_base_offset());
+            let offset = requested;
+            let local_start = view.first_base_offset();
             return Err(Error::NotLocal { offset, local_start });
         };
         let next_base = view.segments.range(from + 1..).next().map(|(base_offset, _)| *base_offset);
@@ -243,7 +246,8 @@ impl Plan {
                 Err(err) => return Err(err),
             },
         };
-        (slice.position, slice.floor) = (first.position, first.floor);
+        slice.position = first.position;
+        slice.floor = first.floor;
         slice.begins_empty = first.size == HEADER_SIZE;
         let readable = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
         let has_next_segment = self.next_base.is_some_and(|next| next < end_offset);
@@ -371,9 +375,11 @@ impl Slice {
         if held.is_empty() && self.is_checked() && self.has_valid_headers()? {
             return Ok(self.size);
         }
-        let (segment, range) = (&*self.segment, self.range());
+        let segment = &*self.segment;
+        let range = self.range();
         let mut walk = self.walk(CHUNK)?.holding(held, range.end);
-        let (mut end, mut outcome) = (range.start, Ok(()));
+        let mut end = range.start;
+        let mut outcome = Ok(());
         while outcome.is_ok() && end < range.end {
             outcome = match walk.next() {
                 // Clients discard a batch that is cut off.
@@ -406,7 +412,8 @@ impl Slice {
     fn has_valid_headers(&self) -> Result<bool, Error> {
         /// The least mean distance of the headers that are read.
         const LARGE: u64 = 128 << 10;
-        let (mut walk, mut count) = (self.walk(0)?, 0);
+        let mut walk = self.walk(0)?;
+        let mut count = 0;
         while walk.position() < self.range().end && count * LARGE <= walk.position() - self.position
         {
             count += 1;

@@ -101,10 +101,8 @@ impl Log {
             Err(Unrepaired::Compacted) => self.copy_from_any(replicas, now, pace),
             outcome => outcome,
         };
-        outcome.map_err(|reason| match findings.is_file_changed() {
-            true => Unrepaired::Stale,
-            false => reason,
-        })
+        outcome
+            .map_err(|reason| if findings.is_file_changed() { Unrepaired::Stale } else { reason })
     }
 
     fn patch_segment(
@@ -114,7 +112,8 @@ impl Log {
         now: i64,
         pace: Pace<'_>,
     ) -> Result<(), Unrepaired> {
-        let (segment, sources) = (&findings.segment, slice::from_ref(&findings.segment));
+        let segment = &findings.segment;
+        let sources = slice::from_ref(&findings.segment);
         if !self.still_has(sources, findings.truncations) {
             return Err(Unrepaired::Stale);
         }
@@ -127,9 +126,10 @@ impl Log {
         self.close_segment(segment.base_offset, now)?;
         let (_, size, expected) = self.segment_at(segment.base_offset).ok_or(Unrepaired::Stale)?;
         let start = self.start_offset().min(expected.end_offset);
-        let deleted_state = match findings.damages.iter().any(|it| it.offsets.start < start) {
-            true => producer_state_of_any(replicas)?.map(|it| it.before(start)),
-            false => None,
+        let deleted_state = if findings.damages.iter().any(|it| it.offsets.start < start) {
+            producer_state_of_any(replicas)?.map(|it| it.before(start))
+        } else {
+            None
         };
         let (first_offset, aborts) = match &deleted_state {
             Some(producers) => (start, Aborts::after(producers.clone())),
@@ -168,7 +168,8 @@ impl Log {
             self.store_deleted_state(findings, producers, now)?;
         }
         copy.finish(findings.truncations)?;
-        let (own, copied) = (self.producer_state(now)?, &copy.aborts.producers);
+        let own = self.producer_state(now)?;
+        let copied = &copy.aborts.producers;
         let is_wrong = own.has_ended_in(copied, expected.end_offset)
             || deleted_state
                 .is_some_and(|it| own.before(start).last_batches() != it.last_batches());
@@ -231,9 +232,10 @@ impl Log {
     fn close_segment(&self, offset: i64, now: i64) -> Result<(), Error> {
         let mut writer = self.writer()?;
         let end = writer.next_offset;
-        match writer.active.segment.base_offset <= offset {
-            true => self.roll(&mut writer, end, &self.config(), now),
-            false => Ok(()),
+        if writer.active.segment.base_offset <= offset {
+            self.roll(&mut writer, end, &self.config(), now)
+        } else {
+            Ok(())
         }
     }
 
@@ -304,7 +306,8 @@ impl Log {
         own: &Header,
         replicas: &[&dyn Replica],
     ) -> Result<i32, Unrepaired> {
-        let (epoch, offset) = (own.leader_epoch, own.base_offset);
+        let epoch = own.leader_epoch;
+        let offset = own.base_offset;
         for replica in replicas.iter().filter(|it| it.is_in_sync()) {
             let batches = match replica.fetch(offset.max(self.start_offset())) {
                 Err(Unrepaired::NoCopy) => continue,
@@ -334,8 +337,10 @@ impl Log {
         replica: &dyn Replica,
         mut take: impl FnMut(&Batch) -> Result<(), Unrepaired>,
     ) -> Result<(), Unrepaired> {
-        let (mut floor, end) = (damage.offsets.start, damage.offsets.end);
-        let (mut offset, mut size) = (floor.max(self.start_offset()), 0);
+        let mut floor = damage.offsets.start;
+        let end = damage.offsets.end;
+        let mut offset = floor.max(self.start_offset());
+        let mut size = 0;
         let mut is_compacted =
             self.config().compact && self.may_have_gaps(findings.base_offset())?;
         while offset < end {
@@ -353,7 +358,8 @@ impl Log {
                     return Err(Unrepaired::NoCopy);
                 }
                 take(batch)?;
-                (floor, size) = (header.next_offset(), size + header.size as u64);
+                floor = header.next_offset();
+                size += header.size as u64;
             }
             offset = next;
         }

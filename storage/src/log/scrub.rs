@@ -120,8 +120,10 @@ impl Log {
         let mut rebuilt_files = Vec::from_iter(self.check_snapshot(base_offset, now)?);
         let mut aborts = self.aborts_from(&segment, now)?;
         let mut indexes = IndexCheck::of(&segment, is_closed)?;
-        let (mut damages, mut epochs, mut has_wrong_epochs, mut paced) =
-            (Vec::new(), Vec::new(), false, 0);
+        let mut damages = Vec::new();
+        let mut epochs = Vec::new();
+        let mut has_wrong_epochs = false;
+        let mut paced = 0;
         let mut walk = Walk::past_cache(&segment, size);
         while let Some(part) = walk.next_part(&expected)? {
             match part {

@@ -89,7 +89,8 @@ impl Log {
             offsets.filter(|it| !has_base(copies, *it) && writer.snapshots.remove(it)),
         );
         self.list_as_pending(&mut writer);
-        (writer.dir_changed, writer.changed) = (true, true);
+        writer.dir_changed = true;
+        writer.changed = true;
         drop(writer);
         for offset in snapshots {
             self.place.remove(&file_name(offset, SNAPSHOT))?;

@@ -105,7 +105,8 @@ impl Log {
         let state = self.state_at(local.next_offset, now)?;
         let segment = self.segment_of(local)?;
         self.check_end(&segment, local.next_offset)?;
-        let (place, volume) = (&self.place, &self.place.volume);
+        let place = &self.place;
+        let volume = &self.place.volume;
         let read = |handle: &Handle| {
             let bytes = handle.ask("read", place, |path| {
                 read_small(place.disk(), path)?.ok_or(io::ErrorKind::NotFound.into())
@@ -190,8 +191,11 @@ impl Log {
         self.place.sync_dir()?;
         let mut view = self.view_mut();
         view.segments = BTreeMap::from([(offset, Arc::clone(&writer.active.segment))]);
-        (view.end_offset, view.flushed_offset, view.recovery_point) = (offset, offset, offset);
-        (view.epochs, view.tail) = (epochs, Tail::default());
+        view.end_offset = offset;
+        view.flushed_offset = offset;
+        view.recovery_point = offset;
+        view.epochs = epochs;
+        view.tail = Tail::default();
         view.assert_matches(&writer);
         Ok(())
     }

@@ -214,9 +214,10 @@ impl Log {
         let deleted = segments.into_iter().take(reasons.len());
         let deleted: Vec<_> = deleted.map(|(segment, _)| segment).collect();
         // A log that is no longer tiered by now must not start below its first segment.
-        let moved = match local.is_some() && self.config().tiering.is_some() {
-            true => None,
-            false => self.move_start(&mut writer, deleted_end),
+        let moved = if local.is_some() && self.config().tiering.is_some() {
+            None
+        } else {
+            self.move_start(&mut writer, deleted_end)
         };
         let mut snapshots = self.take_out(&mut writer, &deleted, now);
         drop(writer);

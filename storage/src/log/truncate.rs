@@ -59,10 +59,7 @@ impl Log {
 
     fn cut(&self, to: i64, keep: Keep<'_>, now: i64) -> Result<i64, Error> {
         let cuts = to < self.end_offset();
-        let _alone = match cuts {
-            true => self.hold_segments_to_rewrite()?,
-            false => self.hold_segments(),
-        };
+        let _alone = if cuts { self.hold_segments_to_rewrite()? } else { self.hold_segments() };
         let mut writer = self.writer()?;
         if !cuts || to >= writer.next_offset {
             // An epoch in which this broker led and wrote nothing is not the new leader's. With it here, the two logs
@@ -217,7 +214,8 @@ impl Log {
             view.segments = BTreeMap::from([(new_start, Arc::clone(&active.segment))]);
             view.start_offset = new_start;
             view.end_offset = new_start;
-            (view.flushed_offset, view.recovery_point) = (new_start, new_start);
+            view.flushed_offset = new_start;
+            view.recovery_point = new_start;
             view.tail = Tail::default();
             view.epochs.clear();
             view.assert_invariants();

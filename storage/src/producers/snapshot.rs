@@ -131,8 +131,11 @@ impl<'a> Reader<'a> {
     }
 
     fn entry(&mut self) -> Result<(i64, Producer), &'static str> {
-        let (id, epoch, last) = (self.i64()?, self.i16()?, self.batch()?);
-        let (coordinator_epoch, first) = (self.i32()?, self.i64()?);
+        let id = self.i64()?;
+        let epoch = self.i16()?;
+        let last = self.batch()?;
+        let coordinator_epoch = self.i32()?;
+        let first = self.i64()?;
         let producer = Producer {
             epoch,
             coordinator_epoch,

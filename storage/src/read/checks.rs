@@ -61,7 +61,9 @@ impl Walk<'_> {
 
     /// The next batch if it passes every check, or else all bytes up to one that does.
     pub(crate) fn next_part(&mut self, expected: &Expected) -> Result<Option<Part>, Error> {
-        let (start, first_offset, before) = (self.position, self.next_offset(), self.last);
+        let start = self.position;
+        let first_offset = self.next_offset();
+        let before = self.last;
         let mut end_offset = expected.end_offset;
         while self.position < self.end {
             let at = self.position;
@@ -72,12 +74,14 @@ impl Walk<'_> {
             match (checked, header) {
                 (Ok(()), Some(header)) if at == start => return Ok(Some(Part::Intact(at, header))),
                 (Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(it)) if at == start => {
-                    let (positions, offsets) =
-                        (at..self.position, it.base_offset..it.next_offset());
+                    let positions = at..self.position;
+                    let offsets = it.base_offset..it.next_offset();
                     return Ok(Some(Part::Damaged(Damage { positions, offsets, header })));
                 }
                 (Ok(()) | Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(header)) => {
-                    (self.position, self.last, end_offset) = (at, before, header.base_offset);
+                    self.position = at;
+                    self.last = before;
+                    end_offset = header.base_offset;
                     break;
                 }
                 (Ok(()) | Err(Error::Corrupt { .. }), _) => self.last = before,
@@ -88,7 +92,8 @@ impl Walk<'_> {
                 self.resume(at + 1)?;
             }
         }
-        let (positions, offsets) = (start..self.position, first_offset..end_offset);
+        let positions = start..self.position;
+        let offsets = first_offset..end_offset;
         Ok((!positions.is_empty()).then_some(Part::Damaged(Damage {
             positions,
             offsets,

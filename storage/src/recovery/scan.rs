@@ -148,7 +148,8 @@ impl Scan<'_> {
         check: bool,
     ) -> Result<i64, Error> {
         let segment = Arc::clone(&active.segment);
-        let (end, next_base) = (segment.size(), successor.map(|it| it.base_offset));
+        let end = segment.size();
+        let next_base = successor.map(|it| it.base_offset);
         let power_lost = self.start.shutdown == Shutdown::PowerLost;
         let mut end_offset = from_offset;
         let chunk = if check { SCAN_CHUNK } else { 4096 };
@@ -181,7 +182,8 @@ impl Scan<'_> {
                         && next_base.is_none()
                         && end_offset < header.base_offset;
                     // Epochs never descend. Believing a raised one would put the log ahead of the cluster's metadata.
-                    let (noted, mut has_raised_epoch) = (self.checkpointed.of(&header), false);
+                    let noted = self.checkpointed.of(&header);
+                    let mut has_raised_epoch = false;
                     if !is_noted
                         && leader_epoch < header.leader_epoch
                         && noted != Some(header.leader_epoch)

@@ -31,9 +31,10 @@ impl AbortedIndex {
 
     /// The place of the next entry, and the offset of the last marker. A damaged entry stays, so that readers notice it.
     fn end(&self) -> (usize, i64) {
-        let count = match self.fails_checksum {
-            true => (self.size / ENTRY_SIZE).max(self.entries.len() + 1),
-            false => self.entries.len(),
+        let count = if self.fails_checksum {
+            (self.size / ENTRY_SIZE).max(self.entries.len() + 1)
+        } else {
+            self.entries.len()
         };
         (count, self.entries.last().map_or(-1, |it| it.last_offset))
     }
@@ -47,10 +48,7 @@ impl Segment {
     /// Aborted transactions whose marker lies in this segment.
     pub(crate) fn aborted(&self) -> Result<Vec<Aborted>, Error> {
         let index = self.read_aborted()?;
-        match index.fails_checksum {
-            true => Err(self.wrong_aborted()),
-            false => Ok(index.entries),
-        }
+        if index.fails_checksum { Err(self.wrong_aborted()) } else { Ok(index.entries) }
     }
 
     pub(crate) fn read_aborted(&self) -> Result<AbortedIndex, Error> {
@@ -68,8 +66,8 @@ impl Segment {
         };
         let checksums = read(&self.txn_checksums, self.open_checksums()?)?;
         let bytes = read(&self.txns, self.open_aborted()?)?;
-        let (mut entries, damaged) =
-            (aborted::decode_all(&bytes), aborted::first_damaged(&bytes, &checksums));
+        let mut entries = aborted::decode_all(&bytes);
+        let damaged = aborted::first_damaged(&bytes, &checksums);
         entries.truncate(damaged.unwrap_or(usize::MAX));
         let known =
             checksums.chunks_exact(CHECKSUM_SIZE).take_while(|it| *it != [0; CHECKSUM_SIZE]);

@@ -108,7 +108,8 @@ impl Measure {
         from: usize,
         to: usize,
     ) -> impl Iterator<Item = usize> + use<> {
-        let (high, low) = (self.level(model, from), self.level(model, to));
+        let high = self.level(model, from);
+        let low = self.level(model, to);
         let closing = 2.0 * (high - low) / (self.scales[from] + self.scales[to]);
         let corridor = self.gap_to_end() / 2.0;
         let to_share = ((high - self.average + corridor) / self.scales[from])
@@ -125,7 +126,8 @@ impl Measure {
                 .partition_point(|at| self.kind.weight(&model.partitions[*at]) as f64 <= weight)
         };
         let lightest = closing * STEPS_MIN / model.brokers[from].load.replicas.max(1) as f64;
-        let (first, last) = (place_of(lightest), place_of(closing * STEP_MAX));
+        let first = place_of(lightest);
+        let last = place_of(closing * STEP_MAX);
         let middle = place_of(ideal).max(first);
         let lighter = samples(middle - first).map(move |it| middle - 1 - it);
         lighter.chain(samples(last.saturating_sub(middle)).map(move |it| middle + it))
@@ -134,16 +136,16 @@ impl Measure {
     /// The weight that a move of the partition is taken to shift.
     fn shifted(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> f64 {
         let weight = self.kind.weight(&model.partitions[at]);
-        match self.has_margin && 0 < weight {
-            true => {
-                (weight + model.brokers[from].swing_bytes + model.brokers[to].swing_bytes) as f64
-            }
-            false => weight as f64,
+        if self.has_margin && 0 < weight {
+            (weight + model.brokers[from].swing_bytes + model.brokers[to].swing_bytes) as f64
+        } else {
+            weight as f64
         }
     }
 
     fn beyond_corridor(&self, level: f64) -> f64 {
-        let (distance, corridor) = (level - self.average, self.gap_to_end() / 2.0);
+        let distance = level - self.average;
+        let corridor = self.gap_to_end() / 2.0;
         distance - distance.clamp(-corridor, corridor)
     }
 

@@ -172,11 +172,13 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
         let disks = report.map_or(&[][..], |it| it.disks());
         let open = disks.iter().filter(|it| it.takes_replicas);
         // New replicas cannot use the room on a closed disk, and would overfill the open ones.
-        let usable = |it: &Disk| match it.takes_replicas || open.clone().next().is_none() {
-            true => it.total_bytes,
-            false => it
-                .total_bytes
-                .min((it.used_bytes() * 100).div_ceil(input.settings.disk_max_percent)),
+        let usable = |it: &Disk| {
+            if it.takes_replicas || open.clone().next().is_none() {
+                it.total_bytes
+            } else {
+                it.total_bytes
+                    .min((it.used_bytes() * 100).div_ceil(input.settings.disk_max_percent))
+            }
         };
         Broker {
             id,

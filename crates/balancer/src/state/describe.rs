@@ -56,7 +56,8 @@ fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
     let own: HashMap<Key, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {
-        let (topic, info) = (&model.topics[partition.topic], partition.info);
+        let topic = &model.topics[partition.topic];
+        let info = partition.info;
         let key = (topic.id, partition.index);
         let own = own.get(&key)?;
         let mut reported = input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());

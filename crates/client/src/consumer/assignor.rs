@@ -36,7 +36,8 @@ pub(super) fn range(
         if taker_count == 0 {
             continue;
         }
-        let (each, extra) = (count / taker_count, count % taker_count);
+        let each = count / taker_count;
+        let extra = count % taker_count;
         let mut next = 0;
         for (at, taker) in (0..).zip(takers) {
             let size = each + i32::from(at < extra);

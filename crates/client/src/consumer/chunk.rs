@@ -102,7 +102,8 @@ fn is_abort(batch: &Batch) -> bool {
     let records = batch.records(DECOMPRESSED_MAX);
     let first = records.ok().and_then(|mut records| records.next()?.ok());
     first.is_some_and(|record| {
-        let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+        let key = record.key.unwrap_or_default();
+        let value = record.value.unwrap_or_default();
         matches!(ControlRecord::decode(key, value), Ok(ControlRecord::Abort(_)))
     })
 }

@@ -147,7 +147,8 @@ impl Fetcher {
     }
 
     pub(super) fn metrics(&self) -> Vec<Metric> {
-        let (latency, throttle) = (&self.pipelines.latency_ms, &self.pipelines.throttle_time_ms);
+        let latency = &self.pipelines.latency_ms;
+        let throttle = &self.pipelines.throttle_time_ms;
         vec![
             ("bytes-consumed-total", self.sizes.sum),
             ("fetch-latency-avg", latency.average()),
@@ -233,7 +234,8 @@ impl Fetcher {
                 if 0 < self.pipelines.in_flight(node) {
                     self.pipelines.disconnect(node);
                 }
-                (session.partitions, session.epoch) = (partitions, OPEN);
+                session.partitions = partitions;
+                session.epoch = OPEN;
                 session.is_caught_up = false;
             }
         }
@@ -299,16 +301,15 @@ impl Fetcher {
             Ok(()) => session.advance(response.session_id),
             // The broker has evicted the session, or has restarted.
             Err(refusal) if refusal.code.is_retriable() && session.epoch != OPEN => {
-                (session.id, session.epoch) = (0, OPEN);
+                session.id = 0;
+                session.epoch = OPEN;
                 return Ok(());
             }
             Err(refusal) => return Err(refusal.into()),
         }
-        let parse = match self.config.checks_crcs {
-            true => Batch::parse,
-            false => Batch::parse_checked,
-        };
-        let (mut size, mut record_count) = (0.0, 0.0);
+        let parse = if self.config.checks_crcs { Batch::parse } else { Batch::parse_checked };
+        let mut size = 0.0;
+        let mut record_count = 0.0;
         for topic in response.responses {
             for data in topic.partitions {
                 let partition = (topic.topic.to_string(), data.partition_index);

@@ -89,9 +89,10 @@ impl Membership {
             };
             self.member_id = joined.member_id.clone();
             self.generation = joined.generation_id;
-            let assignments = match joined.leader == joined.member_id {
-                true => assign(&joined, client).await?,
-                false => Vec::new(),
+            let assignments = if joined.leader == joined.member_id {
+                assign(&joined, client).await?
+            } else {
+                Vec::new()
             };
             let request = SyncGroupRequest::default()
                 .with_group_id(self.group_id())
@@ -240,11 +241,12 @@ impl Membership {
         let coordinator = client.coordinator(&self.group).await?;
         let version = client.peer(coordinator).await?.version::<LeaveGroupRequest>(5)?;
         let request = LeaveGroupRequest::default().with_group_id(self.group_id());
-        let request = match version < 3 {
-            true => request.with_member_id(self.member_id.clone()),
-            false => request.with_members(vec![
+        let request = if version < 3 {
+            request.with_member_id(self.member_id.clone())
+        } else {
+            request.with_members(vec![
                 MemberIdentity::default().with_member_id(self.member_id.clone()),
-            ]),
+            ])
         };
         // An error code in the response is ignored: the session expires by itself.
         client.at(coordinator, 5, &request).await?;

@@ -212,7 +212,8 @@ impl<N: Default> Accumulator<N> {
             return;
         }
         let mut any = || self.available[self.random.random_range(0..self.available.len())];
-        let (first, second) = (any(), any());
+        let first = any();
+        let second = any();
         let length = |index: usize| self.queues[index].waiting.len();
         let is_second = self.config.is_adaptive && length(second) < length(first);
         self.sticky = (if is_second { second } else { first }, 0);
@@ -301,9 +302,10 @@ impl<N: Default> Accumulator<N> {
                 continue;
             };
             let is_open = matches!(oldest.content, Content::Open(_));
-            let due = match is_open && !self.is_exhausted && !self.is_flushing {
-                true => oldest.opened_at + self.config.linger,
-                false => from,
+            let due = if is_open && !self.is_exhausted && !self.is_flushing {
+                oldest.opened_at + self.config.linger
+            } else {
+                from
             };
             if due <= now {
                 return Some(now);
@@ -316,7 +318,8 @@ impl<N: Default> Accumulator<N> {
     /// Takes the batches of one request to a leader. Each must come back through [`Self::complete`], in this order for a partition.
     pub(super) fn drain(&mut self, leader: i32, now: Duration) -> Vec<Pending<N>> {
         let mut turns = self.turns.remove(&leader).unwrap_or_default();
-        let (mut batches, mut size) = (Vec::<Pending<N>>::new(), 0);
+        let mut batches = Vec::<Pending<N>>::new();
+        let mut size = 0;
         for _ in 0..turns.len() {
             let index = turns[0];
             let sendable = self.queues[index].sendable();
@@ -390,9 +393,10 @@ impl<N: Default> Accumulator<N> {
         let batch = builder.build().ok_or_else(too_large)?;
         let ratio = (batch.bytes().len() - HEADER_SIZE) as f64 / plain_size as f64;
         self.statistics.compression_rate.add(ratio);
-        self.ratio = ratio.max(match self.ratio < ratio {
-            true => self.ratio + RATIO_STEP_UP,
-            false => self.ratio - RATIO_STEP_DOWN,
+        self.ratio = ratio.max(if self.ratio < ratio {
+            self.ratio + RATIO_STEP_UP
+        } else {
+            self.ratio - RATIO_STEP_DOWN
         });
         pending.content = Content::Sealed(batch);
         Ok(())
@@ -494,7 +498,8 @@ impl<N: Default> Accumulator<N> {
         for queue in &mut self.queues {
             queue.is_in_transaction = false;
             if is_new {
-                (queue.epoch, queue.next_sequence) = (identity.epoch, 0);
+                queue.epoch = identity.epoch;
+                queue.next_sequence = 0;
             }
         }
     }

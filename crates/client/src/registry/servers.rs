@@ -59,10 +59,7 @@ pub(super) fn read(
             Some(authorization) => Credentials::Fixed(authorization),
             None => inherited(kafka, &url)?,
         };
-        let tls = match url.is_https() {
-            true => trust(properties)?,
-            false => None,
-        };
+        let tls = if url.is_https() { trust(properties)? } else { None };
         servers.push(Server { url, tls, credentials });
     }
     Ok(servers)
@@ -152,10 +149,7 @@ fn inherited(kafka: &Settings, url: &Url) -> Result<Credentials, Error> {
 /// The stores of `schema.registry.ssl.*`, or else of `ssl.*`. The two are not mixed: a password belongs to its store.
 fn trust(properties: &[(String, String)]) -> Result<Option<Arc<tls::Client>>, Error> {
     let is_own = |(key, _): &(String, String)| key.starts_with("schema.registry.ssl.");
-    let prefix = match properties.iter().any(is_own) {
-        true => PREFIX,
-        false => "",
-    };
+    let prefix = if properties.iter().any(is_own) { PREFIX } else { "" };
     let mut settings = Settings::new("");
     settings.set("security.protocol", "SSL")?;
     for (key, value) in properties {

@@ -195,7 +195,8 @@ fn jaas<'a>(
     let mut text = format!("{module} required");
     let quoted = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"");
     if let Some((user, password)) = own {
-        let (user, password) = (quoted(user), quoted(password));
+        let user = quoted(user);
+        let password = quoted(password);
         let _ = write!(text, " username=\"{user}\" password=\"{password}\"");
     }
     let accounts: BTreeMap<_, _> = accounts.collect();
@@ -336,9 +337,12 @@ mod tests {
             ("CONTROLLER_PASSWORD", "second"),
         ];
         let variables = variables.map(|(name, value)| (format!("KAFKA_{name}"), value.to_owned()));
-        Environment::read(&variables, &|path| match files.contains(&path) {
-            true => Ok(String::new()),
-            false => Err(io::ErrorKind::NotFound.into()),
+        Environment::read(&variables, &|path| {
+            if files.contains(&path) {
+                Ok(String::new())
+            } else {
+                Err(io::ErrorKind::NotFound.into())
+            }
         })
     }
 }

@@ -9,7 +9,8 @@ const BOUND: [&str; 2] = ["host.name", "port"];
 /// Makes listeners of `KAFKA_ADVERTISED_HOST_NAME`, `KAFKA_ADVERTISED_PORT` and `KAFKA_PORT`.
 pub(super) fn read(all: &mut Environment, _: &Variables<'_>) {
     let mut take = |key: &str| all.properties.remove(key);
-    let (host, port) = (take(HOST), take(PORT));
+    let host = take(HOST);
+    let port = take(PORT);
     let bound = BOUND.map(take);
     let Some((variable, _)) = [&host, &port, &bound[1]]
         .into_iter()

@@ -86,8 +86,10 @@ fn the_initial_controllers_of_the_bitnami_image_are_the_voters_and_other_control
         let initial = format!("KAFKA_INITIAL_CONTROLLERS={INITIAL}");
         quorum(&[&[&*initial], more].concat()).expect("it is valid")
     };
-    let (both, none) = (|| vec![0, 1], Vec::new);
-    let (listed, other) = ("KAFKA_CFG_NODE_ID=1", "KAFKA_CFG_NODE_ID=2");
+    let both = || vec![0, 1];
+    let none = Vec::new;
+    let listed = "KAFKA_CFG_NODE_ID=1";
+    let other = "KAFKA_CFG_NODE_ID=2";
     assert_eq!(node(&[listed]), (both(), both(), String::new()));
     assert_eq!(node(&[other]), (both(), none(), "a:9093,[::1]:9093".into()));
     let own = "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093";

@@ -134,7 +134,8 @@ fn the_images_default_directory_gives_way_to_every_source() {
 
 #[test]
 fn the_images_default_cluster_id_gives_way() {
-    let (image, bitnami) = ("CLUSTER_ID=5L6g3nShT-eMCtK--X86sw", "KAFKA_KRAFT_CLUSTER_ID=b");
+    let image = "CLUSTER_ID=5L6g3nShT-eMCtK--X86sw";
+    let bitnami = "KAFKA_KRAFT_CLUSTER_ID=b";
     for (variables, id, is_of_image) in [
         (&[image][..], "5L6g3nShT-eMCtK--X86sw", true),
         (&[image, bitnami], "b", true),

@@ -33,7 +33,8 @@ impl Config {
     ) -> Result<(), Refused> {
         self.check_topic(proposed)?;
         let [new, old] = [proposed, existing].map(|values| self.resolve(table::TOPIC, values));
-        let (is_tiered, was_tiered) = (new.boolean(ENABLE), old.boolean(ENABLE));
+        let is_tiered = new.boolean(ENABLE);
+        let was_tiered = old.boolean(ENABLE);
         if was_tiered && !is_tiered && !new.boolean("remote.log.delete.on.disable") {
             return Err(Refused::InvalidConfig(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
@@ -80,9 +81,10 @@ pub(crate) fn check(settings: &Settings, topic: &Resolved<'_>) -> Result<(), Str
     let limits = Limits::of(topic, "");
     limits.iter().try_for_each(Limits::check_local)?;
     limits.iter().try_for_each(Limits::check_lag)?;
-    match topic.boolean(COPY_DISABLE) {
-        true => limits.iter().try_for_each(Limits::check_without_copies),
-        false => Ok(()),
+    if topic.boolean(COPY_DISABLE) {
+        limits.iter().try_for_each(Limits::check_without_copies)
+    } else {
+        Ok(())
     }
 }
 
@@ -155,7 +157,9 @@ impl Limits {
     }
 
     fn check_local(&self) -> Result<(), String> {
-        let (key, retention, local) = (self.key("retention"), self.retention, self.local);
+        let key = self.key("retention");
+        let retention = self.retention;
+        let local = self.local;
         let why = if retention < 0 {
             return Ok(());
         } else if local == -1 {
@@ -172,7 +176,8 @@ impl Limits {
     }
 
     fn check_lag(&self) -> Result<(), String> {
-        let (lag, local) = (self.lag, self.effective_local());
+        let lag = self.lag;
+        let local = self.effective_local();
         if local < 0 || lag <= local {
             return Ok(());
         }

@@ -34,9 +34,10 @@ pub(super) fn routes() -> Router {
 
 /// Fails with 403 unless the user may do `operation` on the cluster.
 pub(super) fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
-    match cx.access().has_cluster(operation) {
-        true => Ok(()),
-        false => Err(Failure::forbidden(format!("{operation} on the cluster"))),
+    if cx.access().has_cluster(operation) {
+        Ok(())
+    } else {
+        Err(Failure::forbidden(format!("{operation} on the cluster")))
     }
 }
 

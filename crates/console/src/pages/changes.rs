@@ -139,7 +139,8 @@ impl Action {
             let plan = self.plan(cx, values, "").await?;
             return Ok(self.preview(cx, values, plan, Some(conflict)));
         }
-        let (name, secret) = (sent.get("name"), sent.get("secret"));
+        let name = sent.get("name");
+        let secret = sent.get("secret");
         let mistake = match (&plan.name_to_type, plan.secret_label) {
             (Some(wanted), _) if wanted.trim() != name.trim() => Some("the name does not match"),
             (_, Some(_)) if secret.is_empty() => Some("a required field is empty"),
@@ -155,9 +156,10 @@ impl Action {
         let (status, result) = match outcome.and_then(|it| it) {
             Ok(done) => (StatusCode::OK, finding(Level::Good, html! { (done) })),
             Err(Failure { status, message }) => {
-                let verdict = match status.is_server_error() {
-                    true => "The change is not confirmed, and may still have been made.",
-                    false => "The change was refused.",
+                let verdict = if status.is_server_error() {
+                    "The change is not confirmed, and may still have been made."
+                } else {
+                    "The change was refused."
                 };
                 let sentence = html! { strong { (verdict) } " " (message) };
                 (status, finding(Level::Critical, sentence))

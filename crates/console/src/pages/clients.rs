@@ -60,7 +60,8 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     let Survey { mut clients, unlisted, missing } = Survey::take(&cx, None).await?;
     // The bits of floats that are not negative have the order of their values.
     clients.sort_by_cached_key(|it| {
-        let (level, rates) = (it.troubles().next().map(|it| it.level), it.rates());
+        let level = it.troubles().next().map(|it| it.level);
+        let rates = it.rates();
         let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
         Reverse((level, !it.connections.is_empty(), bytes))
     });
@@ -97,7 +98,8 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
 }
 
 async fn one(cx: Cx) -> Result<Page, Failure> {
-    let (id, name) = (cx.params.get("id"), cx.params.get("principal"));
+    let id = cx.params.get("id");
+    let name = cx.params.get("principal");
     let survey = Survey::take(&cx, Some((id.to_owned(), name.to_owned()))).await?;
     let mut clients = survey.clients.into_iter();
     let client = clients.find(|it| it.id == id && it.principal == name);
@@ -115,7 +117,8 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         (principal(name))
         @for software in client.software() { " · " (software) }
     };
-    let (is_subscribed, params) = (is_subscribed(&cx, id), [("client", id), ("principal", name)]);
+    let is_subscribed = is_subscribed(&cx, id);
+    let params = [("client", id), ("principal", name)];
     let actions = html! {
         @if is_subscribed { (ui::action(&cx, "End the subscription", "unsubscribe", &params)) }
         @else if !id.is_empty() { (ui::action(&cx, "Subscribe to its metrics", "subscribe", &params)) }

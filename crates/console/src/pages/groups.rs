@@ -69,7 +69,8 @@ pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
     let rows = Listing::new(cx, None).await.rows;
     for (topic, lag) in rows.into_iter().flat_map(|row| row.group.topics) {
         let (count, sum) = topics.entry(topic).or_default();
-        (*count, *sum) = (*count + 1, sum.saturating_add(lag));
+        *count += 1;
+        *sum = sum.saturating_add(lag);
     }
     topics
 }
@@ -115,10 +116,7 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
 }
 
 pub(super) fn reader_link(reader: &Reader) -> Markup {
-    match reader.is_queue {
-        true => link::queue(&reader.group),
-        false => link::group(&reader.group),
-    }
+    if reader.is_queue { link::queue(&reader.group) } else { link::group(&reader.group) }
 }
 
 /// Never green: Kafka also calls a group stable that is stuck.

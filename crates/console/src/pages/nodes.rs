@@ -123,7 +123,8 @@ fn voter_state(voter: &Voter, leader: i32) -> Markup {
 }
 
 fn reassignments(cx: &Cx) -> Markup {
-    let (image, access) = (cx.image(), cx.access());
+    let image = cx.image();
+    let access = cx.access();
     let mut rows = Vec::new();
     for topic in image.topics() {
         let moving = topic.partitions.iter().filter(|(_, it)| it.is_reassigning());

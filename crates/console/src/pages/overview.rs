@@ -54,7 +54,9 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
     findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
 
-    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let image = cx.image();
+    let config = cx.config();
+    let access = cx.access();
     let own = image.topics().filter(|it| !topics::is_internal(&config, &it.name));
     let own = own.filter(|it| access.sees_topic(&it.name));
     let (topic_count, partitions) =

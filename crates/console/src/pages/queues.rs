@@ -47,7 +47,8 @@ pub(super) fn routes() -> Router {
 async fn all(cx: Cx) -> Page {
     let listing = Listing::of_queues(&cx).await;
     let page = Page::new(&cx, Section::Queues, "Queues").missing(&listing.missing).live();
-    let (note, has_rows) = (listing.note(), !listing.rows.is_empty());
+    let note = listing.note();
+    let has_rows = !listing.rows.is_empty();
     let findings = ui::findings(listing.headlines("/queues"));
     let command = command(&cx, "share-consume", "--topic TOPIC --group my-queue");
     let empty = html! { "There are no queues that you may see. A queue is a share group: its members take records one by one, and acknowledge each." };
@@ -79,8 +80,8 @@ async fn all(cx: Cx) -> Page {
 
 async fn one(cx: Cx) -> Result<Response, Failure> {
     let id = cx.params.get("id");
-    let (group, queues) =
-        (Group { id: id.to_owned() }, Queues { id: Some(id.to_owned()), topic: None });
+    let group = Group { id: id.to_owned() };
+    let queues = Queues { id: Some(id.to_owned()), topic: None };
     let (group, queues, connections, rebalances) = join4(
         cx.query_all(&group),
         cx.query_all(&queues),
@@ -93,7 +94,8 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
         return Ok(Redirect::to(&ui::url("/group", &[("id", id)])).into_response());
     }
     missing.extend(queues.missing);
-    let (mut queued, mut total) = (Vec::new(), Outcomes::default());
+    let mut queued = Vec::new();
+    let mut total = Outcomes::default();
     let mut by_topic: BTreeMap<String, Outcomes> = BTreeMap::new();
     for (_, parts) in queues.reports {
         queued.extend(parts.partitions);

@@ -83,7 +83,8 @@ pub(super) fn write_button(cx: &Cx, topic: &str) -> Markup {
 }
 
 async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Markup, Failure> {
-    let (mut hits, mut size) = (Vec::new(), 0);
+    let mut hits = Vec::new();
+    let mut size = 0;
     while !search.is_tail() && search.can_go_on() && hits.len() < PAGE_HITS && size < HITS_SIZE_MAX
     {
         let found = search.step(PAGE_HITS - hits.len()).await?;
@@ -175,8 +176,9 @@ fn form(cx: &Cx) -> Markup {
 }
 
 fn wrong_filter(text: &str, mistake: &Mistake) -> Markup {
-    let (before, wrong, after) =
-        (&text[..mistake.place.start], &text[mistake.place.clone()], &text[mistake.place.end..]);
+    let before = &text[..mistake.place.start];
+    let wrong = &text[mistake.place.clone()];
+    let after = &text[mistake.place.end..];
     html! {
         p.error { "The filter is wrong at character " (before.chars().count() + 1) ". " (mistake.message) }
         pre.code { (before) mark { @if wrong.is_empty() { " " } @else { (wrong) } } (after) }

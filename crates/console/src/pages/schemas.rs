@@ -106,7 +106,8 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
     };
     let referrers = referrers(&cx, name, shown.version).await?;
 
-    let (number, text) = (shown.version.to_string(), shown.pretty());
+    let number = shown.version.to_string();
+    let text = shown.pretty();
     let topic = name.strip_suffix("-value").or(name.strip_suffix("-key"));
     let topic = topic.filter(|it| cx.access().sees_topic(it) && cx.image().topic(it).is_some());
     let mut facts = vec![
@@ -193,10 +194,8 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     let mut cards = Vec::new();
     for (title, part, demand) in demands(&cx, topic) {
         let subject = format!("{topic}-{part}");
-        let latest = match has_registry(&cx) {
-            true => found(Version::read(&cx, &subject, None).await)?,
-            false => None,
-        };
+        let latest =
+            if has_registry(&cx) { found(Version::read(&cx, &subject, None).await)? } else { None };
         let mut facts = vec![(
             "Subject",
             html! {
@@ -228,15 +227,15 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
 /// What the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
 /// nothing. It reveals the topic's settings.
 pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Markup>); 2] {
-    let (config, image) = (cx.config(), cx.image());
+    let config = cx.config();
+    let image = cx.image();
     let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
     let validation = config.topic(&overrides).schema_validation;
     let [of_keys, of_values] = config.schema_contracts(&overrides);
     [("Values", "value", validation.value, of_values), ("Keys", "key", validation.key, of_keys)]
         .map(|(title, part, check, is_contract)| {
-            let demand = check.map(|check| match is_contract {
-                true => contract(topic, part),
-                false => validated(topic, part, check),
+            let demand = check.map(|check| {
+                if is_contract { contract(topic, part) } else { validated(topic, part, check) }
             });
             (title, part, demand)
         })

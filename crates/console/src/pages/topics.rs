@@ -87,7 +87,9 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         Coverage::query(&cx)
     );
     let coverage = coverage.with_silent(&loads.missing);
-    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let image = cx.image();
+    let config = cx.config();
+    let access = cx.access();
     let visible = image.topics().filter(|it| access.sees_topic(&it.name));
     let (internal, mut topics): (Vec<_>, Vec<_>) =
         visible.partition(|it| is_internal(&config, &it.name));
@@ -230,9 +232,10 @@ pub(super) fn is_internal(config: &Config, topic: &str) -> bool {
 /// to a partition that lacks their offsets.
 pub(super) fn refuse_internal(cx: &Cx, topic: &str) -> Result<(), Failure> {
     let why = "The brokers keep their own state in this topic, and this change could lose it. The console does not make it.";
-    match is_internal(&cx.config(), topic) {
-        true => Err(Failure::new(StatusCode::BAD_REQUEST, why)),
-        false => Ok(()),
+    if is_internal(&cx.config(), topic) {
+        Err(Failure::new(StatusCode::BAD_REQUEST, why))
+    } else {
+        Ok(())
     }
 }
 
@@ -246,16 +249,14 @@ pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failu
         "segment.ms",
         "sordini.leader.racks",
     ];
-    match HARMLESS.contains(&key) {
-        true => Ok(()),
-        false => refuse_internal(cx, topic),
-    }
+    if HARMLESS.contains(&key) { Ok(()) } else { refuse_internal(cx, topic) }
 }
 
 pub(super) fn no_topics(cx: &Cx) -> Markup {
-    match cx.access().is_guarded() {
-        true => html! { "There is no topic that you may see." },
-        false => html! { "There is no topic yet." },
+    if cx.access().is_guarded() {
+        html! { "There is no topic that you may see." }
+    } else {
+        html! { "There is no topic yet." }
     }
 }
 

@@ -64,8 +64,10 @@ pub(super) fn routes() -> Router {
 
 async fn all(cx: Cx) -> Page {
     let open = Open::gather(&cx, None, &[]).await;
-    let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
-    let (rows, unowned) = (open.rows(&readers), open.unowned(now));
+    let readers = Readers::gather(&cx, &open).await;
+    let now = clock::now();
+    let rows = open.rows(&readers);
+    let unowned = open.unowned(now);
     let mut findings = open.findings(&rows, now);
     findings.extend(failures(&cx, None, &open.missing).await);
     let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
@@ -100,7 +102,8 @@ async fn all(cx: Cx) -> Page {
 /// The findings of the list, and the brokers that have not reported.
 pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, Missing) {
     let open = Open::gather(cx, None, &[]).await;
-    let (readers, now) = (Readers::gather(cx, &open).await, clock::now());
+    let readers = Readers::gather(cx, &open).await;
+    let now = clock::now();
     let mut findings = open.findings(&open.rows(&readers), now);
     findings.extend(failures(cx, None, &open.missing).await);
     (findings, open.missing)
@@ -144,7 +147,8 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         });
     };
     open.holds.retain(|hold| hold.producer_id == transaction.producer_id);
-    let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
+    let readers = Readers::gather(&cx, &open).await;
+    let now = clock::now();
     let row = Row::new(&transaction, open.holds.iter().collect(), &readers);
     let is_hanging = |hold: &&Hold| {
         !transaction.has(hold) && HANGING_AFTER_MS <= now.saturating_sub(hold.written_ms)
@@ -216,7 +220,8 @@ impl Open {
         let query = Transactions { id: id.map(str::to_owned) };
         let (reports, missing) = query_others(cx, &query, silent).await;
         let is_complete = missing.is_empty() && reports.iter().all(|it| it.is_complete);
-        let (mut transactions, mut holds) = (Vec::new(), Vec::new());
+        let mut transactions = Vec::new();
+        let mut holds = Vec::new();
         for report in reports {
             transactions.extend(report.transactions);
             holds.extend(report.holds);
@@ -322,7 +327,8 @@ impl<'a> Row<'a> {
     }
 
     fn finding(&self, now: i64) -> Option<Finding> {
-        let (it, name) = (self.transaction, link::transaction(&self.transaction.id));
+        let it = self.transaction;
+        let name = link::transaction(&self.transaction.id);
         if it.state != "Ongoing" && MARKERS_LATE_MS <= now - it.update_ms {
             let sentence = html! {
                 "The transaction " (name) " has been in " (it.state) " for " (fmt::duration(now - it.update_ms))
@@ -369,7 +375,8 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
         return table.render();
     }
     let abort = |it: &&Hold| {
-        let (partition, offset) = (it.partition.to_string(), it.start_offset.to_string());
+        let partition = it.partition.to_string();
+        let offset = it.start_offset.to_string();
         let params =
             [("topic", it.topic.as_str()), ("partition", &partition), ("start_offset", &offset)];
         ui::action(cx, "Abort", "abort-transaction", &params)
@@ -403,7 +410,8 @@ async fn query_others<Q: Query>(
     let mut nodes: Vec<i32> = cx.image().brokers.keys().copied().collect();
     nodes.retain(|id| silent.iter().all(|(node, _)| node != id));
     let queries: Vec<_> = nodes.iter().map(|id| cx.query(*id, query)).collect();
-    let (mut reports, mut missing) = (Vec::new(), silent.to_vec());
+    let mut reports = Vec::new();
+    let mut missing = silent.to_vec();
     for (outcome, node) in join_all(queries).await.into_iter().zip(nodes) {
         match outcome {
             Ok(report) => reports.push(report),

@@ -236,7 +236,8 @@ impl<'a> Content<'a> {
             Detail::Preview => cut(&text, PREVIEW_SIZE_MAX),
             Detail::Export | Detail::Raw => &text,
         };
-        (data.text, data.is_cut) = (kept.to_owned(), kept.len() < text.len());
+        data.text = kept.to_owned();
+        data.is_cut = kept.len() < text.len();
         data
     }
 
@@ -299,9 +300,10 @@ pub(crate) fn cut(text: &str, size_max: usize) -> &str {
 /// A bare number or word is valid JSON too, but its producer hardly meant it so.
 fn format_of(text: &str) -> Format {
     let is_document = text.trim_start().starts_with(['{', '[']);
-    match is_document && serde_json::from_str::<IgnoredAny>(text).is_ok() {
-        true => Format::Json,
-        false => Format::Utf8,
+    if is_document && serde_json::from_str::<IgnoredAny>(text).is_ok() {
+        Format::Json
+    } else {
+        Format::Utf8
     }
 }
 

@@ -72,7 +72,8 @@ impl Pattern {
 
     /// `None` if the budget ends, and at a word boundary beyond ASCII, which a DFA cannot decide.
     fn step_through(&self, text: &[u8], budget: &Budget) -> Option<bool> {
-        let (dfa, cache) = (&self.dfa, &mut *self.caches.get());
+        let dfa = &self.dfa;
+        let cache = &mut *self.caches.get();
         let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
         for &byte in text {
             if state.is_tagged() {

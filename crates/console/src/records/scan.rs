@@ -64,7 +64,8 @@ impl Scanner<'_> {
     /// Searches `bytes`, which the log has returned for [`next_read`]. Without a batch in them, the log has no record from there to
     /// `high_watermark`.
     pub fn scan(&self, span: Span, bytes: Bytes, high_watermark: i64) -> Found {
-        let (order, from) = (self.query.order, next_read(&span, self.query.order));
+        let order = self.query.order;
+        let from = next_read(&span, self.query.order);
         let mut batches = split(bytes);
         let read_end = (batches.last()).map_or(high_watermark, |(it, _)| it.next_offset());
         batches.retain(|(header, _)| header.base_offset < span.end);
@@ -203,7 +204,9 @@ fn blocks<'a>(
 ) -> Result<Vec<Views<'a>>, BatchError> {
     let mut blocks = Vec::new();
     loop {
-        let (start, mut count, mut is_needed) = (records.clone(), 0, false);
+        let start = records.clone();
+        let mut count = 0;
+        let mut is_needed = false;
         for record in records.by_ref().take(BLOCK) {
             let record = record?;
             is_needed = is_needed || may_match(&record);

@@ -132,7 +132,8 @@ impl Line {
         const STEPS_MAX: i64 = 15 * 60_000 / STEP_MS;
         let values = (0..=STEPS_MAX).zip(self.values.iter().rev());
         let mut known = values.filter_map(|(back, value)| Some((back, f64::from((*value)?))));
-        let (newest, oldest) = (known.next()?, known.last()?);
+        let newest = known.next()?;
+        let oldest = known.last()?;
         let over_ms = (oldest.0 - newest.0) * STEP_MS;
         let per_second = (newest.1 - oldest.1) * 1000.0 / over_ms as f64;
         Some(Trend { per_second, over_ms })
@@ -165,7 +166,8 @@ mod tests {
     use super::*;
 
     fn line(end: i64, values: &[Option<f32>]) -> Line {
-        let (end_ms, values) = (end * STEP_MS, values.to_vec());
+        let end_ms = end * STEP_MS;
+        let values = values.to_vec();
         Line { end_ms, values }
     }
 

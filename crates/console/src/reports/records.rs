@@ -275,7 +275,8 @@ impl Scanned {
         });
         let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_by_key(|(rank, _)| *rank);
-        let (mut size, mut rewound) = (0, Vec::new());
+        let mut size = 0;
+        let mut rewound = Vec::new();
         for (_, hit) in ranked {
             if self.hits.len() < hits_max && size < HITS_SIZE_MAX {
                 size += hit.size();
@@ -350,9 +351,10 @@ impl Data {
     }
 
     pub(crate) fn format_name(&self) -> String {
-        match self.is_number() {
-            true => format!("{}-bit number", 8 * self.size),
-            false => self.format.name().to_owned(),
+        if self.is_number() {
+            format!("{}-bit number", 8 * self.size)
+        } else {
+            self.format.name().to_owned()
         }
     }
 }

@@ -75,10 +75,13 @@ pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Markup 
 /// Pads the lines with gaps, so that they begin and end together. Also returns the time of their last values.
 fn aligned<'a>(lines: impl Iterator<Item = &'a Line> + Clone) -> (i64, Vec<Vec<Option<f32>>>) {
     let end_ms = lines.clone().map(|line| line.end_ms).max().unwrap_or(0);
-    let behind = |line: &Line| match line.values.is_empty() {
-        true => 0,
-        false => usize::try_from(end_ms.abs_diff(line.end_ms) / STEP_MS.unsigned_abs())
-            .map_or(VALUES_MAX, |steps| steps.min(VALUES_MAX)),
+    let behind = |line: &Line| {
+        if line.values.is_empty() {
+            0
+        } else {
+            usize::try_from(end_ms.abs_diff(line.end_ms) / STEP_MS.unsigned_abs())
+                .map_or(VALUES_MAX, |steps| steps.min(VALUES_MAX))
+        }
     };
     let lengths = lines.clone().map(|line| line.values.len() + behind(line));
     let length = lengths.max().unwrap_or(0).min(VALUES_MAX);
@@ -99,14 +102,16 @@ fn largest(values: &[Option<f32>]) -> f32 {
 /// An SVG path in a box of 1000 by 100. A missing value interrupts it.
 fn path(values: &[Option<f32>], top: f32) -> String {
     let step = 1000.0 / (values.len().max(2) - 1) as f32;
-    let (mut path, mut pen) = (String::new(), 'M');
+    let mut path = String::new();
+    let mut pen = 'M';
     for (at, value) in values.iter().enumerate() {
         let Some(value) = value.filter(|value| value.is_finite()) else {
             pen = 'M';
             continue;
         };
         let height = (value / top.max(f32::MIN_POSITIVE)).clamp(0.0, 1.0);
-        let (x, y) = (at as f32 * step, 100.0 - 100.0 * height);
+        let x = at as f32 * step;
+        let y = 100.0 - 100.0 * height;
         // Writing to a string cannot fail.
         let _ = write!(path, "{pen}{x:.0} {y:.0}");
         pen = 'L';

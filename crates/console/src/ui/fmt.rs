@@ -55,9 +55,10 @@ pub(crate) fn time(ms_since_epoch: i64) -> Markup {
     let Some(time) = DateTime::from_timestamp_millis(ms_since_epoch) else {
         return html! { (ms_since_epoch) " ms" };
     };
-    let format = match ms_since_epoch / DAY_MS == clock::now() / DAY_MS {
-        true => "%H:%M:%S",
-        false => "%Y-%m-%d %H:%M:%S",
+    let format = if ms_since_epoch / DAY_MS == clock::now() / DAY_MS {
+        "%H:%M:%S"
+    } else {
+        "%Y-%m-%d %H:%M:%S"
     };
     let exact = time.format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
     html! { time datetime=(exact) title=(exact) { (time.format(format).to_string()) } }
@@ -76,7 +77,8 @@ pub(super) fn size(bytes: f64) -> String {
 fn scaled(mut value: f64, base: f64, units: &[&str]) -> String {
     let mut unit = 0;
     while base <= value.abs().round() && unit + 1 < units.len() {
-        (value, unit) = (value / base, unit + 1);
+        value /= base;
+        unit += 1;
     }
     let text = match value.abs() {
         ..0.1 => format!("{value:.2}"),

@@ -50,7 +50,8 @@ pub(crate) fn transaction(id: &str) -> Markup {
 
 /// Reads as the bare offset.
 pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Markup {
-    let (partition, offset) = (partition.to_string(), offset.to_string());
+    let partition = partition.to_string();
+    let offset = offset.to_string();
     let params = [("topic", topic), ("partition", &partition), ("offset", &offset)];
     link("/record", &params, &offset)
 }

@@ -117,7 +117,8 @@ impl<'a, T> Table<'a, T> {
         if self.rows.is_empty() {
             return (self.empty).unwrap_or_else(|| html! { p.muted { "None." } });
         }
-        let (rows, sorting) = (self.chosen_rows(), self.sorting());
+        let rows = self.chosen_rows();
+        let sorting = self.sorting();
         let (page, last_page) = self.page(rows.len());
         let skipped = (page - 1) * PAGE_ROWS;
         let shown = &rows[skipped..rows.len().min(skipped + PAGE_ROWS)];

@@ -25,9 +25,10 @@ pub(crate) fn fragment(markup: Markup) -> String {
             "</pre" | "</textarea" => kept = "",
             _ => {}
         }
-        match name == "<option" || name == "<input" && tag.contains(r#" type="hidden""#) {
-            true => visible.push_str(tag),
-            false => push(&mut visible, tag, ""),
+        if name == "<option" || name == "<input" && tag.contains(r#" type="hidden""#) {
+            visible.push_str(tag)
+        } else {
+            push(&mut visible, tag, "")
         }
     }
     visible

@@ -54,10 +54,12 @@ impl Controller {
         &self,
         decide: impl Fn(&mut Context<'_>) -> Decision<T> + Send + Sync + 'static,
     ) -> Result<T, Error> {
-        let (decide, deadline) = (Arc::new(decide), Instant::now() + TIMEOUT);
+        let decide = Arc::new(decide);
+        let deadline = Instant::now() + TIMEOUT;
         let mut guards: Vec<HandoverGuard> = Vec::new();
         loop {
-            let (decide, list) = (Arc::clone(&decide), self.shared.handovers.clone());
+            let decide = Arc::clone(&decide);
+            let list = self.shared.handovers.clone();
             let held: Vec<_> = guards.iter().map(|it| Arc::clone(&it.handover)).collect();
             let is_late = !held.is_empty() && deadline <= Instant::now();
             let attempt = self.propose(move |ctx| {

@@ -82,7 +82,8 @@ impl Controller {
         voter: NewVoter,
         timeout: Duration,
     ) -> Result<Result<(), Refusal>, Error> {
-        let (this, deadline) = (self.clone(), Instant::now() + timeout);
+        let this = self.clone();
+        let deadline = Instant::now() + timeout;
         run_to_completion(async move { this.add(voter.into(), deadline).await }).await
     }
 
@@ -120,7 +121,8 @@ impl Controller {
     }
 
     fn voter_state(&self, id: i32) -> Result<VoterState, Error> {
-        let (voters, image) = (self.voters(), self.image());
+        let voters = self.voters();
+        let image = self.image();
         let configured = || {
             let voter_set = voters.membership.voter_set();
             let (host, port) = split_address(voter_set.addresses.get(&id)?)?;
@@ -154,7 +156,9 @@ impl Controller {
     }
 
     async fn add(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
-        let (_changing, voters, id) = (self.begin_change()?, self.voters(), node.voter_id);
+        let _changing = self.begin_change()?;
+        let voters = self.voters();
+        let id = node.voter_id;
         self.check_kraft_version("add")?;
         let address = self.address_of(&node)?;
         let ids = voters.membership.voter_set().ids();
@@ -182,7 +186,8 @@ impl Controller {
     }
 
     async fn add_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
-        let (id, directory) = (node.voter_id, node.voter_directory_id);
+        let id = node.voter_id;
+        let directory = node.voter_directory_id;
         self.change(Change::AddLearner(node.clone())).await?;
         loop {
             let has_caught_up = self.voters().peers.progress(id).caught_up_at.is_some();
@@ -223,7 +228,8 @@ impl Controller {
     async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
         let _changing = self.begin_change()?;
         self.check_kraft_version("remove")?;
-        let (image, mut remaining) = (self.image(), self.voters().membership.voter_set().ids());
+        let image = self.image();
+        let mut remaining = self.voters().membership.voter_set().ids();
         let known = image.voter(id).map(|it| it.voter_directory_id);
         if !remaining.remove(&id) || known != Some(directory) || remaining.is_empty() {
             let why = match known {
@@ -285,9 +291,12 @@ impl Controller {
     }
 
     async fn update(&self, node: VoterNode) -> Result<(), Failure> {
-        let (_changing, image, id) = (self.begin_change()?, self.image(), node.voter_id);
+        let _changing = self.begin_change()?;
+        let image = self.image();
+        let id = node.voter_id;
         self.address_of(&node)?;
-        let (range, level) = (&node.k_raft_version_feature, image.kraft_version());
+        let range = &node.k_raft_version_feature;
+        let level = image.kraft_version();
         if !(range.min_supported_version..=range.max_supported_version).contains(&level) {
             return refuse(
                 Reason::InvalidRequest,
@@ -305,14 +314,17 @@ impl Controller {
                 format!("Node {id} with this directory id is not a voter."),
             );
         }
-        match level == 0 || image.voter(id) == Some(&node) {
-            true => Ok(()),
-            false => Ok(self.change(Change::Update(node)).await?),
+        if level == 0 || image.voter(id) == Some(&node) {
+            Ok(())
+        } else {
+            Ok(self.change(Change::Update(node)).await?)
         }
     }
 
     async fn upgrade(&self, update: &Update, validate_only: bool) -> Result<(), Failure> {
-        let (_changing, image, level) = (self.begin_change()?, self.image(), update.level);
+        let _changing = self.begin_change()?;
+        let image = self.image();
+        let level = update.level;
         let invalid = |why: &str| {
             refuse(
                 Reason::InvalidUpdateVersion,

@@ -273,7 +273,8 @@ impl Proposer {
         let image = self.images.current();
         let mut draft = Draft::new(&image, image.epoch, now());
         let mut responders = Vec::new();
-        let (mut next, mut leftover) = (Some(first), None);
+        let mut next = Some(first);
+        let mut leftover = None;
         while let Some(proposal) = next.take() {
             responders.extend(self.decide(&mut draft, proposal));
             if draft.bytes.len() < ENTRY_SIZE {
@@ -319,9 +320,10 @@ impl Proposer {
     async fn commit_draft(&mut self, draft: Draft) -> Result<(), Error> {
         if draft.bytes.is_empty() {
             // The image that the decisions have read is stale if the other voters have elected a new leader.
-            return match self.config.voters.are_several() {
-                true => self.confirm_leadership().await,
-                false => Ok(()),
+            return if self.config.voters.are_several() {
+                self.confirm_leadership().await
+            } else {
+                Ok(())
             };
         }
         let records = (draft.image.offset - self.images.current().offset).unsigned_abs();
@@ -499,7 +501,8 @@ mod tests {
     #[tokio::test]
     async fn a_leader_that_could_not_become_active_tries_again() {
         let fixture = Fixture::new();
-        let (images, log) = (fixture.images.clone(), fixture.log.clone());
+        let images = fixture.images.clone();
+        let log = fixture.log.clone();
         let raft = raft::start(&fixture.setup.voters, fixture.raft_log, fixture.state);
         let raft = raft.await.unwrap();
         let (_proposals, queue) = mpsc::channel(1);

@@ -74,8 +74,10 @@ impl Registrar {
     }
 
     pub(super) async fn run(self) -> Infallible {
-        let (mut images, mut voter_sets) = (self.images.watch(), self.voters.membership.watch());
-        let (mut backoff, mut has_warned) = (BACKOFF, false);
+        let mut images = self.images.watch();
+        let mut voter_sets = self.voters.membership.watch();
+        let mut backoff = BACKOFF;
+        let mut has_warned = false;
         loop {
             let location = self.active.location().await;
             voter_sets.mark_unchanged();
@@ -119,7 +121,8 @@ impl Registrar {
     }
 
     fn next_step(&self, image: &ClusterImage) -> Option<Step> {
-        let (part, settings) = (self.voters.part(), &self.voters.node.settings);
+        let part = self.voters.part();
+        let settings = &self.voters.node.settings;
         if matches!(part, Part::Waiting | Part::Superseded)
             || image.feature(METADATA_VERSION) < REGISTRATION_SINCE
         {
@@ -154,7 +157,8 @@ impl Registrar {
         let Some(known) = image.voter(self.own.voter_id).filter(|_| is_outside) else {
             return false;
         };
-        let (id, directory) = (known.voter_id, encode_uuid(known.voter_directory_id));
+        let id = known.voter_id;
+        let directory = encode_uuid(known.voter_directory_id);
         warn!(
             target: LOG,
             "node {id} is a voter with the directory {directory}, and this disk does not have that voter's Raft log: this controller is \
@@ -191,7 +195,8 @@ impl Registrar {
         step: Step,
         image: &ClusterImage,
     ) -> Result<(i16, Option<String>), peer::Error> {
-        let (own, cluster_id) = (&self.own, Some(image.cluster_id.to_string().into()));
+        let own = &self.own;
+        let cluster_id = Some(image.cluster_id.to_string().into());
         macro_rules! listeners {
             ($api:ident) => {
                 Vec::from_iter(own.endpoints.iter().map(|it| {

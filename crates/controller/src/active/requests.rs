@@ -166,7 +166,8 @@ impl Controller {
         epoch: i64,
         report: BrokerReport,
     ) -> Result<BrokerReport, Error> {
-        let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
+        let image = self.image();
+        let reports = Arc::clone(&self.shared.reports);
         lock(&reports).note(&image, id, epoch, report);
         let deletions = lock(&reports).deletions(&image, id);
         if !lock(&reports).allow_change(&image) {
@@ -174,21 +175,23 @@ impl Controller {
         }
         let decided = self.propose(move |ctx| recovery::decide(ctx, &lock(&reports)));
         for elected in decided.await? {
-            let (partition, leader) = (elected.partition, elected.leader);
-            match elected.is_clean {
-                true => tracing::info!(
+            let partition = elected.partition;
+            let leader = elected.leader;
+            if elected.is_clean {
+                tracing::info!(
                     target: LOG,
                     partition,
                     leader,
                     "the replicas' logs were compared, and the best one leads"
-                ),
-                false => tracing::warn!(
+                )
+            } else {
+                tracing::warn!(
                     target: LOG,
                     partition,
                     leader,
                     "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
                      synced may be lost"
-                ),
+                )
             }
         }
         Ok(deletions)

@@ -58,7 +58,8 @@ impl Controller {
         config: ControllerConfig,
         directories: &[Arc<Directory>],
     ) -> Result<Controller, Error> {
-        let (setup, voters) = (config.setup(), config.voters.clone());
+        let setup = config.setup();
+        let voters = config.voters.clone();
         voters.node.identify(&config.cluster_id, config.directory.id())?;
         let (log, mode) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
@@ -126,8 +127,9 @@ impl Pending {
 
     /// Runs the observer and the registration, from when the quorum has other nodes until this node stops.
     fn background_work(&self, controller: &Controller) -> impl Future<Output = ()> + use<> {
-        let (voters, images, failed) =
-            (self.config.voters.clone(), self.images.clone(), self.failed.clone());
+        let voters = self.config.voters.clone();
+        let images = self.images.clone();
+        let failed = self.failed.clone();
         let registrar =
             Registrar::new(&self.config, images.clone(), controller.active_controller());
         async move {
@@ -190,7 +192,9 @@ impl Pending {
     }
 
     fn into_proposer(self, handle: RaftHandle) -> Proposer {
-        let (failed, metrics, mut failure) = (self.failed, handle.raft.metrics(), handle.failure);
+        let failed = self.failed;
+        let metrics = handle.raft.metrics();
+        let mut failure = handle.failure;
         task::spawn(async move {
             // Both complete when the Raft log fails, and `failure` has the better message. It is closed after a clean shutdown of Raft.
             let why = tokio::select! {

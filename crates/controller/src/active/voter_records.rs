@@ -41,8 +41,8 @@ pub(crate) fn batch(
     if level == 0 || config.endpoints.is_empty() {
         return Ok(None);
     }
-    let (voter_set, settings) =
-        (config.voters.membership.voter_set(), &config.voters.node.settings);
+    let voter_set = config.voters.membership.voter_set();
+    let settings = &config.voters.node.settings;
     let own = own_node(config);
     let voters = voter_set.ids().into_iter().map(|id| {
         let known =

@@ -176,9 +176,10 @@ fn with_elr_clearing(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<Me
 /// Clears the ELR of all topics. Returns no records if every ELR is empty: the metadata version may then lack `ClearElrRecord`.
 pub(super) fn clear_all_elr(image: &ClusterImage) -> Vec<MetadataRecord> {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    match partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
-        true => clear_eligible(image, ""),
-        false => Vec::new(),
+    if partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
+        clear_eligible(image, "")
+    } else {
+        Vec::new()
     }
 }
 
@@ -197,8 +198,8 @@ fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
 /// nothing, so its ELR still has all committed records.
 fn restore_elr(image: &ClusterImage, topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
     topic.partitions.iter().filter_map(|(index, it)| {
-        let (last_known, mut record) =
-            (&it.last_known_eligible_leader_replicas, unchanged(topic.id, *index));
+        let last_known = &it.last_known_eligible_leader_replicas;
+        let mut record = unchanged(topic.id, *index);
         if it.isr.is_empty() {
             record.eligible_leader_replicas = Some(it.eligible_leader_replicas.clone());
             record.last_known_elr = Some(last_known.clone());

@@ -213,9 +213,10 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
     let last = ctx.image.brokers.get(&broker).map(|it| (it.epoch, it.incarnation_id));
     changes(ctx, |topic, index, partition| {
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
-        let loss = match restart.was_killed {
-            true => restart.intact.map_or(Loss::Tail, |it| it.loss(last, topic.id)),
-            false => Loss::None,
+        let loss = if restart.was_killed {
+            restart.intact.map_or(Loss::Tail, |it| it.loss(last, topic.id))
+        } else {
+            Loss::None
         };
         let mut change = Change::of(ctx, topic, index, partition);
         let has_compared = change.compares_logs;
@@ -236,9 +237,10 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
         }
         if restart.stays_fenced {
             // No unclean election if the replica has lost nothing: it will serve again shortly.
-            return match has_lost {
-                true => change.unclean_if_configured().record(),
-                false => change.record(),
+            return if has_lost {
+                change.unclean_if_configured().record()
+            } else {
+                change.record()
             };
         }
         restart

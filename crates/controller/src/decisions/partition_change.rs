@@ -132,10 +132,7 @@ impl<'a> Change<'a> {
         let needs_recovery = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
         let had_no_member = !partition.isr.iter().any(|id| self.replicas.contains(id));
         let tracks_eligible = is_enabled || had_no_member || needs_recovery;
-        self.eligible = match tracks_eligible {
-            true => self.eligible_leaders(),
-            false => Vec::new(),
-        };
+        self.eligible = if tracks_eligible { self.eligible_leaders() } else { Vec::new() };
 
         let mut record = unchanged(self.topic.id, self.index);
         record.directories = self.directories.clone();
@@ -212,7 +209,8 @@ impl<'a> Change<'a> {
         let bumps_epoch = record.leader != LEADER_UNCHANGED;
         let leader = if bumps_epoch { record.leader } else { before.leader };
         let isr = record.isr.as_ref().unwrap_or(&before.isr);
-        let (replicas, elr) = (&self.replicas, &self.eligible);
+        let replicas = &self.replicas;
+        let elr = &self.eligible;
         debug_assert!(
             is_within(isr, replicas),
             "an ISR member is no replica: {before:?}, {record:?}"
@@ -269,10 +267,8 @@ impl<'a> Change<'a> {
         }
         let isr: Vec<i32> = difference(&self.isr, &self.removing).collect();
         let replicas: Vec<i32> = difference(&self.replicas, &self.removing).collect();
-        let awaited = match self.adding.len() < self.removing.len() {
-            true => &replicas,
-            false => &self.adding,
-        };
+        let awaited =
+            if self.adding.len() < self.removing.len() { &replicas } else { &self.adding };
         let proven = Vec::from_iter(isr.iter().copied().filter(|id| !self.is_unverified(*id)));
         if !proven.is_empty() && difference(awaited, &proven).next().is_none() {
             self.isr = isr;

@@ -23,11 +23,14 @@ pub(super) fn place(
     let usable =
         brokers.filter(|broker| !broker.is_cordoned() && !decommissioned.contains(&broker.id));
     let candidates = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
-    place_on(candidates, rng, count, factor).map_err(|why| match decommissioned.is_empty() {
-        true => why,
-        false => format!(
-            "{why} The brokers {decommissioned:?} are decommissioned, and take no replicas."
-        ),
+    place_on(candidates, rng, count, factor).map_err(|why| {
+        if decommissioned.is_empty() {
+            why
+        } else {
+            format!(
+                "{why} The brokers {decommissioned:?} are decommissioned, and take no replicas."
+            )
+        }
     })
 }
 
@@ -104,7 +107,8 @@ impl Racks {
         rng: &mut Rng,
     ) -> Racks {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
-        let (mut unfenced, mut brokers) = (0, 0);
+        let mut unfenced = 0;
+        let mut brokers = 0;
         for (id, rack, is_fenced) in candidates {
             brokers += 1;
             let rack = by_name.entry(rack).or_default();

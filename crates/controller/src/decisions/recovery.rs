@@ -74,7 +74,8 @@ pub struct Elected {
 
 /// Shrinks the last synced ISR of the partitions that have synced, and elects a leader wherever enough replicas have reported.
 pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
-    let (mut records, mut response) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut response = Vec::new();
     for (topic, index, partition) in reports.synced(ctx.image) {
         records.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
             last_known_elr: Some(unverified(partition).collect()),
@@ -86,9 +87,11 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
         let Some(leader) = logs.leader().ok().filter(|id| change.is_alive(*id)) else {
             continue;
         };
-        let (partition, is_clean) =
-            (format!("{}-{index}", logs.topic.name), logs.has_complete_log());
-        (change.chosen, change.is_best, change.isr) = (Some(leader), true, vec![leader]);
+        let partition = format!("{}-{index}", logs.topic.name);
+        let is_clean = logs.has_complete_log();
+        change.chosen = Some(leader);
+        change.is_best = true;
+        change.isr = vec![leader];
         if !is_clean {
             change.election = Election::Unclean;
         }
@@ -141,9 +144,12 @@ pub(super) fn compares_logs(
     partition: &PartitionInfo,
     registering: Option<i32>,
 ) -> bool {
-    let reports = |id: &i32| match registering == Some(*id) {
-        true => Some(true),
-        false => Some(image.brokers.get(id)?.features.contains_key(FEATURE)),
+    let reports = |id: &i32| {
+        if registering == Some(*id) {
+            Some(true)
+        } else {
+            Some(image.brokers.get(id)?.features.contains_key(FEATURE))
+        }
     };
     let mut registered = partition.replicas.iter().filter_map(reports);
     1 < partition.replicas.len() && registered.all(|reports| reports)
@@ -203,7 +209,8 @@ impl Intact {
 
     /// `None` if the field is too short.
     pub fn decode(mut field: &[u8]) -> Option<Intact> {
-        let (broker_epoch, are_all) = (field.try_get_i64().ok()?, field.try_get_u8().ok()? == 1);
+        let broker_epoch = field.try_get_i64().ok()?;
+        let are_all = field.try_get_u8().ok()? == 1;
         let mut ids = std::iter::from_fn(|| field.try_get_u128().ok().map(Uuid::from_u128));
         let topics = ids.by_ref().take_while(|it| !it.is_nil()).collect();
         Some(Intact {

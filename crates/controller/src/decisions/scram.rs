@@ -61,7 +61,9 @@ pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altere
             Some(Err(_)) => (),
         }
     }
-    let (mut records, mut done, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut done = Vec::new();
+    let mut refused = Vec::new();
     for (user, result) in decided {
         match result {
             Ok(record) => {

@@ -427,8 +427,8 @@ impl Cluster {
         let offset = |name| more.iter().find_map(|it| it.strip_prefix(name)).map(number);
         let log = (end != "none").then(|| {
             let mut log = LogEnd::new(number(end), epochs.collect());
-            (log.start_offset, log.high_watermark) =
-                (offset("start=").or(Some(0)), offset("committed="));
+            log.start_offset = offset("start=").or(Some(0));
+            log.high_watermark = offset("committed=");
             log
         });
         let ((key, info), mut report) = (self.find(target), BrokerReport::default());
@@ -452,7 +452,8 @@ impl Cluster {
 
     fn describe(&self, target: &str) -> String {
         let (topic, index) = partition(target);
-        let (topic, reports) = (self.image.topic(&topic).unwrap(), self.reports.as_ref().unwrap());
+        let topic = self.image.topic(&topic).unwrap();
+        let reports = self.reports.as_ref().unwrap();
         let replicas = Description::of(&self.image, reports, topic, index).unwrap().replicas;
         let shown = replicas.iter().filter_map(|it| Some((it, it.log?)));
         let shown = shown.map(|(it, log)| {
@@ -489,10 +490,7 @@ impl Cluster {
             let granted = decided.response().clone().unwrap().remove(0);
             (decided.records, granted.map_or_else(refused, |_| ok()))
         });
-        match altered == ok() {
-            true => self.show_partition(target),
-            false => altered,
-        }
+        if altered == ok() { self.show_partition(target) } else { altered }
     }
 
     fn broker(

@@ -114,9 +114,10 @@ fn check_owner_or_renewer<'a>(
     token: &'a DelegationTokenRecord,
     principal: &str,
 ) -> Result<&'a DelegationTokenRecord, Refusal> {
-    match is_owner_or_renewer(token, principal) {
-        true => Ok(token),
-        false => Err(Refusal::bare(Reason::DelegationTokenOwnerMismatch)),
+    if is_owner_or_renewer(token, principal) {
+        Ok(token)
+    } else {
+        Err(Refusal::bare(Reason::DelegationTokenOwnerMismatch))
     }
 }
 

@@ -207,9 +207,10 @@ impl Evidence {
             (found.iter())
                 .any(|(by, it)| !is_witness(*by) && *by != id && it.has_lasted(CONFIRM_MS))
         };
-        let confirm_ms = match found.len() == 2 && !self.last_contact_at.contains_key(&id) {
-            true => CONFIRM_AFTER_FAILOVER_MS,
-            false => CONFIRM_MS,
+        let confirm_ms = if found.len() == 2 && !self.last_contact_at.contains_key(&id) {
+            CONFIRM_AFTER_FAILOVER_MS
+        } else {
+            CONFIRM_MS
         };
         let is_proven = found.keys().any(|by| *by != controller_id)
             && others.iter().all(is_excused)
@@ -236,7 +237,8 @@ impl Evidence {
                 && Some(it.report.broker_epoch) == epoch
                 && SILENCE_MS <= it.report.silent_ms
         };
-        let (mut found, mut others) = (BTreeMap::new(), Vec::new());
+        let mut found = BTreeMap::new();
+        let mut others = Vec::new();
         for witness in neighbours(image, id) {
             match self.by_pair.get(&(id, witness.id)).filter(finds_silent) {
                 Some(repeated) => {

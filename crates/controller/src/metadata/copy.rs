@@ -103,15 +103,16 @@ impl LogCopy {
         }
         if 0 <= response.diverging_epoch.epoch {
             self.pending.clear();
-            let (epoch, end_offset) =
-                (response.diverging_epoch.epoch, response.diverging_epoch.end_offset);
+            let epoch = response.diverging_epoch.epoch;
+            let end_offset = response.diverging_epoch.end_offset;
             if end_offset <= self.image.offset || epoch < self.image.epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
             return Ok(Next::Fetch);
         }
         if 0 <= response.snapshot_id.end_offset {
-            let (epoch, end_offset) = (response.snapshot_id.epoch, response.snapshot_id.end_offset);
+            let epoch = response.snapshot_id.epoch;
+            let end_offset = response.snapshot_id.end_offset;
             if end_offset <= self.image.offset && self.image.epoch < epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
@@ -154,18 +155,20 @@ mod tests {
     fn a_response_that_takes_back_committed_records_is_an_error() {
         let apply = |response: &PartitionData| {
             let mut image = ClusterImage::empty("cluster");
-            (image.epoch, image.offset) = (3, 59);
+            image.epoch = 3;
+            image.offset = 59;
             LogCopy::after(Arc::new(image), Uuid::nil()).apply_response(response)
         };
         for (epoch, end_offset, is_valid) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
             let mut response = PartitionData::default();
-            (response.diverging_epoch.epoch, response.diverging_epoch.end_offset) =
-                (epoch, end_offset);
+            response.diverging_epoch.epoch = epoch;
+            response.diverging_epoch.end_offset = end_offset;
             assert_eq!(apply(&response).is_ok(), is_valid, "{epoch} {end_offset}");
         }
         for (end_offset, is_valid) in [(70, true), (50, false)] {
             let mut response = PartitionData::default();
-            (response.snapshot_id.epoch, response.snapshot_id.end_offset) = (1003, end_offset);
+            response.snapshot_id.epoch = 1003;
+            response.snapshot_id.end_offset = end_offset;
             assert_eq!(apply(&response).is_ok(), is_valid, "{end_offset}");
         }
     }

@@ -111,9 +111,10 @@ pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Erro
                     }
                     Ok(response) if response.error_code == 0 => {
                         let mut controllers = response.brokers.iter();
-                        return match controllers.any(|it| it.broker_id.0 == setup.node_id) {
-                            true => Err(setup.node_id_conflict()),
-                            false => Ok(response.cluster_id.to_string()),
+                        return if controllers.any(|it| it.broker_id.0 == setup.node_id) {
+                            Err(setup.node_id_conflict())
+                        } else {
+                            Ok(response.cluster_id.to_string())
                         };
                     }
                     Ok(response) => {
@@ -331,17 +332,18 @@ impl MetadataFetcher {
     }
 
     fn replica_id(&self) -> BrokerId {
-        match self.hides_id_from_kafka && self.connection.as_ref().is_some_and(is_kafka) {
-            true => BrokerId(-1),
-            false => BrokerId(self.setup.node_id),
+        if self.hides_id_from_kafka && self.connection.as_ref().is_some_and(is_kafka) {
+            BrokerId(-1)
+        } else {
+            BrokerId(self.setup.node_id)
         }
     }
 
     /// Sends one Fetch and applies its response. After a network failure it backs off, and the next step tries another controller.
     pub(crate) async fn step(&mut self) -> Result<(), Error> {
         let fetched = self.fetch().await;
-        let (leader, has_response) =
-            (self.copy.leader(), self.connection.is_some() && fetched.is_ok());
+        let leader = self.copy.leader();
+        let has_response = self.connection.is_some() && fetched.is_ok();
         self.monitor.update(|status| {
             status.leader = (has_response && 0 <= leader.id).then_some(leader.id);
             status.epoch = leader.epoch;
@@ -438,7 +440,8 @@ impl MetadataFetcher {
             return Ok(Next::FindLeader);
         };
         let next = self.copy.apply_response(partition)?;
-        let (leader, endpoints) = (&partition.current_leader, &response.node_endpoints);
+        let leader = &partition.current_leader;
+        let endpoints = &response.node_endpoints;
         self.controllers.note_leader(self.copy.image(), leader, endpoints);
         Ok(next)
     }
@@ -458,7 +461,8 @@ impl MetadataFetcher {
 
     /// Fetches a snapshot chunk by chunk, and loads it.
     async fn load(&mut self, id: SnapshotId) -> Result<(), FetchError> {
-        let (mut bytes, replica_id) = (BytesMut::new(), self.replica_id());
+        let mut bytes = BytesMut::new();
+        let replica_id = self.replica_id();
         let Some(peer) = &mut self.connection else {
             return Ok(());
         };

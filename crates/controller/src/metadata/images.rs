@@ -76,7 +76,8 @@ mod tests {
     fn an_image_of_another_history_is_refused_and_an_older_one_is_dropped() {
         let at = |epoch, offset| {
             let mut image = ClusterImage::empty("cluster");
-            (image.epoch, image.offset) = (epoch, offset);
+            image.epoch = epoch;
+            image.offset = offset;
             Arc::new(image)
         };
         let images = Images::new(at(3, 60));

@@ -119,7 +119,8 @@ impl SnapshotFile {
         if end_offset.len() != 20 || epoch.len() != 10 {
             return None;
         }
-        let (end_offset, epoch) = (end_offset.parse().ok()?, epoch.parse().ok()?);
+        let end_offset = end_offset.parse().ok()?;
+        let epoch = epoch.parse().ok()?;
         Some(SnapshotFile::at(dir.join(name), end_offset, epoch))
     }
 
@@ -132,7 +133,8 @@ impl SnapshotFile {
         dir: &Path,
         image: &ClusterImage,
     ) -> Result<SnapshotFile, Error> {
-        let (end_offset, epoch) = (image.offset + 1, image.epoch);
+        let end_offset = image.offset + 1;
+        let epoch = image.epoch;
         let path = dir.join(file_name(end_offset, epoch));
         write_image(disk, &path, image)?;
         Ok(SnapshotFile::at(path, end_offset, epoch))

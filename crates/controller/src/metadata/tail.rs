@@ -22,7 +22,9 @@ const SIZE: usize = 1 << 20;
 
 /// Reads the tail before `end_offset`. It stops short at the start of the log or at damage, because the snapshot is valid without it.
 pub(crate) fn read(log: &Log, end_offset: i64) -> Bytes {
-    let (mut parts, mut start, mut size) = (Vec::new(), end_offset, 0);
+    let mut parts = Vec::new();
+    let mut start = end_offset;
+    let mut size = 0;
     while size < SIZE
         && let Some((base_offset, bytes)) = read_before(log, start)
     {
@@ -41,7 +43,8 @@ fn read_before(log: &Log, end: i64) -> Option<(i64, Bytes)> {
         let from = (end - count).max(log.start_offset());
         let bytes = log.read(from, SIZE, true, end).ok()?.read().ok()?;
         let batches = Batch::split(bytes.clone()).ok()?;
-        let (first, last) = (batches.first()?.header(), batches.last()?.header());
+        let first = batches.first()?.header();
+        let last = batches.last()?.header();
         (last.next_offset() == end).then_some((first.base_offset, bytes))
     })
 }
@@ -56,14 +59,16 @@ pub(super) fn load(disk: &dyn Disk, dir: &Path, id: SnapshotId) -> Result<Vec<Ba
     let path = dir.join(NAME);
     let bytes = checkpoint::read(disk, &path).map_err(|err| Error::io("read", &path, err))?;
     let batches = Batch::split(bytes.unwrap_or_default().into()).unwrap_or_default();
-    let (mut end, mut epoch) = (id.end_offset, id.epoch);
+    let mut end = id.end_offset;
+    let mut epoch = id.epoch;
     for header in batches.iter().rev().map(Batch::header) {
         let count = i64::from(header.last_offset_delta) + 1;
         let is_next = 0 <= header.base_offset && header.base_offset == end - count;
         if !is_next || !(0..=epoch).contains(&header.leader_epoch) {
             return Ok(Vec::new());
         }
-        (end, epoch) = (header.base_offset, header.leader_epoch);
+        end = header.base_offset;
+        epoch = header.leader_epoch;
     }
     // Records with the same offset and epoch are the same, and so are all records before them.
     let is_of_snapshot = (batches.last()).is_some_and(|it| it.header().leader_epoch == id.epoch);
@@ -116,7 +121,8 @@ mod tests {
         let tail = sent_tail();
         let size = tail.len() / EPOCHS.len();
         let count = |tail: &[u8], id| {
-            let (disk, dir) = (FaultyDisk::new(0, Path::new(ROOT)).disk(), Path::new(ROOT));
+            let disk = FaultyDisk::new(0, Path::new(ROOT)).disk();
+            let dir = Path::new(ROOT);
             save(&*disk, dir, tail).unwrap();
             load(&*disk, dir, id).unwrap().len()
         };
@@ -131,7 +137,8 @@ mod tests {
     fn check_power_cuts(own: &[i32], install: fn(&MetadataLog) -> Result<(), Error>) {
         let tail = sent_tail();
         let mut image = ClusterImage::empty("");
-        (image.epoch, image.offset) = (ID.epoch, ID.end_offset - 1);
+        image.epoch = ID.epoch;
+        image.offset = ID.end_offset - 1;
         for step in 0.. {
             let disk = FaultyDisk::new(step, Path::new(ROOT));
             let (directory, log) = open(&disk, own);
@@ -169,7 +176,8 @@ mod tests {
         let identity = Identity { cluster_id: "Epf03KCDRG26zMUBfbeQpw".to_owned(), node_id: 1 };
         let directory = Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0).unwrap();
         let log = directory.open_log(LOG_NAME, Config::default(), 0).unwrap();
-        let (dir, history) = (log.dir(), History { bytes: 0, ms: -1 });
+        let dir = log.dir();
+        let history = History { bytes: 0, ms: -1 };
         let log = MetadataLog::new(log, disk.disk(), &dir, history).unwrap();
         for epoch in epochs {
             log.append(&leader_change(1, &[1], 0), *epoch).unwrap();

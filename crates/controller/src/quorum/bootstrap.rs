@@ -261,7 +261,8 @@ impl Bootstrap {
             if let Ok(Response { header, body }) = self.request_status(id).await
                 && let Some(status) = body.into_status().filter(is_ready)
             {
-                let (cluster_id, identities) = (header.cluster_id, header.identities);
+                let cluster_id = header.cluster_id;
+                let identities = header.identities;
                 if status.last_log_id.is_some() {
                     self.check_voters_unchanged(id, &cluster_id).await?;
                 }

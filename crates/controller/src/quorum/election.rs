@@ -94,9 +94,10 @@ impl Election {
     pub(super) fn leader(&self, member: &Member) -> Option<NodeId> {
         let vote = member.vote();
         let leader = vote.leader_id.voted_for.filter(|_| vote.committed)?;
-        let is_alive = match leader == self.node.id {
-            true => self.has_quorum() && !self.is_disk_stalled(member),
-            false => self.state().is_leader_alive(vote.leader_id.term),
+        let is_alive = if leader == self.node.id {
+            self.has_quorum() && !self.is_disk_stalled(member)
+        } else {
+            self.state().is_leader_alive(vote.leader_id.term)
         };
         is_alive.then_some(leader)
     }
@@ -107,7 +108,8 @@ impl Election {
         member: &Member,
         pre_vote: Option<PreVoteRequest>,
     ) -> VoterStatus {
-        let (last_log_id, lost_end) = (member.log.last(), member.log.lost_end());
+        let last_log_id = member.log.last();
+        let lost_end = member.log.lost_end();
         let is_granted = pre_vote
             .is_some_and(|it| self.may_vote(member) && last_log_id.max(lost_end) <= it.last_log_id);
         // The vote itself costs a term if it has to end a leader's lease first.
@@ -211,7 +213,8 @@ impl Election {
 
     /// Moves Raft to `next_term` as a follower, and tells the other nodes.
     async fn step_down(&self, member: &Member, next_term: u64) {
-        let (term, timeout) = (member.term(), self.node.timeouts().election);
+        let term = member.term();
+        let timeout = self.node.timeouts().election;
         let mut changes = member.raft.server_metrics();
         self.state().step_down(next_term);
         // Raft learns of the term from the response to its next request.
@@ -230,7 +233,8 @@ impl Election {
 
     /// Begins the next term with a vote for this node. Returns whether Raft has done so in time.
     async fn vote_for_self(&self, member: &Member) -> bool {
-        let (mut changes, before) = (member.raft.server_metrics(), member.term());
+        let mut changes = member.raft.server_metrics();
+        let before = member.term();
         if member.raft.trigger().elect().await.is_err() {
             return false;
         }

@@ -33,7 +33,8 @@ pub fn format_initial_controllers(
     voters: &[VoterNode],
 ) -> Result<(), Error> {
     let mut image = ClusterImage::empty("");
-    (image.offset, image.epoch) = (-1, 0);
+    image.offset = -1;
+    image.epoch = 0;
     image.replay_control(&ControlRecord::KRaftVersion(KRaftVersionRecord {
         version: 0,
         k_raft_version: 1,

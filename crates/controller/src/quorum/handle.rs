@@ -35,12 +35,15 @@ pub(crate) async fn start(
     let (journal, journal_closed) = wait_for_raft_log(setup, mode, &log, &images).await?;
     let failure = journal.failure();
     let state = blocking({
-        let (images, log, journal, are_several) =
-            (images.clone(), log.clone(), journal.clone(), voters.are_several());
+        let images = images.clone();
+        let log = log.clone();
+        let journal = journal.clone();
+        let are_several = voters.are_several();
         move || {
-            match are_several {
-                true => quorum_state::seal(log.disk(), log.dir())?,
-                false => quorum_state::unseal(log.disk(), log.dir())?,
+            if are_several {
+                quorum_state::seal(log.disk(), log.dir())?
+            } else {
+                quorum_state::unseal(log.disk(), log.dir())?
             }
             State::open(images, log, journal, are_several)
         }
@@ -76,7 +79,8 @@ async fn wait_for_raft_log(
         StartMode::Observer(inherited) => {
             let (term, committed) = setup.voters.observer.added_as_learner().await;
             setup.voters.identities.renew_as_learner(term).await?;
-            let (log, node_id) = (log.clone(), setup.node_id);
+            let log = log.clone();
+            let node_id = setup.node_id;
             let owner = owner(node_id, &setup.cluster_id);
             blocking(move || match inherited {
                 Some(inherited) => inherited.replace_as_learner(committed)?.ok_or(Error::Stopped),
@@ -106,13 +110,14 @@ fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<()
     // A node that is catching up may have the first membership, and no metadata yet.
     let settings = &voters.node.settings;
     let can_learn = journal.lost_end().is_some() && !settings.bootstrap_servers.is_empty();
-    match can_learn || others.all(|(_, address)| !address.is_empty()) {
-        true => Ok(()),
-        false => Err(Error::Setup(format!(
+    if can_learn || others.all(|(_, address)| !address.is_empty()) {
+        Ok(())
+    } else {
+        Err(Error::Setup(format!(
             "the metadata in {} belongs to a quorum of {:?}, and does not have their addresses: list these nodes in \
              controller.quorum.voters",
             setup.directory.path().display(),
             Vec::from_iter(voter_set.ids())
-        ))),
+        )))
     }
 }

@@ -53,7 +53,8 @@ impl Identity {
 impl Identities {
     /// Reads the file in the metadata folder `dir`. The result is empty if there is no file.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Identities, Error> {
-        let (path, mut found) = (path(dir), None);
+        let path = path(dir);
+        let mut found = None;
         let damaged = || {
             Error::Corrupt(format!(
                 "{} is damaged. Keep the folder, and see \"Damaged metadata\" in docs/storage.md",
@@ -130,7 +131,8 @@ impl Identities {
 
     /// The identity that has replaced this node's own, if any. `id` is this node's id.
     pub(crate) fn successor(&self, id: NodeId) -> Option<Identity> {
-        let (own, known) = (self.own?, *self.table.get(&id)?);
+        let own = self.own?;
+        let known = *self.table.get(&id)?;
         own.is_replaced_by(known).then_some(known)
     }
 
@@ -220,7 +222,8 @@ mod tests {
 
     #[test]
     fn only_a_sender_with_a_valid_identity_breaks_a_tie() {
-        let (own, rival) = (journal(0, 1), journal(0, 9));
+        let own = journal(0, 1);
+        let rival = journal(0, 9);
         let mut known = node(own, &[(1, own), (2, journal(1, 2))]);
         known.merge(1, (2, &node(journal(0, 2), &[(1, rival)])), |_| true);
         assert_eq!(known.successor(1), None);
@@ -240,7 +243,8 @@ mod tests {
 
     #[test]
     fn a_damaged_file_is_never_taken_for_a_missing_one() {
-        let (disk, dir) = (storage::disk::real(), tempfile::tempdir().unwrap());
+        let disk = storage::disk::real();
+        let dir = tempfile::tempdir().unwrap();
         let known = node(journal(1, 1), &[(3, journal(2, 3))]);
         known.write(&*disk, dir.path()).unwrap();
         assert_eq!(Identities::read(&*disk, dir.path()).unwrap(), known);

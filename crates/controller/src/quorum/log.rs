@@ -315,7 +315,8 @@ impl RaftLog {
 
     /// Durably removes the journal and `raft.identities`.
     pub(crate) fn remove(self) -> Result<(), Error> {
-        let (disk, path) = (&self.shared.disk, &self.shared.path);
+        let disk = &self.shared.disk;
+        let path = &self.shared.path;
         // Remove the journal first. Without `raft.identities` it would be taken for generation 0.
         let finish = |dir| {
             disk.sync_dir(dir)?;
@@ -351,7 +352,8 @@ impl RaftLog {
     }
 
     fn ends(&self, base: &Base, limit: i64) -> Result<(Base, Base), Error> {
-        let (mut end, mut with_records) = (base.clone(), base.clone());
+        let mut end = base.clone();
+        let mut with_records = base.clone();
         let state = self.state();
         let first = base.applied.map_or(0, |id| id.index + 1);
         for index in first..state.content.end() {
@@ -518,7 +520,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<NodeId>> {
-        let (log, vote) = (self.clone(), *vote);
+        let log = self.clone();
+        let vote = *vote;
         crate::blocking::blocking(move || log.write(vec![Record::Vote(vote)]))
             .await
             .map_err(|err| failed(ErrorSubject::Vote, ErrorVerb::Write, &err))
@@ -563,7 +566,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError<NodeId>> {
         let log = self.clone();
         // openraft purges while the leader's snapshot is still being installed, so wait until the base has reached `log_id`.
-        let (mut base_id, mut failure) = (log.shared.base_id.subscribe(), log.failure());
+        let mut base_id = log.shared.base_id.subscribe();
+        let mut failure = log.failure();
         let is_covered = tokio::select! {
             reached = base_id.wait_for(|id| Some(log_id) <= *id) => reached.is_ok(),
             _ = failure.wait_for(Option::is_some) => false,

@@ -124,14 +124,16 @@ impl MembershipState {
     pub(crate) fn refresh(&self) {
         if let Some(member) = self.node.member() {
             let _alone = lock(&self.refreshing);
-            let (membership, image) = (member.log.membership(), member.images.current());
+            let membership = member.log.membership();
+            let image = member.images.current();
             self.set(VoterSet::new(&self.node.settings, &membership, image.voter_nodes()));
         }
     }
 
     /// Refreshes the voter set whenever it may have changed, for as long as Raft runs.
     pub(super) async fn follow(&self, member: &Member) {
-        let (mut memberships, mut images) = (member.raft.server_metrics(), member.images.watch());
+        let mut memberships = member.raft.server_metrics();
+        let mut images = member.images.watch();
         let mut known = None;
         loop {
             self.refresh();

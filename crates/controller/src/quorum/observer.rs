@@ -119,7 +119,8 @@ impl Observer {
     }
 
     fn setup(&self, images: &Images) -> Setup {
-        let (node, settings) = (&self.node, &self.node.settings);
+        let node = &self.node;
+        let settings = &self.node.settings;
         let others = self.membership.others().into_iter();
         let known = others.filter_map(|id| Some((id, self.membership.address_of(id)?)));
         let known = known.chain(settings.voters.clone()).filter(|(id, _)| *id != node.id);

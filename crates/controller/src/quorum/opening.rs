@@ -87,10 +87,8 @@ impl fmt::Display for Opening {
 /// Inspects `log_dir` without changing it.
 pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     let root = list(disk, log_dir)?;
-    let if_empty = match root.iter().any(|name| name == BOOTSTRAP) {
-        true => Opening::Formatted,
-        false => Opening::New,
-    };
+    let if_empty =
+        if root.iter().any(|name| name == BOOTSTRAP) { Opening::Formatted } else { Opening::New };
     if root.iter().all(|name| name != LOG_NAME) {
         return Ok(if_empty);
     }
@@ -154,7 +152,8 @@ pub(crate) async fn open(
     setup: &Setup,
     directories: &[Arc<Directory>],
 ) -> Result<(Arc<MetadataLog>, StartMode), Error> {
-    let (log_dir, voters) = (setup.directory.path(), &setup.voters);
+    let log_dir = setup.directory.path();
+    let voters = &setup.voters;
     let dir = log_dir.join(LOG_NAME);
     check_not_recovering(&*setup.disk, log_dir)?;
     let found = opening(&*setup.disk, log_dir)?;
@@ -188,7 +187,8 @@ pub(crate) async fn open(
         move || open_log(&setup.directory, setup.disk, &setup.log, setup.history)
     };
     let journal = {
-        let (disk, voters) = (setup.disk.clone(), voters.clone());
+        let disk = setup.disk.clone();
+        let voters = voters.clone();
         move || {
             let journal = RaftLog::open(disk.clone(), &dir)?;
             voters.identities.open(disk, dir, journal.is_some())?;
@@ -209,7 +209,8 @@ pub(crate) async fn open(
     };
     let is_inherited = journal.is_none();
     let mode = blocking({
-        let (setup, log) = (setup.clone(), log.clone());
+        let setup = setup.clone();
+        let log = log.clone();
         move || match journal {
             Some(journal) => resume_or_inherit(&setup, &log, journal),
             None => inherit(&setup, &log),
@@ -256,7 +257,8 @@ async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Res
     if !setup.voters.membership.voter_set().is_voter(setup.node_id) {
         return Ok(());
     }
-    let (log_dir, logs) = (setup.directory.path(), ExistingLogs::find(directories)?);
+    let log_dir = setup.directory.path();
+    let logs = ExistingLogs::find(directories)?;
     if setup.voters.are_several() {
         if let Some(logs) = logs {
             let why = logs.refusal("no controller has metadata so far");
@@ -288,8 +290,11 @@ async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Res
 
 /// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. `None` if the node is no voter.
 async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error> {
-    let (voters, node_id) = (&setup.voters, setup.node_id);
-    let (disk, dir, owner) = (setup.disk.clone(), log.dir().to_owned(), setup.owner());
+    let voters = &setup.voters;
+    let node_id = setup.node_id;
+    let disk = setup.disk.clone();
+    let dir = log.dir().to_owned();
+    let owner = setup.owner();
     if !voters.are_several() {
         return blocking(move || {
             RaftLog::begin(disk, &dir, &owner, node_id, membership_of([node_id])).map(Some)
@@ -312,7 +317,8 @@ async fn init_membership(
     log: &Arc<MetadataLog>,
     journal: &RaftLog,
 ) -> Result<(), Error> {
-    let (voters, membership) = (&setup.voters, journal.membership());
+    let voters = &setup.voters;
+    let membership = journal.membership();
     let known: Vec<NodeId> = membership.voter_ids().collect();
     let configured: Vec<NodeId> = voters.node.settings.voters.keys().copied().collect();
     // A node that is catching up may have only early memberships, from a time when another disk had its id.
@@ -335,7 +341,8 @@ async fn init_membership(
         )));
     }
     voters.bootstrap.expand(journal).await?;
-    let (log, journal) = (log.clone(), journal.clone());
+    let log = log.clone();
+    let journal = journal.clone();
     blocking(move || expand(&log, &journal, membership_of(configured))).await
 }
 
@@ -456,7 +463,8 @@ fn outdated_journal(log: &MetadataLog) -> Error {
 
 /// Decides how the node enters the quorum with a log that Apache Kafka has written.
 fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
-    let (voters, node_id) = (&setup.voters, setup.node_id);
+    let voters = &setup.voters;
+    let node_id = setup.node_id;
     log.reset_to_newer_snapshot()?;
     let image = log.load(&setup.cluster_id)?;
     check_metadata_version(setup, log, &image)?;
@@ -594,9 +602,10 @@ fn check_metadata_version(
     if !has_begun || (min..=max).contains(&level) {
         return Ok(());
     }
-    let advice = match level < min {
-        true => "upgrade it first with the Apache Kafka that wrote it (kafka-features upgrade)",
-        false => "start the Apache Kafka that wrote it again, or a newer version of sordini",
+    let advice = if level < min {
+        "upgrade it first with the Apache Kafka that wrote it (kafka-features upgrade)"
+    } else {
+        "start the Apache Kafka that wrote it again, or a newer version of sordini"
     };
     Err(Error::Setup(format!(
         "the metadata in {} has metadata.version {level} finalized, and this version can take over {min} to {max}; nothing has been \

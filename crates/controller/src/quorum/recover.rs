@@ -104,9 +104,10 @@ impl Plan {
             (voter.voter_id, address.unwrap_or_default())
         };
         let addresses: BTreeMap<NodeId, String> = voters.iter().map(address).collect();
-        let membership = match is_static {
-            true => membership_of(addresses.into_keys()),
-            false => dynamic_membership(addresses),
+        let membership = if is_static {
+            membership_of(addresses.into_keys())
+        } else {
+            dynamic_membership(addresses)
         };
         // FNV-1a. It reveals an operator's mistake, such as a different backup or different voters on one node.
         let ids = membership.voter_ids().flat_map(i32::to_be_bytes);
@@ -166,7 +167,8 @@ impl Plan {
         identity: &Identity,
     ) -> Result<PathBuf, Error> {
         let log_dir = directory.path();
-        let (dir, marker) = (log_dir.join(LOG_NAME), log_dir.join(RECOVERING));
+        let dir = log_dir.join(LOG_NAME);
+        let marker = log_dir.join(RECOVERING);
         let kept = match kept_folder(&**disk, log_dir)? {
             Some(kept) => kept,
             None => {

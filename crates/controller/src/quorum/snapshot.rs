@@ -70,7 +70,9 @@ impl SnapshotTransfer {
     /// Receives a chunk, and has Raft install the snapshot after the last one. Returns the vote for the response.
     pub(super) async fn install(&self, raft: &Raft, chunk: SnapshotChunk) -> Result<Vote, String> {
         let _permit = self.installing.acquire().await;
-        let (vote, last, last_membership) = (chunk.vote, chunk.last, chunk.membership.clone());
+        let vote = chunk.vote;
+        let last = chunk.last;
+        let last_membership = chunk.membership.clone();
         let Some(received) = self.receive(chunk).await? else {
             return Ok(vote);
         };
@@ -130,7 +132,8 @@ impl SnapshotTransfer {
 
     /// Runs after a peer has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
     pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
-        let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
+        let metadata = self.metadata.clone();
+        let snapshot_file = snapshot.snapshot.clone();
         if let Ok(false) = blocking(move || snapshot_file.is_intact(metadata.disk())).await {
             error!(
                 target: LOG,
@@ -147,13 +150,15 @@ impl SnapshotTransfer {
         snapshot: &Snapshot<TypeConfig>,
         position: u64,
     ) -> io::Result<SnapshotChunk> {
-        let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
+        let metadata = self.metadata.clone();
+        let snapshot_file = snapshot.snapshot.clone();
         let id = snapshot_file.id();
         let read = blocking(move || {
             let (bytes, size) = snapshot_file.part(metadata.disk(), position, CHUNK_SIZE)?;
-            let tail = match position + (bytes.len() as u64) < size {
-                true => Bytes::new(),
-                false => tail::read(metadata.log(), id.end_offset),
+            let tail = if position + (bytes.len() as u64) < size {
+                Bytes::new()
+            } else {
+                tail::read(metadata.log(), id.end_offset)
             };
             Ok((bytes, size, tail))
         });
@@ -203,7 +208,8 @@ mod tests {
         let metadata = fixture.log.clone();
         let files = || metadata.disk().list(metadata.dir()).unwrap().len();
         let transfer = SnapshotTransfer::new(metadata.clone());
-        let (before, mut partial) = (files(), None);
+        let before = files();
+        let mut partial = None;
         for end_offset in [70, 80] {
             let chunk = SnapshotChunk {
                 vote: Vote::new_committed(3, 2),

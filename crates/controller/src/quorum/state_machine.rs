@@ -63,9 +63,10 @@ impl State {
             )));
         }
 
-        let Base { applied, membership, end_offset } = match are_several {
-            true => raft_log.end_of_records(&base, log.end_offset())?,
-            false => raft_log.end(&base, log.end_offset())?,
+        let Base { applied, membership, end_offset } = if are_several {
+            raft_log.end_of_records(&base, log.end_offset())?
+        } else {
+            raft_log.end(&base, log.end_offset())?
         };
         if end_offset < log.end_offset() {
             tracing::info!(
@@ -191,7 +192,8 @@ impl RaftStateMachine<TypeConfig> for State {
         meta: &SnapshotMeta<NodeId, openraft::BasicNode>,
         snapshot_file: Box<SnapshotFile>,
     ) -> Result<(), StorageError<NodeId>> {
-        let (log, raft_log) = (self.log.clone(), self.raft_log.clone());
+        let log = self.log.clone();
+        let raft_log = self.raft_log.clone();
         let cluster_id = self.image.cluster_id.clone();
         let base = Base {
             applied: meta.last_log_id,
@@ -241,7 +243,9 @@ pub(crate) struct Builder {
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<NodeId>> {
-        let (log, raft_log, image) = (self.log.clone(), self.raft_log.clone(), self.image.clone());
+        let log = self.log.clone();
+        let raft_log = self.raft_log.clone();
+        let image = self.image.clone();
         let base = Base {
             applied: self.applied,
             membership: self.membership.clone(),

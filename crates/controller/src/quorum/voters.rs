@@ -169,7 +169,8 @@ impl Voters {
     /// and has not learned of its commit.
     #[doc(hidden)]
     pub fn knows_all_decisions(&self) -> bool {
-        let (own, voter_set) = (self.node.id, self.membership.voter_set());
+        let own = self.node.id;
+        let voter_set = self.membership.voter_set();
         let is_needed = self.identities.has_vote() && !voter_set.is_majority(|id| id != own);
         let member = self.node.member().filter(|_| is_needed && !self.node.is_disk_hung());
         member.is_some_and(|it| it.elected() == Some(own) || it.log.last() <= it.last_applied())
@@ -201,9 +202,10 @@ impl Voters {
             Member { raft, log, images, snapshots: Arc::new(SnapshotTransfer::new(metadata)) };
         self.node.set_state(NodeState::Member(member.clone()));
         self.membership.refresh();
-        match self.are_several() {
-            true => self.start_tasks(member),
-            false => _ = self.node.set_leader(Some(self.node.id), member.term()),
+        if self.are_several() {
+            self.start_tasks(member)
+        } else {
+            _ = self.node.set_leader(Some(self.node.id), member.term())
         }
     }
 

@@ -248,7 +248,8 @@ impl ConsumerGroup {
         match record {
             R::ConsumerGroupMetadata { value, .. } => {
                 let value = value.unwrap_or_default();
-                (self.epoch, self.epoch_timestamp) = (value.epoch, timestamp);
+                self.epoch = value.epoch;
+                self.epoch_timestamp = timestamp;
                 self.metadata_hash = value.metadata_hash;
             }
             R::ConsumerGroupMemberMetadata { key, value } => match value {

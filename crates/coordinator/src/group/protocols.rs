@@ -64,7 +64,8 @@ mod tests {
             let names = from..from + 200_000;
             names.map(|number| number.to_string()).collect()
         };
-        let (one, other) = (names(0), names(199_999));
+        let one = names(0);
+        let other = names(199_999);
         let lists = [&one, &other];
         let lists = lists.iter().map(|list| list.iter().map(|name| &**name));
         assert_eq!(common(lists), Some(HashSet::from(["199999"])));

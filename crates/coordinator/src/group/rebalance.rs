@@ -87,7 +87,9 @@ impl GroupCoordinator {
     fn rebalance_of(&self, records: &[GroupRecord], removal: &str) -> Option<Rebalance> {
         let group_id = records.iter().find_map(bumped)?;
         let known = |member_id: &str| self.groups.get(group_id)?.culprit(member_id);
-        let (mut joined, mut removed, mut changed) = (None, None, None);
+        let mut joined = None;
+        let mut removed = None;
+        let mut changed = None;
         for (member_id, written) in records.iter().filter_map(member) {
             match (known(member_id), written) {
                 (None, Some(new)) => joined = Some((new, Cause::Join.clause())),

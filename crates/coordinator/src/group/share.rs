@@ -119,10 +119,7 @@ impl ShareGroup {
     }
 
     pub(super) fn state(&self) -> &'static str {
-        match self.is_empty() {
-            true => "Empty",
-            false => "Stable",
-        }
+        if self.is_empty() { "Empty" } else { "Stable" }
     }
 
     pub(super) fn member_count(&self) -> usize {

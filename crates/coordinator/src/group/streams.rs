@@ -133,11 +133,13 @@ impl StreamsGroup {
         if commit.predates_member_epochs() {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let (current, layout) = (&member.current, self.known.layout.as_ref());
+        let current = &member.current;
+        let layout = self.known.layout.as_ref();
         let since = |topic, index| current.since(layout?.reader_of(topic)?, index);
-        match commit.is_current(current.epoch, since) {
-            true => Ok(()),
-            false => Err(ErrorCode::StaleMemberEpoch),
+        if commit.is_current(current.epoch, since) {
+            Ok(())
+        } else {
+            Err(ErrorCode::StaleMemberEpoch)
         }
     }
 
@@ -150,9 +152,10 @@ impl StreamsGroup {
             return Ok(());
         }
         let member = member_id.and_then(|id| self.members.get(id));
-        match member.ok_or(ErrorCode::UnknownMemberId)?.current.epoch == member_epoch {
-            true => Ok(()),
-            false => Err(ErrorCode::StaleMemberEpoch),
+        if member.ok_or(ErrorCode::UnknownMemberId)?.current.epoch == member_epoch {
+            Ok(())
+        } else {
+            Err(ErrorCode::StaleMemberEpoch)
         }
     }
 
@@ -237,7 +240,8 @@ impl StreamsGroup {
         use GroupRecord as R;
         match record {
             R::StreamsGroupMetadata { value, .. } => {
-                (self.metadata, self.epoch_timestamp) = (value.unwrap_or_default(), timestamp);
+                self.metadata = value.unwrap_or_default();
+                self.epoch_timestamp = timestamp;
             }
             R::StreamsGroupTopology { value, .. } => {
                 self.topology = value.map(|value| Arc::new(in_order(value)));

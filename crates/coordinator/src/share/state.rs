@@ -109,13 +109,15 @@ impl ShareState {
     }
 
     pub(super) fn written(&self, write: &Write) -> ShareUpdateValue {
-        let (before, count) = (&self.snapshot, write.delivery_complete_count);
+        let before = &self.snapshot;
+        let count = write.delivery_complete_count;
         // A write without any outcome proposes where a new group begins. The first proposal holds: a late one of the same leader
         // would skip records that members have received since.
         let is_proposal = write.batches.is_empty() && count == 0;
-        let start_offset = match is_proposal && 0 <= before.start_offset {
-            true => before.start_offset,
-            false => write.start_offset,
+        let start_offset = if is_proposal && 0 <= before.start_offset {
+            before.start_offset
+        } else {
+            write.start_offset
         };
         ShareUpdateValue {
             snapshot_epoch: before.snapshot_epoch,

@@ -381,9 +381,10 @@ impl World<'_> {
         }
         let may_be_late = client.bumps || matches!(request, Call::Produce { .. });
         let late = Late { client: client.clone(), request: request.clone() };
-        match may_be_late {
-            true => self.late.push(late),
-            false => drop(self.coordinate(&late.client, &late.request)),
+        if may_be_late {
+            self.late.push(late)
+        } else {
+            drop(self.coordinate(&late.client, &late.request))
         }
         Ok(())
     }
@@ -715,21 +716,18 @@ impl World<'_> {
                 standing => Stage::Verifies(standing),
             })),
             Stage::Verifies(looked) => {
-                match client.bumps {
-                    true => {
-                        let call = Call::Add { index: writing.index };
-                        self.coordinate(client, &call)?;
-                    }
-                    false => {
-                        let request = Request::Verify {
-                            transactional_id: Arc::from(format!("id-{}", client.id)),
-                            producer,
-                            partitions: partitions_of(writing.index),
-                        };
-                        match self.call(request)? {
-                            Response::Missing(missing) if missing.is_empty() => (),
-                            _ => return Err(ErrorCode::InvalidTxnState),
-                        }
+                if client.bumps {
+                    let call = Call::Add { index: writing.index };
+                    self.coordinate(client, &call)?;
+                } else {
+                    let request = Request::Verify {
+                        transactional_id: Arc::from(format!("id-{}", client.id)),
+                        producer,
+                        partitions: partitions_of(writing.index),
+                    };
+                    match self.call(request)? {
+                        Response::Missing(missing) if missing.is_empty() => (),
+                        _ => return Err(ErrorCode::InvalidTxnState),
                     }
                 }
                 Ok(Some(Stage::Appends(looked)))

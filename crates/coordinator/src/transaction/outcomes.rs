@@ -100,8 +100,8 @@ impl Wanted {
             Status::PrepareCommit | Status::CompleteCommit => Outcome::Committed,
             Status::PrepareAbort | Status::CompleteAbort => Outcome::Aborted,
         };
-        let (is_ongoing, bumps) =
-            (state.status == Status::Ongoing, state.client_version == BUMPING);
+        let is_ongoing = state.status == Status::Ongoing;
+        let bumps = state.client_version == BUMPING;
         if i32::from(state.producer.epoch) - i32::from(bumps && !is_ongoing)
             != i32::from(self.epoch)
         {

@@ -159,7 +159,8 @@ impl State {
             Status::CompleteAbort => self.status == Status::PrepareAbort,
         };
         debug_assert!(is_allowed, "an invalid transition: {self:?} to {next:?}");
-        let (before, after) = (self.producer, next.producer);
+        let before = self.producer;
+        let after = next.producer;
         if !is_exhausted(before.epoch) && self.next_producer_id == NO_ID {
             debug_assert!(
                 before.id == after.id,
@@ -398,10 +399,7 @@ impl Transaction {
 
     fn prepared(&self, commit: bool, now: i64) -> State {
         let state = &self.state;
-        let status = match commit {
-            true => Status::PrepareCommit,
-            false => Status::PrepareAbort,
-        };
+        let status = if commit { Status::PrepareCommit } else { Status::PrepareAbort };
         State {
             previous_producer_id: state.producer.id,
             status,
@@ -416,7 +414,8 @@ impl Transaction {
     }
 
     pub fn replay(&mut self, state: State) {
-        let (before, after) = (self.state.producer, state.producer);
+        let before = self.state.producer;
+        let after = state.producer;
         match state.status {
             Status::Empty if before == after => (),
             Status::Empty => {
@@ -450,9 +449,10 @@ impl Transaction {
     /// Are the markers of the last transaction written? Until then the sender is not checked: the producer may have
     /// begun the next transaction with the epoch, or the id, that it was given for it.
     fn check_complete(&self) -> Result<(), ErrorCode> {
-        match self.state.status.is_prepared() {
-            true => Err(ErrorCode::ConcurrentTransactions),
-            false => Ok(()),
+        if self.state.status.is_prepared() {
+            Err(ErrorCode::ConcurrentTransactions)
+        } else {
+            Ok(())
         }
     }
 

@@ -395,10 +395,7 @@ fn check(script: &str) {
 
 fn told(task: &WriteMarkers) -> String {
     assert_eq!(&*task.transactional_id, ID);
-    let end = match task.commit {
-        true => "commit",
-        false => "abort",
-    };
+    let end = if task.commit { "commit" } else { "abort" };
     let Producer { id, epoch } = task.producer;
     let mut text = format!("tell {end} {id}/{epoch} v{}", task.transaction_version);
     for name in names(&task.partitions) {
@@ -480,10 +477,7 @@ impl World {
         let words: Vec<&str> = command.split_whitespace().collect();
         let (verb, rest) = words.split_first().expect("a command");
         let bumps = rest.last() == Some(&"v2");
-        let rest = match bumps {
-            true => &rest[..rest.len() - 1],
-            false => rest,
-        };
+        let rest = if bumps { &rest[..rest.len() - 1] } else { rest };
         let transactional_id: Arc<str> = Arc::from(ID);
         match *verb {
             "init" => {

@@ -132,7 +132,8 @@ impl Issuer {
                 if missing.should_refresh(&id, now_ms) {
                     self.wanted.notify_one();
                 }
-                let (id, source) = (shown(&id), &self.source);
+                let id = shown(&id);
+                let source = &self.source;
                 let why = format!(
                     "the token is signed with the key {id}, which is not among those of {source}"
                 );
@@ -152,16 +153,13 @@ impl Issuer {
         let mut pause = retry_min;
         let mut early_from = Instant::now();
         loop {
-            let next = match self.read(&mut failure).await {
-                true => {
-                    pause = retry_min;
-                    refresh
-                }
-                false => {
-                    let now = pause.max(RETRY_MIN);
-                    pause = (now * 2).min(retry_max);
-                    now
-                }
+            let next = if self.read(&mut failure).await {
+                pause = retry_min;
+                refresh
+            } else {
+                let now = pause.max(RETRY_MIN);
+                pause = (now * 2).min(retry_max);
+                now
             };
             is_read.send_replace(true);
             let next = Instant::now() + next;
@@ -200,9 +198,10 @@ impl Issuer {
                 has_keys
             }
             Err(why) => {
-                let meanwhile = match self.keys.load().is_some() {
-                    true => "those that were read before stay in use",
-                    false => "nobody can log in by a signed token until they are",
+                let meanwhile = if self.keys.load().is_some() {
+                    "those that were read before stay in use"
+                } else {
+                    "nobody can log in by a signed token until they are"
                 };
                 if failure.as_ref() == Some(&why) {
                     debug!(

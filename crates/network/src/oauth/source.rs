@@ -39,10 +39,11 @@ impl Source {
             "file" => {
                 let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//"));
                 let path = PathBuf::from(path.unwrap_or(rest));
-                match path.is_absolute() {
-                    true => Ok(Self::File(path)),
-                    false => Err("a file is named by its whole path, as in file:///etc/kafka/NAME"
-                        .to_owned()),
+                if path.is_absolute() {
+                    Ok(Self::File(path))
+                } else {
+                    Err("a file is named by its whole path, as in file:///etc/kafka/NAME"
+                        .to_owned())
                 }
             }
             "http" | "https" => {
@@ -73,7 +74,8 @@ impl Source {
 
 impl Address {
     async fn call(&self, grant: Option<&Grant>) -> Result<String, String> {
-        let (tls, request) = (self.trust().await?, self.request(grant)?);
+        let tls = self.trust().await?;
+        let request = self.request(grant)?;
         let response = self.url.exchange(tls, request, SIZE_MAX).await?;
         match response.status() {
             StatusCode::OK | StatusCode::CREATED => Ok(response.into_body()),

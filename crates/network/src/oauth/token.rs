@@ -52,7 +52,8 @@ impl TokenProvider {
 
     fn start(&self) -> watch::Receiver<Cache> {
         let (cache, receiver) = watch::channel(Cache::default());
-        let (source, grant) = (self.source.clone(), self.grant.clone());
+        let source = self.source.clone();
+        let grant = self.grant.clone();
         let refusals = Arc::clone(&self.refusals);
         tokio::spawn(async move {
             tokio::select! {

@@ -92,16 +92,14 @@ impl<T> State<T> {
     }
 
     pub(super) fn needs_runner(&mut self, now: Instant) -> bool {
-        let delay_max = match self.runners < 2 * self.cores {
-            true => DELAY_MAX,
-            false => CROWDED_DELAY_MAX,
-        };
+        let delay_max = if self.runners < 2 * self.cores { DELAY_MAX } else { CROWDED_DELAY_MAX };
         let is_blocked = self.may_be_blocked || delay_max <= now - self.progress_at;
         let has_work = !self.short.is_empty() || self.next_long(now).is_some();
         let is_needed = has_work && (self.runners == self.long_turns.len() || is_blocked);
         if is_needed {
             self.runners += 1;
-            (self.progress_at, self.may_be_blocked) = (now, false);
+            self.progress_at = now;
+            self.may_be_blocked = false;
         }
         is_needed
     }
@@ -116,7 +114,8 @@ impl<T> State<T> {
         if let Some(at) = self.long_turns.iter().position(|it| Some(*it) == ended) {
             self.long_turns.swap_remove(at);
         }
-        (self.progress_at, self.may_be_blocked) = (now, false);
+        self.progress_at = now;
+        self.may_be_blocked = false;
         if self.runners < self.cores && self.falls_behind(now) {
             self.runners += 1;
             self.next_split_at = now + SPLIT_INTERVAL;

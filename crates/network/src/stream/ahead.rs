@@ -57,7 +57,8 @@ impl Ahead {
             return Ok(());
         }
         let least: u32 = if gathers { GATHERED } else { 1 };
-        let (socket, value) = (self.socket.as_raw_fd(), (&raw const least).cast());
+        let socket = self.socket.as_raw_fd();
+        let value = (&raw const least).cast();
         // SAFETY: the socket is open, and the kernel reads the four bytes of `least` during the call.
         let done =
             unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, 4) };
@@ -89,7 +90,8 @@ impl AsyncRead for Ahead {
         buf.put_slice(&kept[..size]);
         this.at += size;
         if !this.has_more() {
-            (this.kept, this.at) = (Vec::new(), 0);
+            this.kept = Vec::new();
+            this.at = 0;
         }
         Poll::Ready(Ok(()))
     }

@@ -27,7 +27,8 @@ pub(super) async fn any<F: Future<Output = Vec<SocketAddr>>>(
     mut addresses: Vec<SocketAddr>,
     look_up: impl Fn() -> F,
 ) -> io::Result<TcpStream> {
-    let (mut tried, mut attempts) = (0, JoinSet::new());
+    let mut tried = 0;
+    let mut attempts = JoinSet::new();
     let mut failure: Option<io::Error> = None;
     let next_lookup = || async {
         sleep(LOOKUP_INTERVAL).await;
@@ -73,7 +74,8 @@ mod tests {
     #[tokio::test]
     async fn an_address_that_drops_packets_does_not_hide_the_next_one() {
         let (silent, _queued) = dropping().await;
-        let (refusing, good) = (bound(), bound().listen(1).unwrap());
+        let refusing = bound();
+        let good = bound().listen(1).unwrap();
         let addresses = [
             silent.local_addr().unwrap(),
             refusing.local_addr().unwrap(),

@@ -57,7 +57,8 @@ pub(super) async fn log_in(
     }
     login.prepare().await;
     let now_ms = crate::clock::now();
-    let (own, host) = (Arc::clone(login), host.to_owned());
+    let own = Arc::clone(login);
+    let host = host.to_owned();
     // Kerberos may block while it requests a ticket.
     let begun = tokio::task::spawn_blocking(move || own.begin(&host, now_ms)).await;
     let begun = begun.map_err(|err| Failure::Login(err.to_string()))?;

@@ -45,7 +45,8 @@ pub fn preallocates(path: &Path) -> bool {
 /// A number that is new each time a block device is mounted: the inode of the folder that its file system then gets in sysfs. The id
 /// of a mount would also change with each start of a container.
 pub fn superblock(device: u64) -> Option<u64> {
-    let (major, minor) = (libc::major(device), libc::minor(device));
+    let major = libc::major(device);
+    let minor = libc::minor(device);
     let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
     let folder = |kind| fs::metadata(Path::new("/sys/fs").join(kind).join(link.file_name()?)).ok();
     Some(["ext4", "xfs", "f2fs"].into_iter().find_map(folder)?.ino())

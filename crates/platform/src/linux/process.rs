@@ -32,10 +32,7 @@ pub fn kill_with_parent(command: &mut Command) -> &mut Command {
     let arm = move || {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         // The parent may have died before that call.
-        match Pid::parent() == parent {
-            true => Ok(()),
-            false => Err(Errno::ESRCH.into()),
-        }
+        if Pid::parent() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
     };
     // SAFETY: the closure makes two system calls, and neither allocates nor locks.
     unsafe { command.pre_exec(arm) }

@@ -126,7 +126,8 @@ impl Comparison<'_> {
     }
 
     fn named(&mut self, reader_index: usize, writer_index: usize) -> Verdict {
-        let (reader, writer) = (&self.reader[reader_index], &self.writer[writer_index]);
+        let reader = &self.reader[reader_index];
+        let writer = &self.writer[writer_index];
         let name_cost = cost(writer.name.full());
         self.spend(cost(reader.name.full()) - 1 + name_cost * (1 + reader.aliases.len()))?;
         let has_name =

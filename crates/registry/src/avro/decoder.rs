@@ -131,7 +131,8 @@ impl<'a, O: Output> Decoder<'a, O> {
 
     /// Takes a value only if it has a logical type's form.
     fn logical(&mut self, ty: &Type) -> Option<Json> {
-        let (logical, before) = (Logical::of(ty, self.definitions)?, self.rest);
+        let logical = Logical::of(ty, self.definitions)?;
+        let before = self.rest;
         let json = match logical {
             Logical::Decimal { size: None, .. } => self.bytes().map(|it| logical.of_bytes(it)),
             Logical::Decimal { size: Some(size), .. } => {
@@ -232,7 +233,8 @@ impl<'a, O: Output> Decoder<'a, O> {
     /// Reads a zigzag varint.
     #[inline(always)]
     fn long(&mut self) -> Result<i64, Fault> {
-        let (mut zigzag, mut shift) = (0_u64, 0);
+        let mut zigzag = 0_u64;
+        let mut shift = 0;
         loop {
             let [byte] = self.chunk()?;
             if shift == 63 && 1 < byte {

@@ -175,7 +175,8 @@ impl Encoder<'_> {
         }
 
         let start = self.payload.len();
-        let (mut fitting, mut faults) = (None, Vec::new());
+        let mut fitting = None;
+        let mut faults = Vec::new();
         for (index, branch) in branches.iter().enumerate() {
             self.size(index);
             let result = self.value(json, branch, origin);

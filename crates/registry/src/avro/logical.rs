@@ -178,8 +178,8 @@ fn timestamp(text: &str, digits: u32) -> Option<i64> {
 
 /// `None` if the unit is too coarse for the time, or its range too small.
 fn in_unit(seconds: i64, nanos: u32, digits: u32) -> Option<i64> {
-    let (nanos, unit) =
-        (i128::from(seconds) * 1_000_000_000 + i128::from(nanos), 10_i128.pow(9 - digits));
+    let nanos = i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
+    let unit = 10_i128.pow(9 - digits);
     (nanos / unit).try_into().ok().filter(|_| nanos % unit == 0)
 }
 
@@ -230,7 +230,8 @@ mod tests {
             ("\"long\"", "timestamp-millis", "9223372036854775807", "9223372036854775807"),
             ("\"string\"", "decimal", r#""1""#, r#""1""#),
         ] {
-            let (schema, readable) = (schema(ty, logical), format!("[{readable}]"));
+            let schema = schema(ty, logical);
+            let readable = format!("[{readable}]");
             let payload = schema.from_json(&format!("[{standard}]")).unwrap();
             assert_eq!(schema.to_readable_json(&payload).unwrap(), readable);
             assert_eq!(schema.from_readable_json(&readable).unwrap(), payload, "{readable}");
@@ -262,7 +263,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_readable_value_gives_back_its_number(number: i64, shift in 0..64_u32, unscaled: i128, digits in 1..4_u32) {
-            let (number, digits) = (number >> shift, 3 * digits);
+            let number = number >> shift;
+            let digits = 3 * digits;
             for logical in [Logical::Date, Logical::Time { digits }, Logical::Timestamp { digits, is_local: shift % 2 == 0 }] {
                 if let Some(Json::String(text)) = logical.of_number(number) {
                     assert_eq!(number_of_time(&text), Some(number), "{text}");

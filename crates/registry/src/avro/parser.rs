@@ -261,7 +261,8 @@ impl Parser {
 /// Blanks `//` and `/* */` comments, so that lines and columns stay the same.
 fn without_comments(text: &str) -> String {
     let mut blanked = String::with_capacity(text.len());
-    let (mut rest, mut is_in_string) = (text, false);
+    let mut rest = text;
+    let mut is_in_string = false;
     while let Some(at) = rest.find(['"', '\\', '/']) {
         blanked.push_str(&rest[..at]);
         rest = &rest[at..];

@@ -155,7 +155,8 @@ impl<'a> Value<'a> {
 
     /// The JSON pointer from the root. A name has that of its member.
     pub(crate) fn pointer(self) -> String {
-        let (mut pointer, mut outer) = (String::new(), self.at(0));
+        let mut pointer = String::new();
+        let mut outer = self.at(0);
         let holds = |it: &Self| self.index < it.end();
         while outer.index < self.index {
             let step = match outer.view() {
@@ -224,9 +225,10 @@ impl fmt::Display for Value<'_> {
 impl<'a> Text<'a> {
     #[inline(always)]
     pub(crate) fn decoded(self) -> Cow<'a, str> {
-        match self.has_escapes {
-            true => Cow::Owned(Parser::new(self.written).unescape()),
-            false => Cow::Borrowed(self.written),
+        if self.has_escapes {
+            Cow::Owned(Parser::new(self.written).unescape())
+        } else {
+            Cow::Borrowed(self.written)
         }
     }
 }
@@ -295,7 +297,9 @@ impl<'a> Parser<'a> {
         if depth == DEPTH_MAX {
             return Err(self.error(format_args!("the nesting is deeper than {DEPTH_MAX}")));
         }
-        let (index, is_object, mut list) = (self.tokens.len(), close == b'}', List::default());
+        let index = self.tokens.len();
+        let is_object = close == b'}';
+        let mut list = List::default();
         self.push(Token::Null)?;
         self.at += 1;
         while self.next_token() != Some(close) {
@@ -310,10 +314,7 @@ impl<'a> Parser<'a> {
         }
         self.at += 1;
         list.end = narrow(self.tokens.len());
-        self.tokens[index] = match is_object {
-            true => Token::Object(list),
-            false => Token::Array(list),
-        };
+        self.tokens[index] = if is_object { Token::Object(list) } else { Token::Array(list) };
         Ok(())
     }
 
@@ -374,7 +375,8 @@ impl<'a> Parser<'a> {
     #[inline(always)]
     fn string(&mut self) -> Result<Token, Invalid> {
         self.at += 1;
-        let (start, mut has_escapes) = (self.at, false);
+        let start = self.at;
+        let mut has_escapes = false;
         loop {
             self.skip_plain();
             match self.peek() {

@@ -50,7 +50,9 @@ impl From<Exhausted> for Refusal {
 
 /// Whether every group is closed. That is all that a registration checks, unless a topic checks payloads by the schema.
 pub(super) fn is_balanced(pattern: &str) -> bool {
-    let (mut depth, mut is_escaped, mut is_in_class) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut is_escaped = false;
+    let mut is_in_class = false;
     for byte in pattern.bytes() {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -18,7 +18,8 @@ pub(super) fn schemas(
     writer: &Schema,
     steps: &mut u64,
 ) -> Result<Vec<String>, Invalid> {
-    let (reader, writer) = (&reader.types, &writer.types);
+    let reader = &reader.types;
+    let writer = &writer.types;
     let mut comparison = Comparison {
         reader,
         writer,
@@ -42,7 +43,8 @@ pub(super) fn schemas(
     }
     while let Some((new, old)) = comparison.pending.pop_front() {
         let path = writer.local_name(old).replace('.', "/");
-        let (new, old) = (&reader[new], &writer[old]);
+        let new = &reader[new];
+        let old = &writer[old];
         spend(steps, 1 + new.fields.len() + old.fields.len() + new.oneofs.len())?;
         comparison.fields(new, old, &path);
         comparison.oneofs(new, old, &path);
@@ -115,7 +117,8 @@ impl Comparison<'_> {
             }
             (Kind::Message(read), Kind::Message(written))
             | (Kind::Group(read), Kind::Group(written)) => {
-                let (new, old) = (&self.reader[read], &self.writer[written]);
+                let new = &self.reader[read];
+                let old = &self.writer[written];
                 if new.role != old.role {
                     return Some(Change::Kind);
                 }

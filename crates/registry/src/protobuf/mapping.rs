@@ -44,8 +44,8 @@ pub(super) fn to_json(
 ) -> Result<String, Invalid> {
     let message = DynamicMessage::decode(descriptor, payload).map_err(Invalid::new)?;
     let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == Style::Readable;
-    let (mut text, options) =
-        (Text::of(payload), SerializeOptions::new().skip_default_fields(!has_defaults));
+    let mut text = Text::of(payload);
+    let options = SerializeOptions::new().skip_default_fields(!has_defaults);
     let written =
         message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options);
     written.map_err(Invalid::new)?;

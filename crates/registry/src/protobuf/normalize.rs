@@ -85,7 +85,8 @@ impl Normalizer<'_> {
             if field.type_name() == format!(".{}.{name}", self.types[self.id].name)
                 && let Some(map) = entries.get_mut(&name).and_then(Option::take)
             {
-                (field.label, field.ty) = (None, map);
+                field.label = None;
+                field.ty = map;
             }
         }
         message.messages.retain(|it| !matches!(entries.get(&it.name), Some(None)));

@@ -52,7 +52,8 @@ pub(super) fn encode(
     target: Target,
     options: &[Setting],
 ) -> (Vec<u8>, Vec<Setting>) {
-    let (mut bytes, mut others) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut others = Vec::new();
     for option in options {
         match Encoder::option(types, scope, target, option) {
             Ok(field) => bytes.extend(field),

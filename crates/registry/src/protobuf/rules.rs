@@ -106,7 +106,9 @@ impl Checker<'_> {
     }
 
     fn extension(self, extended: Id, field: &Field) -> Result<(), Invalid> {
-        let (scope, name, number) = (&self.types[extended], &field.name, field.number);
+        let scope = &self.types[extended];
+        let name = &field.name;
+        let number = field.number;
         let ranges = &scope.extension_ranges;
         let range = ranges.get(ranges.partition_point(|it| it.1 < number));
         if range.is_none_or(|it| number < it.0) {
@@ -119,7 +121,8 @@ impl Checker<'_> {
     }
 
     fn field(self, field: &Field) -> Result<(), Invalid> {
-        let (name, kind) = (&field.name, self.types.kind_of(self.id, field)?);
+        let name = &field.name;
+        let kind = self.types.kind_of(self.id, field)?;
         if INTERNAL_NUMBERS.contains(&field.number) {
             return self.refuse(format_args!("gives '{name}' a number from 19000 to 19999"));
         }
@@ -161,7 +164,8 @@ impl Checker<'_> {
         self.options(Target::Enum, &item.options)?;
         let is_true = |it: &Setting| matches!(&it.value, Value::Word(word) if word == "true");
         let has_aliases = item.options.iter().any(|it| it.is("allow_alias") && is_true(it));
-        let (excluded, mut numbers) = (inside.excluded(item.reserved.iter())?, HashSet::new());
+        let excluded = inside.excluded(item.reserved.iter())?;
+        let mut numbers = HashSet::new();
         for constant in &item.constants {
             if !numbers.insert(constant.number) && !has_aliases {
                 let number = constant.number;
@@ -200,7 +204,8 @@ impl Checker<'_> {
         self,
         statements: impl Iterator<Item = &'n Vec<Reserved>>,
     ) -> Result<Excluded<'n>, Invalid> {
-        let (mut ranges, mut names) = (Vec::new(), HashSet::new());
+        let mut ranges = Vec::new();
+        let mut names = HashSet::new();
         for item in statements.flatten() {
             match *item {
                 Reserved::Range(first, last) if last < first => {
@@ -237,9 +242,10 @@ impl Checker<'_> {
     }
 
     fn refuse<T>(self, fault: impl Display) -> Result<T, Invalid> {
-        Err(match self.id == self.types.package() {
-            true => Invalid::new(format_args!("the file {fault}")),
-            false => Invalid::new(format_args!("'{}' {fault}", self.types[self.id].name)),
+        Err(if self.id == self.types.package() {
+            Invalid::new(format_args!("the file {fault}"))
+        } else {
+            Invalid::new(format_args!("'{}' {fault}", self.types[self.id].name))
         })
     }
 }

@@ -40,8 +40,5 @@ fn value(field: &FieldDescriptor, bounds: &mut Bounds<MessageDescriptor>) -> Opt
         Kind::Message(descriptor) => Value::Message(message(&descriptor, bounds)?),
         kind => bounds.value(None, |_| Some(Value::default_value(&kind)))?,
     };
-    Some(match field.is_list() {
-        true => Value::List(vec![single]),
-        false => single,
-    })
+    Some(if field.is_list() { Value::List(vec![single]) } else { single })
 }

@@ -257,7 +257,8 @@ impl Types {
     }
 
     fn add(&mut self, parent: Id, name: &str, role: Role, file: usize) -> Result<Id, Invalid> {
-        let (id, full_name) = (self.scopes.len(), self.full_name(parent, name)?);
+        let id = self.scopes.len();
+        let full_name = self.full_name(parent, name)?;
         if self.scopes[parent].children.insert(name.to_owned(), id).is_some() {
             return Err(Invalid::new(format_args!("'{full_name}' is declared twice")));
         }

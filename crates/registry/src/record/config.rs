@@ -94,10 +94,11 @@ impl Config {
         let level = fields.string(Self::LEVEL)?;
         let policy = fields.string("compatibilityPolicy")?;
         let mut metadata = |name| fields.take(name).map(Metadata::parse).transpose();
-        let (default_metadata, override_metadata) =
-            (metadata("defaultMetadata")?, metadata("overrideMetadata")?);
+        let default_metadata = metadata("defaultMetadata")?;
+        let override_metadata = metadata("overrideMetadata")?;
         let mut rules = |name| fields.take(name).map(RuleSet::parse).transpose();
-        let (default_rules, override_rules) = (rules("defaultRuleSet")?, rules("overrideRuleSet")?);
+        let default_rules = rules("defaultRuleSet")?;
+        let override_rules = rules("overrideRuleSet")?;
         Ok(Self {
             alias: fields.string("alias")?,
             normalize: fields.boolean("normalize")?,

@@ -65,9 +65,10 @@ pub(super) struct Grant<'a> {
 impl<'a> Call<'a> {
     /// `name` is a subject or a context.
     pub(super) fn authorize(&self, operation: Operation, name: &str) -> Result<(), Error> {
-        let resource = match subject::is_context(name) {
-            true => Resource::Cluster,
-            false => Resource::Topic(topic(name)),
+        let resource = if subject::is_context(name) {
+            Resource::Cluster
+        } else {
+            Resource::Topic(topic(name))
         };
         if self.authorizer.allows(operation, resource) {
             return Ok(());
@@ -132,7 +133,8 @@ impl<'a> Call<'a> {
             }
             queue.push_back((grant, version.number));
         }
-        let (mut seen, mut visited_count) = (HashSet::new(), 0);
+        let mut seen = HashSet::new();
+        let mut visited_count = 0;
         while let Some((grant, number)) = queue.pop_front() {
             let ids = self.state.referrers(grant.through, number);
             for (through, referrer) in

@@ -57,7 +57,8 @@ pub fn findings(state: &State) -> Vec<Finding> {
 impl Call<'_> {
     /// Each completes a sentence about the version.
     fn faults(&self, name: &str, version: &Version) -> Vec<String> {
-        let (stored, mut faults) = (&version.schema, Vec::new());
+        let stored = &version.schema;
+        let mut faults = Vec::new();
         if stored.content.property(ENCRYPTED).is_some() {
             faults.push(
                 "has encrypted sensitive metadata, which would be served as ciphertext".into(),

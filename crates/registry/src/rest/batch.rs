@@ -89,8 +89,8 @@ impl Batch<'_> {
 
     pub(super) fn reply(mut self, body: impl ToJson) -> Result<Reply, Error> {
         self.record_retired_ids();
-        let (size, size_max) =
-            (self.records.iter().map(Record::size).sum::<usize>(), self.size_max);
+        let size = self.records.iter().map(Record::size).sum::<usize>();
+        let size_max = self.size_max;
         if size_max < size {
             return Err(Code::TooLarge.because(format_args!(
                 "The change is too large: its records have {size} bytes, and the topic takes {size_max} at once"

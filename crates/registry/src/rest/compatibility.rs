@@ -54,7 +54,8 @@ impl<'a> Call<'a> {
         proposal: &Proposal<'_>,
         only: Option<&Version>,
     ) -> Result<Vec<String>, Error> {
-        let (config, new) = (&proposal.config, proposal.schema()?);
+        let config = &proposal.config;
+        let new = proposal.schema()?;
         let level = config.level.unwrap_or(self.server.compatibility);
         let policy = match config.policy {
             Some(Policy::Lenient) => json_schema::Policy::Lenient,
@@ -66,7 +67,8 @@ impl<'a> Call<'a> {
             let previous = only.or(self.state.latest(proposal.subject));
             messages = reserved_field_faults(proposal, previous)?;
         }
-        let (parser, mut steps) = (self.state.parser(), STEPS_MAX);
+        let parser = self.state.parser();
+        let mut steps = STEPS_MAX;
         for version in self.predecessors(proposal, level, only) {
             let failed = |reason: &dyn std::fmt::Display| {
                 let number = version.number;

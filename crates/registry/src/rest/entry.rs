@@ -27,7 +27,8 @@ impl Call<'_> {
         if self.is_formatted(&version.schema) {
             entry.set("schema", Json::String(self.text(&version.schema)?));
         }
-        let (context, references) = (subject::context(name), &version.schema.content.references);
+        let context = subject::context(name);
+        let references = &version.schema.content.references;
         if self.query.qualifies_references && !context.is_empty() && !references.is_empty() {
             let mut references = references.clone();
             for reference in

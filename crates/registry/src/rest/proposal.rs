@@ -71,9 +71,10 @@ impl<'a> Call<'a> {
             self.pin(context, reference)?;
         }
         let config = self.state.config(subject);
-        let spelling = match self.query.normalize || config.normalize == Some(true) {
-            true => Spelling::Normalized,
-            false => Spelling::Printed,
+        let spelling = if self.query.normalize || config.normalize == Some(true) {
+            Spelling::Normalized
+        } else {
+            Spelling::Printed
         };
         // An import keeps the references that the id's GUID is made of.
         if spelling == Spelling::Normalized && self.state.mode(subject) != Mode::Import {
@@ -194,9 +195,10 @@ impl<'a> Proposal<'a> {
         }
         let schema = self.schema()?;
         let layout = (spelling == Spelling::Equivalent).then(|| digest(&schema.layout()));
-        let digest = match spelling == self.spelling {
-            true => digest(&own.text),
-            false => digest(&spelling.of(schema)),
+        let digest = if spelling == self.spelling {
+            digest(&own.text)
+        } else {
+            digest(&spelling.of(schema))
         };
         let references = sorted(&own.references);
         for version in versions {
@@ -226,7 +228,8 @@ impl<'a> Proposal<'a> {
         fn merge<T: Clone>(layers: [Option<&T>; 3], merge: fn(T, T) -> T) -> Option<Box<T>> {
             layers.into_iter().flatten().cloned().reduce(merge).map(Box::new)
         }
-        let (config, own) = (&self.config, &mut self.content);
+        let config = &self.config;
+        let own = &mut self.content;
         let latest = latest.map(|it| &it.schema.content);
         let inherited = latest.and_then(|it| it.metadata.as_deref());
         let specific = own.metadata.as_deref().or(inherited);
@@ -243,7 +246,9 @@ impl<'a> Proposal<'a> {
 
     /// A client does not know the number that the registry put into the metadata, or names a version that has none there.
     fn agrees_beside_text(&self, version: &Version) -> bool {
-        let (own, other, none) = (&self.content, &version.schema.content, Metadata::default());
+        let own = &self.content;
+        let other = &version.schema.content;
+        let none = Metadata::default();
         let [mine, theirs] = [own, other].map(|it| it.metadata.as_deref().unwrap_or(&none));
         let is_named =
             || own.property(metadata::VERSION).is_some_and(|it| it.parse() == Ok(version.number));

@@ -42,7 +42,8 @@ pub(super) struct Query {
 impl Query {
     pub(super) fn parse(text: &str, context: Option<String>) -> Result<Self, Error> {
         let mut query = Self { context, ..Self::default() };
-        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut values = Vec::new();
         for (name, value) in form_urlencoded::parse(text.as_bytes()) {
             let is_true = value.eq_ignore_ascii_case("true");
             let count = || match value.parse::<i64>() {

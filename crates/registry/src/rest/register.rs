@@ -64,7 +64,8 @@ impl<'a> Call<'a> {
 
     /// The checks that a stored schema need not pass.
     pub(super) fn check_new(&self, proposal: &Proposal<'_>) -> Result<(), Error> {
-        let (name, schema) = (proposal.subject, proposal.schema()?);
+        let name = proposal.subject;
+        let schema = proposal.schema()?;
         // An import brings what another registry has accepted.
         if self.state.mode(name) != Mode::Import && proposal.config.validates_new_schemas() {
             let closure = self.state.closure(subject::context(name), &proposal.content);
@@ -82,8 +83,10 @@ impl<'a> Call<'a> {
 
     /// The number and the value of a new version. A schema that the context has, even soft-deleted, keeps its id.
     fn admit(&self, proposal: &Proposal<'_>, body: &Body) -> Result<(i32, SchemaValue), Error> {
-        let (name, content) = (proposal.subject, &proposal.content);
-        let (context, number) = (subject::context(name), proposal.next_version()?);
+        let name = proposal.subject;
+        let content = &proposal.content;
+        let context = subject::context(name);
+        let number = proposal.next_version()?;
         if matches!(body.version, Some(Selector::Number(wanted)) if wanted != number) {
             return Err(Error::invalid_schema(format_args!(
                 "Version is not one more than previous version: the next is {number}"
@@ -125,7 +128,8 @@ impl<'a> Call<'a> {
         body: &Body,
         id: i32,
     ) -> Result<(i32, SchemaValue), Error> {
-        let (name, context) = (proposal.subject, subject::context(proposal.subject));
+        let name = proposal.subject;
+        let context = subject::context(proposal.subject);
         if IMPORTED_ID_MAX.max(self.state.highest_id(context)) < id {
             return Err(Code::NotPermitted
                 .because(format_args!("An imported id must be at most {IMPORTED_ID_MAX}")));
@@ -174,7 +178,8 @@ impl<'a> Call<'a> {
         number: i32,
         value: SchemaValue,
     ) -> Result<Reply, Error> {
-        let (name, context) = (proposal.subject, subject::context(proposal.subject));
+        let name = proposal.subject;
+        let context = subject::context(proposal.subject);
         let mut entry = Fields::default()
             .with("id", value.id)
             .with("version", number)

@@ -46,8 +46,8 @@ impl<'a> Call<'a> {
                 let old = own.map(|it| (it.known.clone(), it.unknown.clone()));
                 let (known, unknown) = old.unwrap_or_default();
                 let merged = change.set.clone().or(&known).fields(Config::LEVEL);
-                let (mut merged, mut echo) =
-                    (merged.and(unknown), change.set.fields("compatibility"));
+                let mut merged = merged.and(unknown);
+                let mut echo = change.set.fields("compatibility");
                 for name in &change.removed {
                     merged.take(if name == "compatibility" { Config::LEVEL } else { name });
                     echo.set(name, Json::Null);
@@ -158,8 +158,9 @@ pub(super) fn invalid_subject(name: &str) -> Error {
 
 /// `state` completes "Subject S is ... mode".
 pub(super) fn wrong_mode(scope: &str, state: &str) -> Error {
-    Code::NotPermitted.because(match subject::is_context(scope) {
-        true => format!("Context {} is {state} mode", subject::context_name(scope)),
-        false => format!("Subject {scope} is {state} mode"),
+    Code::NotPermitted.because(if subject::is_context(scope) {
+        format!("Context {} is {state} mode", subject::context_name(scope))
+    } else {
+        format!("Subject {scope} is {state} mode")
     })
 }

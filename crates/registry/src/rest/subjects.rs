@@ -74,7 +74,8 @@ impl<'a> Call<'a> {
     pub(super) fn with_metadata(&self, name: &str) -> Result<Reply, Error> {
         self.authorize(Operation::Describe, name)?;
         let version = self.subject(name)?.versions().rfind(|version| {
-            let (content, mut wanted) = (&version.schema.content, self.query.properties.iter());
+            let content = &version.schema.content;
+            let mut wanted = self.query.properties.iter();
             self.query.sees(version)
                 && content.metadata.is_some()
                 && wanted.all(|(key, value)| content.property(key) == Some(value))

@@ -56,7 +56,8 @@ impl State {
         let mut path = vec![Step::new("", context, content)];
         // By name, the longest chain that starts there. It is 0 while the name is on the path, which ends a cycle.
         let mut chains: HashMap<&str, usize> = HashMap::new();
-        let (mut sources, mut size) = (Vec::new(), 0);
+        let mut sources = Vec::new();
+        let mut size = 0;
         while let Some(mut step) = path.pop() {
             let references = &step.content.references;
             let Some(reference) = references.get(step.visited_count) else {
@@ -64,7 +65,8 @@ impl State {
                 let chain = below.max().copied().unwrap_or(0);
                 at_most(CHAIN_MAX, chain, "references in a chain")?;
                 if !path.is_empty() {
-                    let (name, text) = (step.name, &step.content.text);
+                    let name = step.name;
+                    let text = &step.content.text;
                     chains.insert(name, chain + 1);
                     sources.push(Source { name, text });
                 }

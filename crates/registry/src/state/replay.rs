@@ -246,7 +246,8 @@ impl State {
                 add(&mut registration.versions);
                 return false;
             }
-            let (schema, mut versions) = (schema.clone(), Map::default());
+            let schema = schema.clone();
+            let mut versions = Map::default();
             add(&mut versions);
             context.ids.insert(id.number, Registration { schema, versions });
             true

@@ -161,7 +161,8 @@ fn keys_and_values_have_their_own_subjects_and_nulls_pass() {
     let state = state();
     let validation = Validation { key: Some(ID), value: Some(ID) };
     let validator = &mut Validator::new(&state, "t", validation, Effort::Quick);
-    let (key, value) = (framed(4, &[], b""), framed(1, &[], b""));
+    let key = framed(4, &[], b"");
+    let value = framed(1, &[], b"");
     assert_eq!(verdict(validator, Some(&key), Some(&value), &[]), "passes");
     assert_eq!(verdict(validator, None, None, &[]), "passes");
     assert_eq!(verdict(validator, Some(&value), None, &[]), "unregistered");
@@ -194,7 +195,8 @@ fn a_quick_check_parses_nothing_and_leaves_out_costly_and_large_payloads() {
     let check = |effort, value: &[u8]| {
         verdict(&mut of_values(&state, PAYLOAD, effort), None, Some(value), &[])
     };
-    let (avro, json) = (framed(1, &[], b"\0"), framed(3, &[], br#"{"page":1}"#));
+    let avro = framed(1, &[], b"\0");
+    let json = framed(3, &[], br#"{"page":1}"#);
     assert_eq!(check(Effort::Quick, &avro), "costly");
     assert_eq!(check(Effort::Unlimited, &avro), "passes");
     assert_eq!(check(Effort::Quick, &avro), "passes");

@@ -171,7 +171,8 @@ impl Access {
         let Some(requester) = &self.0 else {
             return Access(None);
         };
-        let (acls, principal) = (Arc::clone(&requester.acls), requester.principal.clone());
+        let acls = Arc::clone(&requester.acls);
+        let principal = requester.principal.clone();
         (requester.authorization).access(acls, principal, requester.host, requester.api_key)
     }
 
@@ -239,9 +240,10 @@ impl Access {
 
     /// May the client create this topic, by a permission on the cluster or on the topic?
     pub fn create_topic(&self, name: &str) -> Result<(), Forbidden> {
-        match self.has_cluster(Operation::CREATE) {
-            true => Ok(()),
-            false => self.topic(Operation::CREATE, name),
+        if self.has_cluster(Operation::CREATE) {
+            Ok(())
+        } else {
+            self.topic(Operation::CREATE, name)
         }
     }
 
@@ -258,10 +260,7 @@ impl Access {
                 Operation::WRITE,
                 ResourceType::TOPIC,
             );
-        match is_allowed {
-            true => Ok(()),
-            false => self.cluster(Operation::IDEMPOTENT_WRITE),
-        }
+        if is_allowed { Ok(()) } else { self.cluster(Operation::IDEMPOTENT_WRITE) }
     }
 
     /// Of the operations in `all` those that the client may do, as bits (KIP-430).

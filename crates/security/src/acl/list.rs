@@ -221,7 +221,8 @@ impl Acls {
         }
         let prefixed = PatternType::PREFIXED;
         let sizes = (resource_type, 0)..=(resource_type, name.len());
-        let (mut key, mut end) = (Key::new(resource_type, prefixed), 0);
+        let mut key = Key::new(resource_type, prefixed);
+        let mut end = 0;
         for &(_, size) in self.prefix_sizes.range(sizes).map(|(size, _)| size) {
             key = key.bytes(&name.as_bytes()[end..size]);
             end = size;

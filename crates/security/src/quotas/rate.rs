@@ -42,10 +42,7 @@ impl Rate {
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         let elapsed_ms = elapsed_ms(now - began, window);
         let rate = sum * 1000.0 / elapsed_ms;
-        match rate <= limit {
-            true => 0,
-            false => rounded((rate - limit) / limit * elapsed_ms),
-        }
+        if rate <= limit { 0 } else { rounded((rate - limit) / limit * elapsed_ms) }
     }
 }
 
@@ -183,7 +180,9 @@ mod tests {
     #[test]
     fn over_time_a_client_gets_what_its_limit_says() {
         for size in [10.0, 700.0, 9_000.0] {
-            let (mut rate, mut now, mut sum) = (Rate::default(), 0, 0.0);
+            let mut rate = Rate::default();
+            let mut now = 0;
+            let mut sum = 0.0;
             while now < 600_000 {
                 sum += size;
                 now += rate.record(size, 1000.0, now, WINDOW).max(1);

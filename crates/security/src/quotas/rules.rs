@@ -270,9 +270,10 @@ mod tests {
             .map(|line| {
                 let (names, limit) = line.split_once(" = ").expect("a limit");
                 let entity = entity(names);
-                let key = match entity.contains_key(IP) {
-                    true => Key::ConnectionCreationRate,
-                    false => Key::ProducerByteRate,
+                let key = if entity.contains_key(IP) {
+                    Key::ConnectionCreationRate
+                } else {
+                    Key::ProducerByteRate
                 };
                 let limit = limit.parse().expect("a number");
                 (entity, BTreeMap::from([(key.name().to_owned(), limit)]))

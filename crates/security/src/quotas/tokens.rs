@@ -24,10 +24,7 @@ impl Tokens {
     /// Returns how long (ms) to wait until the bucket is no longer below zero: 0 if it is not.
     pub fn wait_ms(&self, limit: f64, now: i64, window: Window) -> i64 {
         let left = size(limit, window) - self.missing(limit, now);
-        match left < 0.0 {
-            true => rounded(-left / limit * 1000.0),
-            false => 0,
-        }
+        if left < 0.0 { rounded(-left / limit * 1000.0) } else { 0 }
     }
 
     pub fn take(&mut self, amount: f64, limit: f64, now: i64) {

@@ -86,7 +86,8 @@ enum Awaited {
 
 impl Login {
     pub fn new(mechanism: Mechanism, user: &str, password: &Secret) -> Option<Self> {
-        let (user, password) = (user.to_owned(), password.clone());
+        let user = user.to_owned();
+        let password = password.clone();
         Some(match mechanism {
             Mechanism::Plain => Self::Plain { user, password },
             Mechanism::Scram(hash) => Self::Scram { hash, user, password, by_token: false },

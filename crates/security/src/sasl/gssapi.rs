@@ -178,10 +178,7 @@ impl Server {
                     return Ok(Answer::Continue(token));
                 }
                 self.awaited = Awaited::Nothing;
-                match token.is_empty() {
-                    true => self.offer(),
-                    false => Ok(Answer::Continue(token)),
-                }
+                if token.is_empty() { self.offer() } else { Ok(Answer::Continue(token)) }
             }
             Awaited::Nothing if message.is_empty() => self.offer(),
             Awaited::Nothing => Err(refused("more came after the context was complete")),
@@ -251,9 +248,10 @@ impl Client {
             return self.context.step(Some(message)).map(Some);
         }
         if self.has_chosen {
-            return match message.is_empty() {
-                true => Ok(None),
-                false => Err(Error::new("the server's last answer is malformed")),
+            return if message.is_empty() {
+                Ok(None)
+            } else {
+                Err(Error::new("the server's last answer is malformed"))
             };
         }
         let offer = self.context.unwrap(message)?;
@@ -273,9 +271,10 @@ impl Error {
 
 impl From<Error> for Failure {
     fn from(err: Error) -> Self {
-        match err.is_temporary {
-            true => Self::Temporary(err.reason),
-            false => Self::Refused(Refused::silently(err.reason)),
+        if err.is_temporary {
+            Self::Temporary(err.reason)
+        } else {
+            Self::Refused(Refused::silently(err.reason))
         }
     }
 }

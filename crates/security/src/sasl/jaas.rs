@@ -84,7 +84,8 @@ impl Entry {
     /// itself would be the password.
     pub fn expand(&mut self, property: impl Fn(&str) -> Option<String>) -> Result<(), String> {
         for (option, value) in &mut self.options {
-            let (mut expanded, mut rest) = (String::new(), value.reveal());
+            let mut expanded = String::new();
+            let mut rest = value.reveal();
             while let Some((before, reference)) = rest.split_once("${")
                 && let Some((name, after)) = reference.split_once('}')
             {
@@ -288,10 +289,7 @@ impl<'a> Parser<'a> {
                     while let Some(c) = self.rest.next_if(|c| is_word(*c)) {
                         word.push(c);
                     }
-                    match c.is_ascii_digit() {
-                        true => Token::Number,
-                        false => Token::Word(word),
-                    }
+                    if c.is_ascii_digit() { Token::Number } else { Token::Word(word) }
                 }
                 other => Token::Symbol(other),
             }));

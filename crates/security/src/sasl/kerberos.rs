@@ -76,7 +76,8 @@ impl Rules {
                 continue;
             };
             if user.is_empty() || user.contains(['/', '@']) {
-                let (user, name) = (shown(&user), shown(principal));
+                let user = shown(&user);
+                let name = shown(principal);
                 return Err(format!("a rule makes {user} of {name}, which is no name of a user"));
             }
             return Ok(user);

@@ -107,7 +107,8 @@ impl Message {
         if self.authzid.is_empty() || self.authzid == claims.user {
             return Ok(());
         }
-        let (asked, user) = (&self.authzid, &claims.user);
+        let asked = &self.authzid;
+        let user = &claims.user;
         Err(Refused {
             told: Some(format!(
                 "Authentication failed: Client requested an authorization id ({asked}) that is different from the token's \

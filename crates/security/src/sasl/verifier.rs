@@ -37,7 +37,8 @@ impl Verifier {
     pub fn verify(&self, hash: Hash, credential: &Credential, password: &Secret) -> bool {
         let salt = credential.salt.clone();
         let derived = Credential::new(hash, password, salt, credential.iterations);
-        let (ours, theirs) = (&credential.stored_key, &derived.stored_key);
+        let ours = &credential.stored_key;
+        let theirs = &derived.stored_key;
         if constant_time::verify_slices_are_equal(ours, theirs).is_err() {
             return false;
         }

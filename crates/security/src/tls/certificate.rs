@@ -117,7 +117,8 @@ impl Name {
 impl Attribute {
     fn read(element: Element<'_>) -> Option<Self> {
         let mut fields = Element::of(element.encoded, SEQUENCE)?.fields();
-        let (id, value) = (Oid::read(&mut fields)?, fields.any()?);
+        let id = Oid::read(&mut fields)?;
+        let value = fields.any()?;
         fields.is_empty().then(|| Self {
             id,
             text: text(value),
@@ -303,7 +304,8 @@ impl Certificate {
     }
 
     fn alternative_names(&self) -> (Vec<String>, Vec<Vec<u8>>) {
-        let (mut names, mut addresses) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut addresses = Vec::new();
         for name in self.general_names().ok().flatten().unwrap_or_default() {
             match name.tag {
                 DNS => names.push(String::from_utf8_lossy(name.contents).into_owned()),

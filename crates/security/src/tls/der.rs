@@ -119,7 +119,10 @@ impl<'a> Reader<'a> {
             _ => return None,
         };
         let mut next = || two_digits(&mut text);
-        let (month, day, hour, minute) = (next()?, next()?, next()?, next()?);
+        let month = next()?;
+        let day = next()?;
+        let hour = next()?;
+        let minute = next()?;
         // Java also reads times without seconds, with a fraction, or with an offset from UTC.
         let second = next().unwrap_or(0);
         if let [b'.' | b',', fraction @ ..] = text {
@@ -127,7 +130,8 @@ impl<'a> Reader<'a> {
         }
         let (sign, mut zone) = text.split_first()?;
         let mut offset = || {
-            let (hours, minutes) = (two_digits(&mut zone)?, two_digits(&mut zone)?);
+            let hours = two_digits(&mut zone)?;
+            let minutes = two_digits(&mut zone)?;
             Some(3600 * i64::from(hours) + 60 * i64::from(minutes))
         };
         let to_utc = match sign {
@@ -206,7 +210,8 @@ fn decimal(digits: &[u8]) -> String {
         let mut carry = u64::from(*digit);
         for limb in &mut limbs {
             let sum = *limb * 128 + carry;
-            (*limb, carry) = (sum % BASE, sum / BASE);
+            *limb = sum % BASE;
+            carry = sum / BASE;
         }
         limbs.extend((carry != 0).then_some(carry));
     }

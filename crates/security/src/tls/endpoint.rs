@@ -195,9 +195,10 @@ impl Endpoint<ServerConfig> {
 fn check_identity<C>(old: &Current<C>, new: &Current<C>) -> Result<(), Error> {
     const KEY: &str = "ssl.keystore.location";
     let (Some(before), Some(after)) = (&old.identity, &new.identity) else {
-        return match old.identity == new.identity {
-            true => Ok(()),
-            false => Err(Error::of(KEY, "a key store can be added or removed only by a restart")),
+        return if old.identity == new.identity {
+            Ok(())
+        } else {
+            Err(Error::of(KEY, "a key store can be added or removed only by a restart"))
         };
     };
     let (subject, hosts) = new.settings.may_change;
@@ -343,9 +344,10 @@ impl Side for ClientConfig {
             .map_err(|err| Error::of("ssl.cipher.suites", err.to_string()))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(servers));
-        Ok(match read.keys.is_empty() {
-            true => builder.with_no_client_auth(),
-            false => builder.with_client_cert_resolver(Arc::new(Keys(read.keys))),
+        Ok(if read.keys.is_empty() {
+            builder.with_no_client_auth()
+        } else {
+            builder.with_client_cert_resolver(Arc::new(Keys(read.keys)))
         })
     }
 }
@@ -420,7 +422,8 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
             store::keys(&bytes, password, key_password).map_err(flaw)
         }
         Source::Inline { key, certificates } => {
-            let (key, chain) = (key.as_ref().map_or("", Secret::reveal), certificates.reveal());
+            let key = key.as_ref().map_or("", Secret::reveal);
+            let chain = certificates.reveal();
             let of_key = Keywords { inline: "ssl.keystore.key", ..KEYSTORE };
             let key = store::pem::key(key, key_password);
             Ok(vec![KeyAndChain {
@@ -433,9 +436,10 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
 
 /// The files of a key store. A directory is a TLS secret of Kubernetes.
 fn key_files(path: &Path) -> Vec<PathBuf> {
-    match path.is_dir() {
-        true => vec![path.join("tls.key"), path.join("tls.crt")],
-        false => vec![path.to_owned()],
+    if path.is_dir() {
+        vec![path.join("tls.key"), path.join("tls.crt")]
+    } else {
+        vec![path.to_owned()]
     }
 }
 

@@ -71,12 +71,13 @@ pub(super) fn check(
         (permitted.peek().is_none() || permitted.any(|it| it.contains(name) == Some(true)))
             && excluded.all(|it| it.contains(name) == Some(false))
     };
-    match names.iter().all(is_allowed) {
-        true => Ok(()),
-        false => Err(leaf.refusal(&format!(
+    if names.iter().all(is_allowed) {
+        Ok(())
+    } else {
+        Err(leaf.refusal(&format!(
             "or an intermediate has a name outside the name constraints of {}",
             ca.shown()
-        ))),
+        )))
     }
 }
 

@@ -109,7 +109,9 @@ fn check_ca(ca: &Certificate) -> Result<Option<u64>, Error> {
 fn check_any(certificate: &Certificate, purpose: Purpose, now: UnixTime) -> Result<(), Error> {
     let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
     let (begin, end) = certificate.validity;
-    let (time, not_before, not_after) = (now, at(begin), at(end));
+    let time = now;
+    let not_before = at(begin);
+    let not_after = at(end);
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before }.into());
     }

@@ -15,12 +15,13 @@ pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
     };
     let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
     provider.cipher_suites.retain(|suite| settings.cipher_suites.contains(&name(suite)));
-    match provider.cipher_suites.is_empty() {
-        true => Err(Error::of(
+    if provider.cipher_suites.is_empty() {
+        Err(Error::of(
             "ssl.cipher.suites",
             format!("none of them is known here; these are: {}", known.join(", ")),
-        )),
-        false => Ok(provider),
+        ))
+    } else {
+        Ok(provider)
     }
 }
 

@@ -197,11 +197,9 @@ impl List {
         let issuer = Name::read(fields.take(SEQUENCE)?.encoded)?;
         // A list from a CA whose clock is ahead must not lock everybody out, so `thisUpdate` does not count.
         fields.time()?;
-        let next_update = match fields.is_at_time() {
-            true => fields.time()?,
-            false => u64::MAX,
-        };
-        let (mut serial_numbers, mut critical) = (HashSet::new(), Vec::new());
+        let next_update = if fields.is_at_time() { fields.time()? } else { u64::MAX };
+        let mut serial_numbers = HashSet::new();
+        let mut critical = Vec::new();
         if let Some(mut entries) = fields.take(SEQUENCE).map(Element::fields) {
             while !entries.is_empty() {
                 let mut entry = entries.take(SEQUENCE)?.fields();
@@ -257,10 +255,7 @@ impl Scope {
     }
 
     fn covers(&self, certificate: &Certificate) -> bool {
-        let is_omitted = match path::is_ca(certificate) {
-            true => self.omits_cas,
-            false => self.omits_peers,
-        };
+        let is_omitted = if path::is_ca(certificate) { self.omits_cas } else { self.omits_peers };
         let own = || distribution_points(certificate).unwrap_or_default();
         !is_omitted && (self.points.is_empty() || own().iter().any(|it| self.points.contains(it)))
     }

@@ -91,7 +91,8 @@ impl Settings {
     pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Self, Error> {
         let mut secret = |key| get(key).map(Secret::new);
         let key_password = secret("ssl.key.password");
-        let (key, chain) = (secret("ssl.keystore.key"), secret("ssl.keystore.certificate.chain"));
+        let key = secret("ssl.keystore.key");
+        let chain = secret("ssl.keystore.certificate.chain");
         let trusted = secret("ssl.truststore.certificates");
         let passwords = (secret("ssl.keystore.password"), secret("ssl.truststore.password"));
         let keystore = match (get("ssl.keystore.location"), key, chain) {

@@ -190,7 +190,8 @@ impl Pss {
             Some(it) => u16::from_der(it.contents).ok(),
             None => Some(default),
         };
-        let (salt_size, trailer) = (number(2, 20)?, number(3, 1)?);
+        let salt_size = number(2, 20)?;
+        let trailer = number(3, 1)?;
         let is_valid = of_mask == digest && trailer == 1 && fields.is_empty();
         is_valid.then_some(Self { digest, salt_size })
     }

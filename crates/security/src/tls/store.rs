@@ -120,9 +120,10 @@ pub(super) fn keys(
             chain: entry.chain.into_iter().map(CertificateDer::from).collect(),
         })
         .collect();
-    match keys.is_empty() {
-        true => Err(Flaw::Damaged("there is no private key with a certificate in it".to_owned())),
-        false => Ok(keys),
+    if keys.is_empty() {
+        Err(Flaw::Damaged("there is no private key with a certificate in it".to_owned()))
+    } else {
+        Ok(keys)
     }
 }
 
@@ -143,11 +144,10 @@ pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Truste
             certificates.map(|it| it.cert.as_der().to_vec()).collect()
         }
     };
-    match certificates.is_empty() {
-        true => {
-            Err(Flaw::Damaged("there is no certificate in it that is to be trusted".to_owned()))
-        }
-        false => Ok(certificates.into_iter().map(Trusted::from).collect()),
+    if certificates.is_empty() {
+        Err(Flaw::Damaged("there is no certificate in it that is to be trusted".to_owned()))
+    } else {
+        Ok(certificates.into_iter().map(Trusted::from).collect())
     }
 }
 

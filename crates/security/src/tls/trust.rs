@@ -105,14 +105,15 @@ impl Trust {
             signatures_left: SIGNATURES_MAX,
             refusal,
         };
-        match search.completes(&[], &leaf) {
-            true => Ok(()),
-            false => Err(search.refusal.unwrap_or_else(|| {
+        if search.completes(&[], &leaf) {
+            Ok(())
+        } else {
+            Err(search.refusal.unwrap_or_else(|| {
                 leaf.refusal(&format!(
                     "is issued by {}, and no chain leads from there to an authority in ssl.truststore.location",
                     leaf.shown_issuer()
                 ))
-            })),
+            }))
         }
     }
 
@@ -137,10 +138,10 @@ impl Trust {
         let algorithms = schemes.find(|(scheme, _)| *scheme == signature.scheme);
         let algorithms = algorithms.map_or(&[][..], |(_, algorithms)| algorithms);
         let certificate = Certificate::read(cert)?;
-        match certificate.key.has_signed(message, signature.signature(), algorithms.iter().copied())
-        {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        if certificate.key.has_signed(message, signature.signature(), algorithms.iter().copied()) {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
         }
     }
 
@@ -154,9 +155,10 @@ impl Trust {
         let key = &certificate.key;
         let mut digests = Digest::ALL.into_iter();
         if let Some(digest) = digests.find(|it| it.scheme() == signature.scheme) {
-            return match key.has_signed_handshake(message, signature.signature(), digest) {
-                true => Ok(HandshakeSignatureValid::assertion()),
-                false => Err(CertificateError::BadSignature.into()),
+            return if key.has_signed_handshake(message, signature.signature(), digest) {
+                Ok(HandshakeSignatureValid::assertion())
+            } else {
+                Err(CertificateError::BadSignature.into())
             };
         }
         let key = key.encoded.as_slice().into();
@@ -167,7 +169,8 @@ impl Trust {
 impl Search<'_> {
     /// Is there a valid path that begins with `below` and `last`?
     fn completes(&mut self, below: &[&Certificate], last: &Certificate) -> bool {
-        let (trust, intermediates) = (self.trust, self.intermediates);
+        let trust = self.trust;
+        let intermediates = self.intermediates;
         let shown = [below, &[last]].concat();
         for (trusted, standing) in trust.stored() {
             if self.has_issued(trusted, last) {

@@ -82,8 +82,10 @@ impl Checker {
         if header.size > in_memory(self.segment.size_bytes - self.position) {
             return Err(self.damaged("it is longer than the rest of the segment"));
         }
-        let (first, last) = (header.base_offset, header.last_offset());
-        let (lowest, highest) = (self.next_offset, self.segment.end_offset);
+        let first = header.base_offset;
+        let last = header.last_offset();
+        let lowest = self.next_offset;
+        let highest = self.segment.end_offset;
         if first < lowest || last > highest {
             let why = format!("its offsets {first} to {last} are outside {lowest} to {highest}");
             return Err(self.damaged(why));

@@ -52,12 +52,13 @@ impl Access {
         }
         // The library panics at a value that cannot be in a header.
         let is_printable = |secret: &String| secret.bytes().all(|it| (b' '..=b'~').contains(&it));
-        match access.secrets.iter().all(is_printable) {
-            true => Ok(access),
-            false => Err(format!(
+        if access.secrets.iter().all(is_printable) {
+            Ok(access)
+        } else {
+            Err(format!(
                 "the credentials in {} have a character that is not printable ASCII",
                 access.source
-            )),
+            ))
         }
     }
 
@@ -78,10 +79,7 @@ impl Access {
         let mut is_path_style = is_path_style.unwrap_or(url.is_some() || bucket.contains('.'));
         if let Some(plain) = url.as_ref().filter(|_| !is_path_style) {
             let hosted = plain.replacen("://", &format!("://{bucket}."), 1);
-            match is_endpoint(&hosted) {
-                true => url = Some(hosted),
-                false => is_path_style = true,
-            }
+            if is_endpoint(&hosted) { url = Some(hosted) } else { is_path_style = true }
         }
         self.set("bucket", Some(bucket));
         self.set("region", region);
@@ -219,7 +217,8 @@ impl Access {
         let any = |names: &[&str]| names.iter().copied().find_map(variables);
         let mut account = set(key::AZURE_ACCOUNT);
         let mut url = set(key::AZURE_ENDPOINT);
-        let (mut access_key, mut sas) = (set(key::AZURE_KEY), set(key::AZURE_SAS));
+        let mut access_key = set(key::AZURE_KEY);
+        let mut sas = set(key::AZURE_SAS);
         let mut connection = set(key::AZURE_CONNECTION);
         self.source = match (&connection, &access_key, &sas) {
             (Some(_), ..) => full(key::AZURE_CONNECTION),
@@ -240,7 +239,8 @@ impl Access {
                 found.map(|(_, value)| value.trim().to_owned())
             };
             account = field("AccountName");
-            (access_key, sas) = (field("AccountKey"), field("SharedAccessSignature"));
+            access_key = field("AccountKey");
+            sas = field("SharedAccessSignature");
             url = field("BlobEndpoint").or_else(|| {
                 let scheme = field("DefaultEndpointsProtocol").unwrap_or("https".into());
                 let suffix = field("EndpointSuffix").unwrap_or("core.windows.net".into());

@@ -77,10 +77,7 @@ impl Cursors {
 impl Cursor {
     /// The closest known place at or before an offset that the cursor covers.
     pub(super) fn place(&self, offset: i64) -> Place {
-        match offset == *self.offsets.end() {
-            true => self.to,
-            false => self.from,
-        }
+        if offset == *self.offsets.end() { self.to } else { self.from }
     }
 
     fn covers(&self, segment_id: Uuid, offset: i64) -> bool {

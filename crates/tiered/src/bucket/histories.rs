@@ -23,7 +23,8 @@ impl Bucket {
             conflicts
                 .extend((history::is_same_batch(one, other) == Some(false)).then_some(overlap));
         }
-        let (mut histories, mut assigned) = (Vec::new(), HashSet::new());
+        let mut histories = Vec::new();
+        let mut assigned = HashSet::new();
         while let Some(last) =
             history::newest(segments.iter().filter(|it| !assigned.contains(&it.id)))
         {

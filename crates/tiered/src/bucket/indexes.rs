@@ -150,7 +150,8 @@ async fn download(
     manifest: &Manifest,
     file: IndexFile,
 ) -> Result<Vec<u8>, Error> {
-    let (extent, size) = (manifest.file(file), manifest.indexes_size);
+    let extent = manifest.file(file);
+    let size = manifest.indexes_size;
     let bytes = shared.store.range(name, size, extent.range.clone()).await?;
     if extent.crc.is_some_and(|crc| crc != crc32c::crc32c(&bytes)) {
         let why = format!("the index {file:?} does not have the checksum in the manifest");

@@ -145,8 +145,8 @@ impl Bucket {
 
     /// A damaged transaction index would show aborted records, and the plug-in's manifest has no checksum for it.
     pub(super) async fn check_index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
-        let (files, name) =
-            (self.index_files(segment).await?, self.0.layout.names(segment)?.indexes);
+        let files = self.index_files(segment).await?;
+        let name = self.0.layout.names(segment)?.indexes;
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
         self.aborted(segment).await?;
         Ok(files)
@@ -155,7 +155,8 @@ impl Bucket {
     /// All index files of the segment, by one download.
     pub async fn index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
         let manifest = indexes::manifest(&self.0, segment).await?;
-        let (name, size) = (self.0.layout.names(segment)?.indexes, manifest.indexes_size);
+        let name = self.0.layout.names(segment)?.indexes;
+        let size = manifest.indexes_size;
         let all = Bytes::from(self.0.store.range(&name, size, 0..size).await?);
         let file = |file| {
             let extent = manifest.file(file);

@@ -136,7 +136,8 @@ pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manife
     };
     let manifest = Manifest::decode(bytes, &segment)?;
     segment.txn_index_empty = manifest.file(IndexFile::Aborted).range.is_empty();
-    let (start, end) = (stored.start_offset, stored.end_offset);
+    let start = stored.start_offset;
+    let end = stored.end_offset;
     if start != named.start_offset || !(start..OFFSET_MAX).contains(&end) {
         return Err(format!("it gives the segment the offsets {start} to {end}"));
     }
@@ -151,7 +152,8 @@ pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manife
 
 /// The manifest of a plain log. `files` are in the order of [`IndexFile`].
 pub(super) fn encode(segment: &Segment, chunk_size: u64, files: &[Option<Bytes>; 5]) -> Bytes {
-    let (mut extents, mut crcs) = (json!({}), json!({}));
+    let mut extents = json!({});
+    let mut crcs = json!({});
     let mut position = 0;
     for (field, file) in FIELDS.into_iter().zip(files) {
         extents[field] = Value::Null;
@@ -199,7 +201,8 @@ impl Manifest {
     pub(super) fn decode(bytes: &[u8], segment: &Segment) -> Result<Manifest, String> {
         let stored: Stored = serde_json::from_slice(bytes)
             .map_err(|err| format!("it is no manifest, at column {}", err.column()))?;
-        let (index, metadata) = (&stored.chunk_index, &stored.remote_log_segment_metadata);
+        let index = &stored.chunk_index;
+        let metadata = &stored.remote_log_segment_metadata;
         if stored.version != "1" {
             return Err("its version is not 1".into());
         }

@@ -109,11 +109,12 @@ impl Name {
     }
 
     fn checked(self) -> Result<Name, Error> {
-        match is_object_name(&self.key) {
-            true => Ok(self),
-            false => Err(Error::Damaged(format!(
+        if is_object_name(&self.key) {
+            Ok(self)
+        } else {
+            Err(Error::Damaged(format!(
                 "the segment's metadata gives the invalid object name {self:?}"
-            ))),
+            )))
         }
     }
 }
@@ -176,7 +177,8 @@ pub(super) fn directory(topic: &str, partition: PartitionId) -> String {
 /// The compact string with this tag in a section of Kafka's tagged fields.
 fn custom_field(mut bytes: &[u8], wanted: usize) -> Option<&str> {
     for _ in 0..varint(&mut bytes)? {
-        let (tag, size) = (varint(&mut bytes)?, varint(&mut bytes)?);
+        let tag = varint(&mut bytes)?;
+        let size = varint(&mut bytes)?;
         let mut field = bytes.split_off(..size)?;
         if tag == wanted {
             let is_whole = varint(&mut field)? == field.len() + 1;

@@ -91,7 +91,8 @@ pub(super) async fn read(
     }
     cursor.offsets = offset..=offset.max(to.next_offset);
     cursor.streak_bytes = ahead.min(cursor.streak_bytes + (to.position - from.position));
-    (cursor.from, cursor.to) = (from, to);
+    cursor.from = from;
+    cursor.to = to;
     let goes_on = to.position < segment.size_bytes;
     cursors.replace(segment.id, offset, goes_on.then_some(cursor));
     Ok(window.finish(to.position))
@@ -148,9 +149,10 @@ async fn cursor(shared: &Arc<Shared>, segment: &Segment, offset: i64) -> Result<
     if let Some(cursor) = shared.cursors.find(segment.id, offset) {
         return Ok(cursor);
     }
-    let (entry, streak_bytes) = match offset == segment.start_offset {
-        true => (None, FIRST_STREAK),
-        false => (indexes::entry_below(shared, segment, offset).await?, 0),
+    let (entry, streak_bytes) = if offset == segment.start_offset {
+        (None, FIRST_STREAK)
+    } else {
+        (indexes::entry_below(shared, segment, offset).await?, 0)
     };
     let place = Place {
         position: entry.map_or(0, |(_, position)| position),
@@ -216,7 +218,8 @@ impl<'a> Window<'a> {
 
     /// The header at a place, if it fits there. `None` at the log's end.
     async fn header(&mut self, place: &Place) -> Result<Option<Header>, Error> {
-        let (position, size) = (place.position, self.log.size);
+        let position = place.position;
+        let size = self.log.size;
         if position == size {
             return Ok(None);
         }
@@ -225,7 +228,8 @@ impl<'a> Window<'a> {
         if header.size as u64 > size - position {
             return Err(self.damaged(place, "it is longer than the rest of the segment"));
         }
-        let (first, last) = (header.base_offset, header.last_offset());
+        let first = header.base_offset;
+        let last = header.last_offset();
         let last_max = place.indexed_offset.unwrap_or(self.segment.end_offset);
         if first < place.next_offset || last > last_max {
             let lowest = place.next_offset;
@@ -248,7 +252,8 @@ impl<'a> Window<'a> {
         if header.base_offset > place.next_offset {
             self.header(&behind).await?;
         }
-        let (epoch, epochs) = (header.leader_epoch, &self.segment.epochs);
+        let epoch = header.leader_epoch;
+        let epochs = &self.segment.epochs;
         let begun = epochs.partition_point(|(_, start)| *start <= header.base_offset);
         if let Some(&(expected, _)) = epochs[..begun].last()
             && ![expected, -1].contains(&epoch)
@@ -275,10 +280,7 @@ impl<'a> Window<'a> {
             crc = crc32c::crc32c_append(crc, window.get(window.start..end).await?);
             window.advance(end);
         }
-        match crc == header.crc {
-            true => Ok(()),
-            false => Err(self.damaged(place, "its CRC is wrong")),
-        }
+        if crc == header.crc { Ok(()) } else { Err(self.damaged(place, "its CRC is wrong")) }
     }
 
     /// `range` lies between the window's start and the log's end.

@@ -158,7 +158,8 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         self.piece_count += 1;
-        let (store, name) = (&self.bucket.0.store, &self.listed.names.log);
+        let store = &self.bucket.0.store;
+        let name = &self.listed.names.log;
         let piece = store.range(name, self.object_size, range).await?;
         let piece = match &self.chunks {
             Some(chunks) => zstd::bulk::decompress(&piece, in_memory(chunks.original_size))

@@ -334,9 +334,10 @@ impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = self.values.iter().map(|(key, value)| {
             let is_masked = *key == KEY_PREFIX && self.flag(KEY_PREFIX_MASK) == Some(true);
-            match is_masked || Settings::is_secret(key) {
-                true => (key, "[hidden]"),
-                false => (key, value.as_str()),
+            if is_masked || Settings::is_secret(key) {
+                (key, "[hidden]")
+            } else {
+                (key, value.as_str())
             }
         });
         f.debug_map().entries(shown).finish()
@@ -365,10 +366,7 @@ impl Type {
                 format!("a number from {} to {}", range.start(), range.end()),
             ),
         };
-        match is_valid {
-            true => Ok(()),
-            false => Err(format!("must be {expected}")),
-        }
+        if is_valid { Ok(()) } else { Err(format!("must be {expected}")) }
     }
 }
 

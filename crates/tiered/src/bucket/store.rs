@@ -240,11 +240,10 @@ impl Store {
         let request = async {
             let read = self.backend.digest(name.key(), written.size()).await?;
             check_size(read.size(), written.size())?;
-            match read.checksum() == written.checksum() {
-                true => Ok(()),
-                false => Err(Failure::Damaged(
-                    "it was read back with other bytes than were written".into(),
-                )),
+            if read.checksum() == written.checksum() {
+                Ok(())
+            } else {
+                Err(Failure::Damaged("it was read back with other bytes than were written".into()))
             }
         };
         self.deadline.other("verify", name, request).await
@@ -315,7 +314,9 @@ impl Multipart {
         part: Bytes,
     ) -> BoxFuture<'static, Result<Option<Checksum>, Error>> {
         let parts = self.parts.as_mut().expect("only `complete` takes them");
-        let (request, name, deadline) = (parts.put(part), Arc::clone(&self.name), self.deadline);
+        let request = parts.put(part);
+        let name = Arc::clone(&self.name);
+        let deadline = self.deadline;
         Box::pin(async move { deadline.other("write", &name, request).await })
     }
 
@@ -380,9 +381,10 @@ impl Deadline {
 }
 
 fn check_size(found: u64, written: u64) -> Result<(), Failure> {
-    match found == written {
-        true => Ok(()),
-        false => Err(Failure::Damaged(format!("it has {found} bytes, and {written} were written"))),
+    if found == written {
+        Ok(())
+    } else {
+        Err(Failure::Damaged(format!("it has {found} bytes, and {written} were written")))
     }
 }
 

@@ -108,7 +108,8 @@ pub(super) async fn upload(
     }
     manifest::Manifest::decode(&manifest, segment).map_err(|why| failed(&names.manifest, why))?;
     let indexes: Vec<Bytes> = indexes.into_iter().flatten().collect();
-    let (store, of_indexes) = (&shared.store, Digest::of(&indexes));
+    let store = &shared.store;
+    let of_indexes = Digest::of(&indexes);
     store.put(&names.indexes, indexes).await?;
     store.read_back(&names.indexes, &of_indexes).await?;
     let of_manifest = Digest::of(&[&manifest]);
@@ -136,7 +137,8 @@ async fn confirm(
 }
 
 async fn upload_log(shared: &Shared, mut reader: Reader<'_>) -> Result<(), Error> {
-    let (name, size) = (reader.name, reader.size);
+    let name = reader.name;
+    let size = reader.size;
     if size <= PART_SIZE {
         let whole = reader.next(BytesMut::new()).await?;
         shared.store.put(name, vec![whole]).await?;
@@ -179,7 +181,9 @@ fn failed(name: &Name, why: impl std::fmt::Display) -> Error {
 impl Reader<'_> {
     /// Fills the buffer with the next part.
     async fn next(&mut self, mut buffer: BytesMut) -> Result<Bytes, Error> {
-        let (name, position, size) = (self.name, self.position, self.size);
+        let name = self.name;
+        let position = self.position;
+        let size = self.size;
         let part_size = in_memory(PART_SIZE.min(size - position));
         self.position += part_size as u64;
         self.pace.wait(part_size as u64).await;
@@ -205,7 +209,8 @@ impl Reader<'_> {
                 None
             }
         };
-        let (mut checker, owned_name) = (self.checker.take(), name.clone());
+        let mut checker = self.checker.take();
+        let owned_name = name.clone();
         let mut digest = mem::replace(&mut self.digest, Digest::new());
         let read = spawn_blocking(move || {
             if file.is_some() {

@@ -168,7 +168,8 @@ impl World {
                 self.lost_from = Some(real.copied_end(real.start_offset));
                 real.elect();
                 real.lineage = Lineage { epochs: vec![(real.leader_epoch(), 0)], end_offset: 0 };
-                (real.start_offset, real.local_starts) = (0, [0; 2]);
+                real.start_offset = 0;
+                real.local_starts = [0; 2];
                 self.has_its_metadata = false;
             }
             Event::BackUp => {
@@ -249,7 +250,8 @@ impl Cluster {
     }
 
     fn elect(&mut self) {
-        let (epoch, end) = (self.leader_epoch() + 1, self.lineage.end_offset);
+        let epoch = self.leader_epoch() + 1;
+        let end = self.lineage.end_offset;
         self.lineage.epochs.retain(|it| it.1 < end);
         self.lineage.epochs.push((epoch, end));
         self.leader = 1 - self.leader;
@@ -330,7 +332,8 @@ impl Cluster {
     }
 
     fn step(&mut self, round: &mut Round, bucket: &mut Bucket) {
-        let (segment, id) = (&round.segment, round.segment.id);
+        let segment = &round.segment;
+        let id = round.segment.id;
         match round.steps[0] {
             Step::Write(state) => {
                 let value = match state {
@@ -363,8 +366,8 @@ impl Cluster {
     }
 
     fn retain_locally(&mut self, replica: usize, bucket: &Bucket) {
-        let (size, start) =
-            (SEGMENT_RECORDS[replica], self.local_starts[replica].max(self.start_offset));
+        let size = SEGMENT_RECORDS[replica];
+        let start = self.local_starts[replica].max(self.start_offset);
         let found = self.by_end().into_iter().filter(|it| bucket.manifests.contains(&it.id));
         let end = found.fold(start, |end, it| self.lineage.extend(end, it));
         self.local_starts[replica] = self.local_starts[replica].max(end / size * size);

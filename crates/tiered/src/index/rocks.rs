@@ -91,7 +91,8 @@ pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
 }
 
 fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
-    let (disk, needed) = (disk::real(), FREE_BYTES_MIN + size_bytes);
+    let disk = disk::real();
+    let needed = FREE_BYTES_MIN + size_bytes;
     let preallocated = || dir.parent().map_or(0, |it| disk.preallocated_bytes(it));
     let is_short = |usable| usable < needed && preallocated() < needed - usable;
     match disk.space(dir) {
@@ -193,10 +194,7 @@ impl Store for Rocks {
     }
 
     fn flush(&self) -> Result<(), Error> {
-        match self.is_in_memory {
-            true => Ok(()),
-            false => self.db.flush().map_err(failed),
-        }
+        if self.is_in_memory { Ok(()) } else { self.db.flush().map_err(failed) }
     }
 
     fn size_bytes(&self) -> u64 {

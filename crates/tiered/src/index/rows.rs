@@ -183,9 +183,12 @@ pub(super) fn next_offset(rows: &dyn Snapshot, source: PartitionId) -> Result<i6
     }
     // Rows of a deleted metadata topic would count as copies here, and nowhere else.
     let own = [&[NEXT_OFFSETS][..], source.topic_id.as_bytes()].concat();
-    rows.scan(&[NEXT_OFFSETS], &[NEXT_OFFSETS], &mut |key, _| match key.starts_with(&own) {
-        true => Ok(ControlFlow::Break(())),
-        false => Err(Error("it was built from an earlier metadata topic".to_owned())),
+    rows.scan(&[NEXT_OFFSETS], &[NEXT_OFFSETS], &mut |key, _| {
+        if key.starts_with(&own) {
+            Ok(ControlFlow::Break(()))
+        } else {
+            Err(Error("it was built from an earlier metadata topic".to_owned()))
+        }
     })?;
     Ok(0)
 }

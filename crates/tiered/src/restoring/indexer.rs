@@ -87,7 +87,8 @@ impl Indexer {
 
     fn follow_transaction(&mut self, batch: &Batch) {
         let header = batch.header();
-        let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
+        let producer_id = header.producer_id;
+        let producer_epoch = header.producer_epoch;
         if !header.is_control() {
             let first_offset = *self.first_offsets.entry(producer_id).or_insert(header.base_offset);
             self.open.insert(

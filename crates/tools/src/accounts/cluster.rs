@@ -57,7 +57,8 @@ pub(super) async fn apply(client: &mut Client, step: &Step<'_>) -> Result<(), Er
     let markers = |acls: &[&Binding]| acls.iter().copied().map(marker::of_acl).collect::<Vec<_>>();
     match step {
         Step::MarkUser(user) | Step::AdoptUser(user) => {
-            let (name, random) = (marker::of_user(user), Secret::new(new_nonce()));
+            let name = marker::of_user(user);
+            let random = Secret::new(new_nonce());
             client.set_password(&name, marker::HASH, iterations, &random).await
         }
         Step::AddPassword(user, hash, password) | Step::SetPassword(user, hash, password) => {

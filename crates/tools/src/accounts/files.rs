@@ -27,10 +27,7 @@ pub(super) fn read(directory: &Path) -> Result<Wanted, Vec<String>> {
     for account in reader.note(entries(directory)).unwrap_or_default() {
         reader.account(&account);
     }
-    match reader.errors.is_empty() {
-        true => Ok(reader.wanted),
-        false => Err(reader.errors),
-    }
+    if reader.errors.is_empty() { Ok(reader.wanted) } else { Err(reader.errors) }
 }
 
 #[derive(Default)]
@@ -136,9 +133,10 @@ fn username(file: &Path) -> Result<String, String> {
 
 fn password(file: &Path) -> Result<Secret, String> {
     let line = only_line(file)?;
-    match line.contains(|c| c != '\t' && is_special(c)) {
-        true => Err(at_line(file, 1, "the password has a control character")),
-        false => Ok(Secret::new(line)),
+    if line.contains(|c| c != '\t' && is_special(c)) {
+        Err(at_line(file, 1, "the password has a control character"))
+    } else {
+        Ok(Secret::new(line))
     }
 }
 

@@ -170,9 +170,10 @@ impl Policy {
 
     /// Why an account or an ACL of this user stays, although it has a marker.
     fn reason_to_keep(&self, user: Option<&str>) -> Option<&'static str> {
-        match user.is_some_and(|user| self.is_caller(user)) {
-            true => Some("because it is the caller's"),
-            false => (!self.prunes).then_some("without --prune"),
+        if user.is_some_and(|user| self.is_caller(user)) {
+            Some("because it is the caller's")
+        } else {
+            (!self.prunes).then_some("without --prune")
         }
     }
 }

@@ -111,20 +111,25 @@ fn respell(command: &Command, words: &[String]) -> Result<Vec<String>, String> {
         });
         similar.next().filter(|_| similar.next().is_none())
     };
-    let (mut flags, mut others) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut others = Vec::new();
     let mut words = (1..).zip(words.iter().map(String::as_str)).peekable();
     while let Some((position, word)) = words.next() {
         let Some((long, takes_value)) = find(word) else {
-            return Err(match word.starts_with('-') {
-                true => format!("word {position} is not an option of `sordini acls`"),
-                false => format!(
+            return Err(if word.starts_with('-') {
+                format!("word {position} is not an option of `sordini acls`")
+            } else {
+                format!(
                     "word {position} belongs to no option. Repeat the option for each value, and quote spaces."
-                ),
+                )
             });
         };
-        let is_value = |(_, next): &(usize, &str)| match takes_value {
-            true => !next.starts_with("--") && find(next).is_none(),
-            false => *next == "true",
+        let is_value = |(_, next): &(usize, &str)| {
+            if takes_value {
+                !next.starts_with("--") && find(next).is_none()
+            } else {
+                *next == "true"
+            }
         };
         let value = word.split_once('=').map(|it| it.1);
         match value.or_else(|| words.next_if(is_value).map(|it| it.1)) {
@@ -178,15 +183,17 @@ fn check_count(options: &Options) -> Result<(), String> {
         .saturating_add(pairs(&options.deny_principal, &options.deny_host))
         .saturating_mul(resources)
         .saturating_mul(options.operation.len().max(1));
-    match count <= ACLS_MAX {
-        true => Ok(()),
-        false => Err(format!("the line makes more than {ACLS_MAX} ACLs")),
+    if count <= ACLS_MAX {
+        Ok(())
+    } else {
+        Err(format!("the line makes more than {ACLS_MAX} ACLs"))
     }
 }
 
 /// Refuses an ACL that cannot match the requests that its author means.
 fn check_match(Binding { resource, entry }: &Binding) -> Result<(), String> {
-    let (name, host) = (resource.name.as_deref().unwrap_or_default(), &*entry.host);
+    let name = resource.name.as_deref().unwrap_or_default();
+    let host = &*entry.host;
     let acl = Acl::new(&Parts {
         resource_type: resource.kind.0,
         pattern_type: resource.pattern_type.0,

@@ -58,8 +58,8 @@ async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
         }));
     }
     for topic in &metadata.topics {
-        let (name, topic_id) =
-            (topic.name.as_ref().map(|it| it.to_string()).unwrap_or_default(), topic.topic_id);
+        let name = topic.name.as_ref().map(|it| it.to_string()).unwrap_or_default();
+        let topic_id = topic.topic_id;
         records.push(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|it| it.partition_index);

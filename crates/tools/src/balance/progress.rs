@@ -19,7 +19,8 @@ pub(crate) async fn until(
     console: &mut Console,
     is_done: impl Fn(&Status) -> bool,
 ) -> Result<Status, Failure> {
-    let (mut printed, mut printed_at) = (vec![left(&status)], Instant::now());
+    let mut printed = vec![left(&status)];
+    let mut printed_at = Instant::now();
     let mut is_first = true;
     while !is_done(&status) {
         let lines: Vec<String> = [left(&status)].into_iter().chain(status.obstacles).collect();
@@ -27,7 +28,8 @@ pub(crate) async fn until(
             for line in lines.iter().filter(|it| !printed.contains(it)) {
                 console.line(line)?;
             }
-            (printed, printed_at) = (lines, Instant::now());
+            printed = lines;
+            printed_at = Instant::now();
         }
         console.flush()?;
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -28,7 +28,8 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let (id, ignores_racks) = (options.id, options.ignore_racks);
+    let id = options.id;
+    let ignores_racks = options.ignore_racks;
     let mut client = options.connection.open("sordini-cluster", console).await?;
     if options.cancel {
         client.call_balancer(&Call::Recommission { id }).await?;

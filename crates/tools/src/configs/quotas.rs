@@ -131,7 +131,8 @@ pub(super) struct Changes {
 }
 
 pub(super) fn changes(subject: &Subject, options: &Options) -> Result<Changes, Failure> {
-    let (added, deleted) = (added(options)?, deleted(options));
+    let added = added(options)?;
+    let deleted = deleted(options);
     let names = added.iter().map(|(key, _)| &**key);
     check_keys(&subject.0, names, "added")?;
     check_keys(&subject.0, deleted.iter().copied(), "deleted")?;
@@ -194,9 +195,10 @@ async fn check_limited(
     };
     let unknown = removed.iter().filter(|key| !is_known(key));
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
-    match unknown.is_empty() {
-        true => Ok(()),
-        false => refuse(format!("Invalid config(s): {}", unknown.join(","))),
+    if unknown.is_empty() {
+        Ok(())
+    } else {
+        refuse(format!("Invalid config(s): {}", unknown.join(",")))
     }
 }
 
@@ -213,10 +215,7 @@ fn check_keys<'a>(
     if unknown.is_empty() {
         return Ok(());
     }
-    let quotas = match of_addresses {
-        true => "connection quota",
-        false => "quota",
-    };
+    let quotas = if of_addresses { "connection quota" } else { "quota" };
     refuse(format!(
         "Only {quotas} configs can be {action} for '{}s' using --bootstrap-server. Unexpected config names: {}",
         parts[0].kind.singular(),

@@ -32,7 +32,8 @@ fn hash(name: &str) -> Option<Hash> {
 
 /// `None` if the command line changes no credentials. `user` is empty for the default of all users.
 pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, Failure> {
-    let (added, deleted) = (added(options)?, deleted(options));
+    let added = added(options)?;
+    let deleted = deleted(options);
     let names = added.iter().map(|(name, _)| name.as_str());
     let names: Vec<&str> = names.chain(deleted.iter().copied()).collect();
     if names.iter().all(|name| hash(name).is_none()) {
@@ -89,11 +90,12 @@ fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
         "" | "-1" => min,
         text => text.parse().unwrap_or_default(),
     };
-    match iterations < min {
-        false => Ok((iterations, Secret::new(password))),
-        true => Err(format!(
+    if iterations < min {
+        Err(format!(
             "Iterations {iterations} is less than the minimum {min} required for {mechanism}"
-        )),
+        ))
+    } else {
+        Ok((iterations, Secret::new(password)))
     }
 }
 

@@ -23,7 +23,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
 /// Splits at the commas that are not between brackets.
 fn parts(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
-    let (mut start, mut depth) = (0, 0);
+    let mut start = 0;
+    let mut depth = 0;
     for (at, c) in text.char_indices() {
         match c {
             '[' => depth += 1,

@@ -18,7 +18,8 @@ enum Part {
 impl DateFormat {
     /// The error names a letter that is not supported, or an open quote.
     pub(super) fn new(pattern: &str) -> Result<Self, String> {
-        let (mut parts, mut is_quoted) = (Vec::new(), false);
+        let mut parts = Vec::new();
+        let mut is_quoted = false;
         let mut letters = pattern.chars().peekable();
         while let Some(letter) = letters.next() {
             if letter == '\'' && letters.next_if_eq(&'\'').is_none() {
@@ -33,10 +34,7 @@ impl DateFormat {
             let unsupported = || format!("the pattern character '{letter}' is not supported");
             parts.push(field(letter, count).ok_or_else(unsupported)?);
         }
-        match is_quoted {
-            true => Err("a quote is not closed".to_owned()),
-            false => Ok(Self(parts)),
-        }
+        if is_quoted { Err("a quote is not closed".to_owned()) } else { Ok(Self(parts)) }
     }
 
     pub(super) fn format(&self, time: DateTime<FixedOffset>) -> String {

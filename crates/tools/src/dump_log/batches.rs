@@ -233,10 +233,7 @@ fn metadata(header: &Header, record: &Record) -> Result<String, Failure> {
     let names = record.headers.iter();
     let names: Vec<String> =
         names.map(|(name, _)| String::from_utf8_lossy(&name).into_owned()).collect();
-    let control = match header.is_control() {
-        true => control(record)?,
-        false => String::new(),
-    };
+    let control = if header.is_control() { control(record)? } else { String::new() };
     Ok(format!(
         "| offset: {} {:?}: {} keySize: {} valueSize: {} sequence: {sequence} headerKeys: [{}]{control}",
         record.offset,

@@ -60,10 +60,7 @@ fn pattern(text: &str) -> Result<Pattern, Failure> {
         }
         Some((first, end)) => (bound(first, 0)?, bound(end, i32::MAX)?),
     };
-    let topic = match topic.is_empty() {
-        true => None,
-        false => Some(TopicFilter::new(topic, false)?),
-    };
+    let topic = if topic.is_empty() { None } else { Some(TopicFilter::new(topic, false)?) };
     Ok(Pattern { topic, ranges: vec![range] })
 }
 

@@ -17,9 +17,12 @@ const UNQUOTED_MAX: usize = 24;
 
 /// A line without its end: names, and then numbers.
 pub(super) fn line(names: &[&str], numbers: &[i64]) -> String {
-    let names = names.iter().map(|name| match needs_guard(name) {
-        true => quoted(&format!("'{}", escape::reversibly(name))),
-        false => quoted(name),
+    let names = names.iter().map(|name| {
+        if needs_guard(name) {
+            quoted(&format!("'{}", escape::reversibly(name)))
+        } else {
+            quoted(name)
+        }
     });
     let fields: Vec<String> = names.chain(numbers.iter().map(i64::to_string)).collect();
     fields.join(",")
@@ -63,7 +66,8 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
     let separator = separator.unwrap_or(',');
     let text = text.replace("\r\n", "\n");
     let mut rows = Vec::new();
-    let (mut rest, mut line) = (&*text, 1);
+    let mut rest = &*text;
+    let mut line = 1;
     while !rest.is_empty() {
         let start = rest;
         let mut fields = Vec::new();

@@ -21,7 +21,8 @@ pub(super) async fn groups(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (mut deleted, mut kept) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut kept = Vec::new();
     for id in chosen(options, client).await? {
         match kinds_of_groups::delete(&id, client).await? {
             Ok(()) => deleted.push(format!("'{id}'")),
@@ -61,9 +62,8 @@ pub(super) async fn offsets(
     let mut topics = Vec::new();
     for scope in scopes {
         // The coordinator judges partitions that are named; all of a topic's can only be had from the topic.
-        let partitions = match scope.partitions.is_empty() {
-            false => scope.partitions.clone(),
-            true => match client.partitions(&scope.topic).await {
+        let partitions = if scope.partitions.is_empty() {
+            match client.partitions(&scope.topic).await {
                 Ok(partitions) => partitions,
                 Err(Error::Refused(refusal)) => {
                     let status = status(Some(&refusal));
@@ -71,7 +71,9 @@ pub(super) async fn offsets(
                     continue;
                 }
                 Err(err) => return Err(err.into()),
-            },
+            }
+        } else {
+            scope.partitions.clone()
         };
         let partition = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
         topics.push(

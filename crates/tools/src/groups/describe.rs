@@ -205,8 +205,5 @@ fn shown(assignment: &Assignment) -> String {
         indexes.sort_unstable();
         format!("{topic}:{}", joined(indexes, ","))
     };
-    match assignment.is_empty() {
-        true => "-".to_owned(),
-        false => joined(assignment.iter().map(topic), ";"),
-    }
+    if assignment.is_empty() { "-".to_owned() } else { joined(assignment.iter().map(topic), ";") }
 }

@@ -33,7 +33,8 @@ pub(super) async fn run(
     let types = wanted(options.kind.as_deref(), &TYPES, "types")?;
     let groups = client.list_groups(&states, &types).await?;
     let groups: Vec<ListedGroup> = groups.into_iter().filter(is_consumer_group).collect();
-    let (with_state, with_type) = (options.state.is_some(), options.kind.is_some());
+    let with_state = options.state.is_some();
+    let with_type = options.kind.is_some();
     if !with_state && !with_type {
         for group in &groups {
             console.line(&group.group_id)?;

@@ -104,10 +104,7 @@ impl Plan {
         if !all && topics.is_empty() && !from_file {
             return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }
-        let scopes = match all || from_file {
-            true => None,
-            false => Some(scope::parse(topics)?),
-        };
+        let scopes = if all || from_file { None } else { Some(scope::parse(topics)?) };
         Ok(Plan { goal, scopes })
     }
 }
@@ -146,10 +143,7 @@ pub(super) async fn run(
         planned.insert(group, offsets);
     }
     let single = options.group.len() == 1 && !options.all_groups;
-    match options.export {
-        true => export(&planned, single, console),
-        false => show(&planned, console),
-    }
+    if options.export { export(&planned, single, console) } else { show(&planned, console) }
 }
 
 /// Offsets by group, as a file names them.
@@ -209,7 +203,8 @@ pub(crate) fn rows(planned: &BTreeMap<String, Offsets>) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for (group, offsets) in planned {
         for ((topic, index), offset) in offsets {
-            let (index, offset) = (index.to_string(), offset.to_string());
+            let index = index.to_string();
+            let offset = offset.to_string();
             rows.push(vec![group.clone(), topic.clone(), index, offset]);
         }
     }

@@ -40,10 +40,7 @@ impl Scope {
                 missing.join(", ")
             )));
         }
-        let wanted = match self.partitions.is_empty() {
-            true => there,
-            false => self.partitions.clone(),
-        };
+        let wanted = if self.partitions.is_empty() { there } else { self.partitions.clone() };
         Ok(wanted.into_iter().map(|index| (self.topic.clone(), index)).collect())
     }
 }

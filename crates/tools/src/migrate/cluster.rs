@@ -101,9 +101,10 @@ impl Survey {
             cluster.is_dynamic = cluster.features.get("kraft.version").is_some_and(|it| 0 < *it);
         }
         // Only a dynamic quorum has controllers that are no voters.
-        let servers = match is_leaderless || cluster.is_dynamic {
-            true => survey.read_roles().await,
-            false => BTreeSet::new(),
+        let servers = if is_leaderless || cluster.is_dynamic {
+            survey.read_roles().await
+        } else {
+            BTreeSet::new()
         };
         let mut nodes = survey.cluster.nodes.values();
         let has_gaps = nodes.any(|it| !it.is_broker && it.controller_address.is_none());
@@ -331,7 +332,8 @@ impl Survey {
     fn note_voter(&mut self, id: i32) -> &mut Node {
         self.cluster.are_voters_unknown = false;
         let node = self.cluster.node(id);
-        (node.is_voter, node.is_controller) = (true, true);
+        node.is_voter = true;
+        node.is_controller = true;
         node
     }
 
@@ -386,7 +388,8 @@ impl Survey {
             let mut nodes = self.cluster.nodes.values();
             if nodes.all(|it| it.controller_address != address) {
                 let node = self.cluster.node(id);
-                (node.is_controller, node.controller_address) = (true, address);
+                node.is_controller = true;
+                node.controller_address = address;
                 node.software = Some(Software::of(peer.versions()));
             }
         }
@@ -414,7 +417,8 @@ impl Survey {
     async fn read_broker_settings(&mut self, id: i32) -> Result<(), Error> {
         let entries = self.describe_broker(id).await?;
         for it in entries.iter().flat_map(|entry| &entry.synonyms) {
-            let (key, value) = (it.name.to_string(), it.value.as_ref().map(|it| it.to_string()));
+            let key = it.name.to_string();
+            let value = it.value.as_ref().map(|it| it.to_string());
             match (it.source, value) {
                 (OF_BROKER, value) => _ = self.cluster.node(id).dynamic.insert(key, value),
                 (OF_ALL_BROKERS, value) => _ = self.cluster.broker_defaults.insert(key, value),
@@ -518,8 +522,9 @@ fn value<'a>(entries: &'a [DescribeConfigsResourceResult], key: &str) -> &'a str
 }
 
 fn address(host: &str, port: i32) -> String {
-    match host.contains(':') && !host.starts_with('[') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if host.contains(':') && !host.starts_with('[') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }

@@ -48,10 +48,7 @@ pub(super) fn report(findings: &[Finding]) -> Vec<String> {
     let mut lines = Vec::new();
     for ((kind, fact, remedy), (_, ids)) in &merged {
         let label = format!("{kind:?}").to_uppercase();
-        let scope = match ids.is_empty() {
-            true => "cluster".to_owned(),
-            false => nodes(ids),
-        };
+        let scope = if ids.is_empty() { "cluster".to_owned() } else { nodes(ids) };
         lines.push(format!("{label:<10} {scope}: {fact}"));
         lines.extend((!remedy.is_empty()).then(|| format!("{:<10} {remedy}", "")));
         lines.push(String::new());

@@ -66,8 +66,9 @@ pub(super) fn of_unknown_controllers(cluster: &Cluster) -> Vec<Finding> {
 /// The program that leads must run a majority of the voters. Otherwise the quorum is changing hands, or is stuck.
 fn of_majority(cluster: &Cluster) -> Option<Finding> {
     let count = |has: fn(&Node) -> bool| cluster.voters().filter(|(_, it)| has(it)).count();
-    let (all, kafka, sordini) =
-        (count(|_| true), count(Node::runs_kafka), count(Node::runs_sordini));
+    let all = count(|_| true);
+    let kafka = count(Node::runs_kafka);
+    let sordini = count(Node::runs_sordini);
     let is_changing_hands = match cluster.active_controller() {
         Some(active) if active.runs_kafka() => all < 2 * sordini,
         Some(active) if active.runs_sordini() => {

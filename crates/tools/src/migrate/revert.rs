@@ -31,7 +31,8 @@ use crate::{Failure, console::Console, refuse};
 
 pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Result<(), Failure> {
     let config = crate::storage::load(Some(file.to_owned()))?;
-    let (id, disk) = (config.node_id, disk::real());
+    let id = config.node_id;
+    let disk = disk::real();
     let mut dirs: Vec<&PathBuf> = config.log_dirs.iter().collect();
     dirs.extend(Some(&config.metadata_log_dir).filter(|it| !config.log_dirs.contains(it)));
     if let Some(dir) = dirs.iter().find(|it| directory::is_in_use(&*disk, it)) {
@@ -148,7 +149,8 @@ fn of_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
         && dir != home
         && matches!(opening(&*disk::real(), dir), Ok(Opening::Ours | Opening::Kafkas))
     {
-        let (log, dir) = (dir.join(LOG_NAME), dir.display());
+        let log = dir.join(LOG_NAME);
+        let dir = dir.display();
         obstacles
             .push(format!("The metadata is in {}. Set metadata.log.dir={dir}.", log.display()));
     }

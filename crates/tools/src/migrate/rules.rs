@@ -50,7 +50,8 @@ pub(super) fn findings(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
 }
 
 fn of_versions(cluster: &Cluster) -> Vec<Finding> {
-    let (oldest, newest) = (releases::OLDEST, releases::NEWEST);
+    let oldest = releases::OLDEST;
+    let newest = releases::NEWEST;
     let mut found = Vec::new();
     if !cluster.features.contains_key(METADATA_VERSION) {
         let fact = "The cluster has no metadata.version, so it does not run on KRaft.";
@@ -100,13 +101,14 @@ fn of_voter_count(cluster: &Cluster) -> Option<Finding> {
     let fact = format!(
         "The cluster has {count} voters. When half of them are swapped, neither program has a majority."
     );
-    Some(match cluster.voters().any(|(_, node)| node.is_broker) {
-        true => Obstacle.of(
+    Some(if cluster.voters().any(|(_, node)| node.is_broker) {
+        Obstacle.of(
             None,
             format!("{fact} The next broker then stops with no controller to move its leaders."),
             "Add or remove a voter first. A static quorum cannot: plan for an outage during these two swaps.",
-        ),
-        false => Note.of(None, fact, "Swap the next controller at once, and stop no broker meanwhile."),
+        )
+    } else {
+        Note.of(None, fact, "Swap the next controller at once, and stop no broker meanwhile.")
     })
 }
 
@@ -181,8 +183,8 @@ fn of_quorum(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
             "Add it to the quorum with add-controller, or stop it until the move is complete.",
         ));
     }
-    let (named, servers) =
-        (file.value("controller.quorum.voters"), file.value("controller.quorum.bootstrap.servers"));
+    let named = file.value("controller.quorum.voters");
+    let servers = file.value("controller.quorum.bootstrap.servers");
     let voters: BTreeSet<i32> = cluster.voters().map(|(id, _)| id).collect();
     let ids = words(named).filter_map(|it| it.split_once('@')?.0.parse().ok());
     let ids: BTreeSet<i32> = ids.collect();
@@ -218,10 +220,7 @@ fn of_running_node(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
     };
     let keys = node.started_with.iter().filter(differs);
     let keys: Vec<&str> = keys.map(|(key, _)| key.as_str()).collect();
-    let kind = match keys.iter().any(|key| ESSENTIAL.contains(key)) {
-        true => Obstacle,
-        false => Note,
-    };
+    let kind = if keys.iter().any(|key| ESSENTIAL.contains(key)) { Obstacle } else { Note };
     (!keys.is_empty()).then(|| {
         kind.of(
             file.id,
@@ -327,8 +326,8 @@ mod tests {
             set(&mut file, "controller.quorum.voters", "1@a:1, 2@b:1, 3@c:1");
             file
         };
-        let (mut cluster, mut files) =
-            (Cluster::sample("kbc kbc kbc"), vec![file(1), file(2), file(3)]);
+        let mut cluster = Cluster::sample("kbc kbc kbc");
+        let mut files = vec![file(1), file(2), file(3)];
         change(&mut cluster, &mut files);
         let mut found = findings(&cluster, &files);
         found.retain(|it| !it.fact.contains("JMX"));

@@ -130,7 +130,8 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
 
     let mut found = Vec::new();
     // Most values are valid or not whatever the file says, so a single node stands in for a file that is missing or refused.
-    let (config, single) = (file.and_then(|it| it.config.as_ref()), Config::single_node(&[]).ok());
+    let config = file.and_then(|it| it.config.as_ref());
+    let single = Config::single_node(&[]).ok();
     let ignored = config.or(single.as_ref()).map(|it| it.following(&all, &own).1);
     let can_judge_listeners = config.is_some() && hidden.is_empty();
     for it in ignored.unwrap_or_default() {
@@ -178,7 +179,8 @@ fn revealed(dynamic: &Dynamic, broker: &str, files: &[NodeFile]) -> (Values, Vec
     let controllers = files.iter().filter(|it| it.value("process.roles").contains("controller"));
     let mut logs = controllers.flat_map(NodeFile::contents);
     let stored = logs.find_map(|it| it.metadata.as_ref()?.broker_settings.get(broker));
-    let (mut values, mut hidden) = (Values::new(), Vec::new());
+    let mut values = Values::new();
+    let mut hidden = Vec::new();
     for (key, shown) in dynamic {
         let stored = stored.and_then(|it| it.get(key));
         // Otherwise the broker's value is the newer one: the log of a waiting controller stands still.

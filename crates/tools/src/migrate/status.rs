@@ -222,7 +222,8 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
     #[test]
     fn no_node_is_called_an_observer_that_may_be_a_voter() {
         let mut cluster = Cluster::sample("kbc kb kb sb ?c");
-        (cluster.leader, cluster.are_voters_unknown) = (None, true);
+        cluster.leader = None;
+        cluster.are_voters_unknown = true;
         cluster.nodes.values_mut().for_each(|it| it.is_voter = false);
         cluster.node(3).is_only_broker = true;
         let parts = cluster.nodes.iter().map(|(id, it)| row(&cluster, *id, it).remove(4));

@@ -111,9 +111,10 @@ impl Format {
         {
             headers = self.headers(text, line, number)?;
         }
-        let key = match self.parse_key {
-            false => None,
-            true => self.take(&mut rest, &self.key_separator, "key separator", line, number)?,
+        let key = if self.parse_key {
+            self.take(&mut rest, &self.key_separator, "key separator", line, number)?
+        } else {
+            None
         };
         let bytes = |part: &[u8]| (!self.is_null(part)).then(|| Bytes::copy_from_slice(part));
         Ok(Record { key: key.and_then(bytes), value: bytes(rest), headers })

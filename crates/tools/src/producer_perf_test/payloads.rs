@@ -32,7 +32,8 @@ impl Payloads {
     /// The parts of `text` between delimiters, as Java's `Scanner` finds them: a delimiter at either end makes no empty part.
     /// `None` if there is no part.
     pub(super) fn parts(text: String, delimiter: &Regex) -> Option<Self> {
-        let (mut parts, mut start) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut start = 0;
         for found in delimiter.find_iter(&text) {
             if 0 < found.start() {
                 parts.push(start..found.start());

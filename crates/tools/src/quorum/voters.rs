@@ -79,7 +79,8 @@ pub(super) async fn remove(
     removal: &Removal,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (id, text) = (removal.controller_id, &removal.controller_directory_id);
+    let id = removal.controller_id;
+    let text = &removal.controller_directory_id;
     if id < 0 {
         return Err(Failure::Refused(format!("Invalid negative --controller-id: {id}")));
     }
@@ -152,7 +153,8 @@ fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
 
 /// The cluster id and the directory id in `meta.properties` of the controller's metadata directory.
 fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
-    let (disk, path) = (disk::real(), &config.metadata_log_dir);
+    let disk = disk::real();
+    let path = &config.metadata_log_dir;
     let failed = |err: storage::error::Error| Failure::Refused(err.to_string());
     let cluster_id = directory::cluster_id(&*disk, path).map_err(failed)?;
     let id = directory::id(&*disk, path).map_err(failed)?;

@@ -90,7 +90,8 @@ async fn describe(
     topics: &BTreeSet<String>,
     client: &mut Client,
 ) -> Result<(Assignment, Vec<String>), Failure> {
-    let (mut assignment, mut missing) = (Assignment::new(), Vec::new());
+    let mut assignment = Assignment::new();
+    let mut missing = Vec::new();
     if topics.is_empty() {
         return Ok((assignment, missing));
     }

@@ -81,12 +81,13 @@ impl Plan {
                 twice.insert(format!("{topic}-{index}"));
             }
         }
-        match twice.is_empty() {
-            true => Ok(targets),
-            false => Err(format!(
+        if twice.is_empty() {
+            Ok(targets)
+        } else {
+            Err(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
                 twice.into_iter().collect::<Vec<_>>().join(",")
-            )),
+            ))
         }
     }
 
@@ -255,7 +256,8 @@ fn number(value: &Value) -> Result<i32, String> {
 }
 
 fn duplicates(items: impl Iterator<Item = String>) -> Vec<String> {
-    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut twice = BTreeSet::new();
     for item in items {
         if !seen.insert(item.clone()) {
             twice.insert(item);

@@ -58,7 +58,8 @@ impl Cluster {
         }
         let overrides = Overrides::read(options)?;
         let password = uuid::Uuid::new_v4().to_string();
-        let (mut nodes, mut port) = (Vec::new(), options.port);
+        let mut nodes = Vec::new();
+        let mut port = options.port;
         for id in 1..=options.nodes {
             let mut node = Node::new(id, dir_of(id), port.take().unwrap_or(0))?;
             node.registry = options.schema_registry.then(|| Port::reserve(0)).transpose()?;

@@ -112,14 +112,17 @@ impl Node {
     }
 
     pub(super) fn start(&mut self) -> Result<(), Failure> {
-        let (id, dir) = (self.id, self.dir.display());
+        let id = self.id;
+        let dir = self.dir.display();
         if self.process.is_some() {
             return refuse(format!("node {id} is already started"));
         }
         let pid = self
             .spawn()
             .or_else(|err| refuse(format!("cannot start node {id} in {dir}: {err}")))?;
-        (self.process, self.state, self.is_exit_expected) = (Some(pid), State::Running, false);
+        self.process = Some(pid);
+        self.state = State::Running;
+        self.is_exit_expected = false;
         Ok(())
     }
 
@@ -169,7 +172,8 @@ impl Node {
     }
 
     fn note_exit(&mut self, how: &str) -> Result<(), Failure> {
-        (self.process, self.state) = (None, State::Down);
+        self.process = None;
+        self.state = State::Down;
         if self.is_exit_expected {
             return Ok(());
         }
@@ -203,7 +207,8 @@ impl Node {
 
     /// `start` gives the position for the log's size.
     fn read_log(&self, start: impl FnOnce(u64) -> u64) -> io::Result<String> {
-        let (mut log, mut tail) = (File::open(self.dir.join(LOG_FILE))?, Vec::new());
+        let mut log = File::open(self.dir.join(LOG_FILE))?;
+        let mut tail = Vec::new();
         log.seek(SeekFrom::Start(start(log.metadata()?.len())))?;
         log.read_to_end(&mut tail)?;
         Ok(String::from_utf8_lossy(&tail).trim_end().to_owned())

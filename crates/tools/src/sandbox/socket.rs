@@ -70,7 +70,8 @@ pub(super) async fn call(line: &str, console: &mut Console) -> Result<(), Failur
         ));
     };
     let exchange = async {
-        let (mut stream, mut response) = (UnixStream::connect(&path).await?, Vec::new());
+        let mut stream = UnixStream::connect(&path).await?;
+        let mut response = Vec::new();
         stream.write_all(line.replace('\n', " ").as_bytes()).await?;
         stream.write_all(b"\n").await?;
         BufReader::new(stream).read_until(b'\n', &mut response).await?;

@@ -43,10 +43,7 @@ pub(super) async fn run(
     );
     let printed = findings.iter().chain([&summary]).try_for_each(|it| console.line(it));
     // A closed output must not turn the verdict into success.
-    match findings.is_empty() {
-        true => printed,
-        false => Err(Failure::Said(BAD_SCHEMA)),
-    }
+    if findings.is_empty() { printed } else { Err(Failure::Said(BAD_SCHEMA)) }
 }
 
 /// The settings with which the registry refuses changes.
@@ -93,7 +90,8 @@ async fn replay(
         }
         for chunk in consumer.poll().await? {
             for record in records_of(&chunk)? {
-                let (key, value) = (record.key.as_deref(), record.value.as_deref());
+                let key = record.key.as_deref();
+                let value = record.value.as_deref();
                 if let Replayed::Skipped(reason) =
                     state.replay(record.offset, record.timestamp, key, value)
                 {

@@ -9,9 +9,10 @@ use crate::Failure;
 
 /// The text of a file, or of standard input for `-`. Its lines end with LF, which alone ends a comment of Protobuf.
 pub(super) fn read(path: &Path) -> Result<String, Failure> {
-    let (text, name) = match path == Path::new("-") {
-        true => (text_file::read_from(io::stdin()), "standard input".into()),
-        false => (text_file::read(path), path.to_string_lossy()),
+    let (text, name) = if path == Path::new("-") {
+        (text_file::read_from(io::stdin()), "standard input".into())
+    } else {
+        (text_file::read(path), path.to_string_lossy())
     };
     let text = text.map_err(|err| Failure::Refused(format!("cannot read {name}: {err}")))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))

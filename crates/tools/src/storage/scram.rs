@@ -36,7 +36,8 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
         Some(text) => {
             text.parse().ok().filter(|iterations| ITERATIONS.contains(iterations)).ok_or_else(
                 || {
-                    let (min, max) = (ITERATIONS.start(), ITERATIONS.end());
+                    let min = ITERATIONS.start();
+                    let max = ITERATIONS.end();
                     format!("iterations of --add-scram are a number of {min} to {max}")
                 },
             )?

@@ -154,10 +154,7 @@ fn shown(assignment: &Assignment) -> String {
         let task =
             |ids: &TaskIds| format!("{}:[{}]; ", ids.subtopology_id, joined(&ids.partitions, ","));
         let tasks: String = tasks.iter().map(task).collect();
-        match tasks.is_empty() {
-            true => tasks,
-            false => format!("{role}: {tasks}"),
-        }
+        if tasks.is_empty() { tasks } else { format!("{role}: {tasks}") }
     };
     tasks("ACTIVE", &assignment.active_tasks)
         + &tasks("STANDBY", &assignment.standby_tasks)

@@ -47,7 +47,8 @@ pub(super) async fn delete_all(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let (mut done, mut failures) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failures = Vec::new();
     for (id, topics) in groups.into_iter().filter(|(_, topics)| !topics.is_empty()) {
         match topics::delete_named(&topics, client).await {
             Ok(()) => done.push(format!("'{id}'")),

@@ -81,9 +81,10 @@ pub(super) async fn run(
         }
         if options.execute {
             reset::commit(&id, &offsets, client).await?;
-            let own = match options.delete_all_internal_topics {
-                true => internal::of(&id, client, console).await?,
-                false => options.delete_internal_topic.clone(),
+            let own = if options.delete_all_internal_topics {
+                internal::of(&id, client, console).await?
+            } else {
+                options.delete_internal_topic.clone()
             };
             if let Err(err) = topics::delete_named(&own, client).await {
                 let why = err.with_exception();

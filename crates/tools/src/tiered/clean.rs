@@ -70,7 +70,8 @@ struct Evidence {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let (topic, named) = (options.topic.as_deref(), &options.named);
+    let topic = options.topic.as_deref();
+    let named = &options.named;
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(None, topic).await?;
     let histories = Histories::find(&mut session, &listed).await?;
@@ -79,7 +80,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let evidence = evidence(&mut session, &candidates, histories).await?;
 
     let judge = Judge::new(&session.cluster.survey, &evidence, named);
-    let (mut doomed, mut kept) = (Vec::new(), BTreeSet::new());
+    let mut doomed = Vec::new();
+    let mut kept = BTreeSet::new();
     for candidate in &candidates {
         match judge.verdict(candidate) {
             Verdict::Delete(why) => {
@@ -120,12 +122,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         session.cluster.refresh(topic_names(&listed), &mut session.progress).await?;
         let names: BTreeSet<String> = round.iter().map(|it| it.topic().to_owned()).collect();
         session.cluster.confirm(&names).await?;
-        let (judge, mut round) =
-            (Judge::new(&session.cluster.survey, &evidence, named), round.to_vec());
+        let judge = Judge::new(&session.cluster.survey, &evidence, named);
+        let mut round = round.to_vec();
         round.retain(|it| matches!(judge.verdict(it), Verdict::Delete(_)));
-        let action = match doomed.len() <= ROUND_SIZE {
-            true => "Deleting".to_owned(),
-            false => format!("Deleting, after {deleted_count} of {}", doomed.len()),
+        let action = if doomed.len() <= ROUND_SIZE {
+            "Deleting".to_owned()
+        } else {
+            format!("Deleting, after {deleted_count} of {}", doomed.len())
         };
         delete(&mut session, &round, &action).await?;
         deleted_count += round.len();

@@ -96,7 +96,8 @@ impl Cluster {
         self.read_metadata(progress).await?;
         let starts = self.offsets(&topics, EARLIEST).await?;
         let bounds = starts.into_iter().filter_map(|(id, start)| {
-            let (local_start, end) = (*local_starts.get(&id)?, *ends.get(&id)?);
+            let local_start = *local_starts.get(&id)?;
+            let end = *ends.get(&id)?;
             Some((id, Bounds { start, local_start, end }))
         });
         self.survey.bounds = bounds.collect();
@@ -234,7 +235,8 @@ impl Cluster {
         for (index, segments) in by_partition {
             let mut segments = segments.into_iter();
             loop {
-                let (mut builder, mut count) = (Builder::new(), 0);
+                let mut builder = Builder::new();
+                let mut count = 0;
                 while builder.size() < BATCH_SIZE
                     && let Some(segment) = segments.next()
                 {
@@ -266,7 +268,8 @@ impl Cluster {
             let failed = |err: Error| metadata_failure("read", *index, &err);
             let [start, end] =
                 [start, end].map(|it| it.clone().map(|it| it.offset).map_err(Error::Refused));
-            let (start, end) = (start.map_err(failed)?, end.map_err(failed)?);
+            let start = start.map_err(failed)?;
+            let end = end.map_err(failed)?;
             let mut offset = self.positions.get(index).copied().unwrap_or(start);
             if end < offset {
                 return Err(changed());
@@ -304,10 +307,7 @@ impl Cluster {
                 "The cluster has no topic {TOPIC}. Brokers create it soon after they start with {ENABLE}=true."
             ))
         })?;
-        match *self.metadata_topic.get_or_insert(topic) == topic {
-            true => Ok(topic),
-            false => Err(changed()),
-        }
+        if *self.metadata_topic.get_or_insert(topic) == topic { Ok(topic) } else { Err(changed()) }
     }
 
     /// Those of the topics that exist, according to one broker or to any.
@@ -411,8 +411,8 @@ async fn topics(
             values.any(|it| it.trim().eq_ignore_ascii_case(value))
         };
         if let Some(topic) = topics.get_mut(&*result.resource_name) {
-            (topic.is_tiered, topic.is_being_restored) =
-                (has(TIERED), has(TIERED) && has(NO_WRITES));
+            topic.is_tiered = has(TIERED);
+            topic.is_being_restored = has(TIERED) && has(NO_WRITES);
         }
     }
     Ok(topics)
@@ -446,13 +446,14 @@ async fn fetch(
     let batches = Batch::whole(data.records.unwrap_or_default());
     let batches =
         batches.map_err(|err| Refusal::new(ErrorCode::CorruptMessage, err.to_string()))?;
-    match batches.last().is_some_and(|it| offset <= it.header().last_offset()) {
-        true => Ok(batches),
-        false => Err(Refusal::new(
+    if batches.last().is_some_and(|it| offset <= it.header().last_offset()) {
+        Ok(batches)
+    } else {
+        Err(Refusal::new(
             ErrorCode::OffsetNotAvailable,
             format!("The leader returns no record at offset {offset}."),
         )
-        .into()),
+        .into())
     }
 }
 

@@ -152,7 +152,8 @@ async fn others(session: &mut Session<'_>, all: &[History]) -> Result<Vec<Other>
 }
 
 pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<Fit, Failure> {
-    let (survey, offset) = (&session.cluster.survey, segment.end_offset);
+    let survey = &session.cluster.survey;
+    let offset = segment.end_offset;
     // An empty log goes on after any history that gets metadata.
     let Some(bounds) =
         survey.bounds.get(&segment.partition).filter(|it| 0 < it.end && it.start <= offset)
@@ -169,7 +170,8 @@ pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<
         Ok(own) => own,
         // Without the log's batch, the objects of another history would pass for its own.
         Err(err) if is_local && !is_recorded => {
-            let (name, index) = (&segment.topic, segment.partition.index);
+            let name = &segment.topic;
+            let index = segment.partition.index;
             return Err(Failure::Refused(format!(
                 "Cannot read {name}-{index} at offset {offset}, to compare it with the bucket: {err}"
             )));
@@ -204,10 +206,7 @@ impl Other {
 impl fmt::Display for Other {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = &self.segments[0];
-        let why = match self.is_before_start {
-            true => "begins after",
-            false => "does not have",
-        };
+        let why = if self.is_before_start { "begins after" } else { "does not have" };
         write!(
             f,
             "{}-{}: the log {why} the records of the history {}: {}",
@@ -224,8 +223,8 @@ impl fmt::Display for Extent<'_> {
         let start = self.0.first().map_or(0, |it| it.start_offset);
         let end = self.0.iter().map(Segment::next_offset).max().unwrap_or(0);
         let uploaded_at = self.0.iter().map(|it| it.event_timestamp_ms).max();
-        let (records, segments) =
-            (counted(record_count(self.0), "record"), counted(self.0.len(), "segment"));
+        let records = counted(record_count(self.0), "record");
+        let segments = counted(self.0.len(), "segment");
         write!(
             f,
             "{}, {records} in {segments}, uploaded until {}",

@@ -45,10 +45,7 @@ impl<'a> Progress<'a> {
     /// Prints that `done` of `total` segments are done. The last step is always printed.
     pub(super) fn step(&mut self, action: &str, done: usize, total: usize) {
         let text = || format!("{action}: {done} of {}", counted(total, "segment"));
-        match done == total {
-            true => self.tell_now(&text()),
-            false => self.tell(text),
-        }
+        if done == total { self.tell_now(&text()) } else { self.tell(text) }
     }
 
     /// See [`Bucket::inventory`].

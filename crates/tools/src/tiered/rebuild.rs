@@ -108,7 +108,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 /// The listed segments of the cluster's topics that no record mentions, and a line for each partition that cannot get its own.
 fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Listed>, Vec<String>) {
-    let (mut lost, mut problems) = (Vec::new(), Vec::new());
+    let mut lost = Vec::new();
+    let mut problems = Vec::new();
     for it in listed {
         let Some(topic) = survey.topic(it.topic(), it.partition()) else {
             continue;
@@ -154,8 +155,8 @@ fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segme
 }
 
 fn is_wanted(survey: &Survey, segment: &Segment) -> bool {
-    let (known, bounds) =
-        (survey.catalog.segment(segment.id), survey.bounds.get(&segment.partition));
+    let known = survey.catalog.segment(segment.id);
+    let bounds = survey.bounds.get(&segment.partition);
     survey.is_tiered(segment)
         && known.is_none_or(|it| it.state == State::CopyStarted)
         && !survey.catalog.is_deleted(segment.id)
@@ -167,8 +168,9 @@ fn summary(segments: &[Segment]) -> Vec<String> {
     let line = |all: &[Segment]| {
         let start = all.iter().map(|it| it.start_offset).min().unwrap_or(0);
         let end = all.iter().map(Segment::next_offset).max().unwrap_or(0);
-        let (name, index, count) =
-            (&all[0].topic, all[0].partition.index, counted(all.len(), "segment"));
+        let name = &all[0].topic;
+        let index = all[0].partition.index;
+        let count = counted(all.len(), "segment");
         match all.iter().filter(|it| it.state == State::CopyStarted).count() {
             0 => format!("{name}-{index}: {count}, {}", offsets(&(start..end))),
             unfinished => format!(

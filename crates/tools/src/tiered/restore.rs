@@ -240,9 +240,10 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
             && let Some(bounds) =
                 topic.partitions().map(|id| survey.bounds.get(&id)).collect::<Option<Vec<_>>>()
         {
-            return match topic.is_being_restored && bounds.iter().all(|it| it.end == 0) {
-                true => Ok(topic),
-                false => Err(exists(name)),
+            return if topic.is_being_restored && bounds.iter().all(|it| it.end == 0) {
+                Ok(topic)
+            } else {
+                Err(exists(name))
             };
         }
         if deadline < Instant::now() {
@@ -382,10 +383,9 @@ async fn record(
         let end = ends.entry(segment.partition).or_insert(0);
         *end = segment.next_offset().max(*end);
     }
-    let (started, timeout) = (
-        Instant::now(),
-        session.config.task_interval.saturating_mul(BEGIN_ROUNDS).saturating_add(BEGIN_TIMEOUT),
-    );
+    let started = Instant::now();
+    let timeout =
+        session.config.task_interval.saturating_mul(BEGIN_ROUNDS).saturating_add(BEGIN_TIMEOUT);
     loop {
         refresh(session).await?;
         let survey = &session.cluster.survey;

@@ -57,7 +57,8 @@ pub(super) async fn undelete(
         abort: options.abort_producers.clone(),
     };
     let done = client.undelete_topic(name, topic_id, decisions).await?;
-    let (partitions, records) = (done.partition_count, done.record_count);
+    let partitions = done.partition_count;
+    let records = done.record_count;
     console.line(&format!(
         "Undeleted topic {name} with {partitions} partition(s) and {records} record(s)."
     ))?;

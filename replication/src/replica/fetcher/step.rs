@@ -48,7 +48,8 @@ impl Fetcher {
         let Ok(Answer::Records(batches, leader)) = answer else {
             return matches!(answer, Err(FetchError::OutOfRange));
         };
-        let (log, now) = (partition.log(), (self.shared.settings.now)());
+        let log = partition.log();
+        let now = (self.shared.settings.now)();
         log.config().compact && first_gap(asked.position.offset, batches).is_some()
             || log.is_new_backlog(batches, leader.high_watermark, now)
     }
@@ -115,9 +116,10 @@ impl Fetcher {
         }
         // A backlog is written as fast as the disk takes it, so the kernel lets these writes wait.
         let is_slow = answer.is_slow() || (has_records && self.lane == Lane::Backlog);
-        match is_slow {
-            true => blocking(partition, move |it| answer.apply(it, &asked, now)).await,
-            false => answer.apply(partition, &asked, now),
+        if is_slow {
+            blocking(partition, move |it| answer.apply(it, &asked, now)).await
+        } else {
+            answer.apply(partition, &asked, now)
         }
     }
 
@@ -137,7 +139,8 @@ impl Fetcher {
         }
         let field = self.request_field(peer, partition, asked, tag::PURGES);
         let purge = field.await?.and_then(|it| LeaderPurge::decode(&it));
-        let (purges, batches) = (purge.map(|it| it.purges), batches.to_vec());
+        let purges = purge.map(|it| it.purges);
+        let batches = batches.to_vec();
         let is_copied = purge.is_some_and(|it| partition.is_copied_after(it));
         let note = move |log: &Log| {
             if let Some((purges, gap)) = purges.zip(gap)
@@ -175,7 +178,8 @@ impl Fetcher {
         if version.ok() != Some(OFFSET_FOR_LEADER_EPOCH) {
             return Ok(None);
         }
-        let (name, settings) = (partition.name(), &self.shared.settings);
+        let name = partition.name();
+        let settings = &self.shared.settings;
         let asked = OffsetForLeaderPartition::default()
             .with_partition(name.index)
             .with_current_leader_epoch(wanted.leader_epoch)

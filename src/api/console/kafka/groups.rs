@@ -139,8 +139,9 @@ impl Kafka {
             };
             // Brokers before 3.8 tell no type, and have only one.
             let kind = named(&KINDS, &it.group_type).unwrap_or(KINDS[0]);
-            let (state, members, commits) =
-                (named(&STATES, &it.group_state)?, Vec::new(), Vec::new());
+            let state = named(&STATES, &it.group_state)?;
+            let members = Vec::new();
+            let commits = Vec::new();
             KINDS[..2]
                 .contains(&kind)
                 .then(|| (it.group_id.clone(), Detail { kind, state, members, commits }))

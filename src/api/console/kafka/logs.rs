@@ -118,14 +118,16 @@ pub(in crate::api::console) async fn inspect(
     let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
     let logs = positions.map(|at| {
         let key = (at.topic.clone(), at.partition);
-        let (start_offset, high_watermark) = (*starts.get(&key)?, *ends.get(&key)?);
+        let start_offset = *starts.get(&key)?;
+        let high_watermark = *ends.get(&key)?;
         Some(groups::Log {
             start_offset,
             last_stable_offset: *stable.get(&key)?,
             high_watermark,
-            next: match at.offset.max(start_offset) < high_watermark {
-                true => Next::Unknown,
-                false => Next::Nothing,
+            next: if at.offset.max(start_offset) < high_watermark {
+                Next::Unknown
+            } else {
+                Next::Nothing
             },
             ..groups::Log::default()
         })
@@ -227,7 +229,8 @@ impl Read {
 
     /// Sets the outcome of the hits of transactions. Kafka does not tell it beyond the last stable offset, so those count as open.
     pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [Hit]) {
-        let (mut markers, mut rest) = (BTreeSet::new(), &self.bytes[..]);
+        let mut markers = BTreeSet::new();
+        let mut rest = &self.bytes[..];
         while let Ok(header) = Header::parse(rest) {
             markers.extend(header.is_control().then_some((header.producer_id, header.base_offset)));
             rest = rest.get(header.size..).unwrap_or_default();

@@ -61,7 +61,8 @@ impl Changes {
             if old.leader != new.leader && [node_id, NO_LEADER].contains(&new.leader) {
                 add_to(self.leaders.entry((old.leader, new.leader)).or_default());
             }
-            let (removed, added) = (without(&old.isr, &new.isr), without(&new.isr, &old.isr));
+            let removed = without(&old.isr, &new.isr);
+            let added = without(&new.isr, &old.isr);
             if new.leader == node_id && !(removed.is_empty() && added.is_empty()) {
                 add_to(self.isrs.entry((removed, added)).or_default());
             }

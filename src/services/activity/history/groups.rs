@@ -157,8 +157,10 @@ impl Progress {
             // Half of the value is still below a regular pause, which then restores it.
             self.usual_pause = (self.usual_pause.0 / 2, now);
         }
-        let (mut totals, mut is_complete) = (Totals::default(), true);
-        let (mut lagging, is_stable) = (Vec::new(), group.state == "Stable");
+        let mut totals = Totals::default();
+        let mut is_complete = true;
+        let mut lagging = Vec::new();
+        let is_stable = group.state == "Stable";
         for topic in &group.topics {
             for &(index, offset) in topic.offsets.iter().filter(|(_, offset)| 0 <= *offset) {
                 let Some(log) = extent_of(&topic.name, index) else {
@@ -182,14 +184,17 @@ impl Progress {
             }
         }
         lagging.shrink_to_fit();
-        (self.topic_count, self.is_stable) = (group.topics.len(), is_stable);
+        self.topic_count = group.topics.len();
+        self.is_stable = is_stable;
         let topics = &group.topics;
         self.skips.retain(|(name, _), _| topics.binary_search_by(|it| it.name.cmp(name)).is_ok());
         let totals = is_complete.then_some(totals);
         // Nobody has consumed the records of a skip.
         let has_skipped = self.skips.values().any(|it| it.time_ms == now);
         let consumed = self.count(totals.filter(|_| !has_skipped), now);
-        (self.lagging, self.totals, self.sampled_ms) = (lagging, totals, now);
+        self.lagging = lagging;
+        self.totals = totals;
+        self.sampled_ms = now;
 
         let lag = totals.map_or(f64::NAN, |it| (it.ends - it.offsets) as f64);
         let rates = self.rates().map_or(0.0, |it| it.produced + it.consumed);
@@ -339,7 +344,8 @@ mod tests {
 
     /// The skipped records and the consumed rate after samples of the member count, the offset and the start of a log that ends at 9,000.
     fn skipped(topic: &str, samples: &[(usize, i64, i64)]) -> (i64, f64) {
-        let (mut progress, name) = (Progress::default(), Arc::<str>::from(topic));
+        let mut progress = Progress::default();
+        let name = Arc::<str>::from(topic);
         for (step, &(member_count, offset, start)) in (1..).zip(samples) {
             let group = GroupView {
                 id: "g".into(),
@@ -383,7 +389,8 @@ mod tests {
     fn a_reset_backwards_does_not_count_in_the_rates() {
         assert_eq!(after("Stable", &[(50, 100)]).rates, None);
         let rates = after("Stable", &[(50, 100), (60, 300), (0, 300)]).rates;
-        let (produced, consumed) = (20.0, 1.0);
+        let produced = 20.0;
+        let consumed = 1.0;
         assert_eq!(rates, Some(Rates { produced, consumed }));
     }
 }

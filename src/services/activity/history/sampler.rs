@@ -50,7 +50,8 @@ impl Sampler {
         let sizes = host.topic_sizes();
         self.sample_node(host, history, now, seconds, (connection_count, sizes.values().sum()));
         self.sample_topics(host, history, now, seconds, sizes);
-        (self.at, self.is_first) = (at, false);
+        self.at = at;
+        self.is_first = false;
     }
 
     fn sample_node(
@@ -61,7 +62,8 @@ impl Sampler {
         seconds: f64,
         (connection_count, size): (usize, u64),
     ) {
-        let (totals, usage) = (host.metrics().totals(), Usage::of_process());
+        let totals = host.metrics().totals();
+        let usage = Usage::of_process();
         let rate = |of: fn(&Totals) -> u64| per_second(of(&self.totals), of(&totals), seconds);
         let cpu = self.usage.zip(usage);
         let cpu = cpu.map(|(before, after)| after.cpu_seconds - before.cpu_seconds);
@@ -78,7 +80,8 @@ impl Sampler {
             (CONNECTIONS, connection_count as f64),
             (SIZE, size as f64),
         ];
-        (self.totals, self.usage) = (totals, usage);
+        self.totals = totals;
+        self.usage = usage;
         let disks = host.partitions().directories().iter().filter_map(|it| {
             let space = it.known_space()?;
             let metric = disk_used(&it.path().to_string_lossy());
@@ -115,12 +118,10 @@ impl Sampler {
                 self.topics.insert(Arc::clone(&name), (traffic, size));
             }
             let rate = |of: fn(&Traffic) -> u64| per_second(of(&before), of(&traffic), seconds);
-            let (bytes_in, bytes_out) = (rate(|it| it.bytes_in), rate(|it| it.bytes_out));
+            let bytes_in = rate(|it| it.bytes_in);
+            let bytes_out = rate(|it| it.bytes_out);
             // A follower has no traffic, but its disk fills. The logs that exist at startup do not count as growth.
-            let growth = match self.is_first {
-                true => 0.0,
-                false => per_second(size_before, size, seconds),
-            };
+            let growth = if self.is_first { 0.0 } else { per_second(size_before, size, seconds) };
             Sample {
                 name,
                 weight: bytes_in.max(growth) + bytes_out,

@@ -46,11 +46,13 @@ impl Remote {
         host: &Arc<Host>,
         places: &[TopicIdPartition],
     ) -> Vec<Option<Range<i64>>> {
-        let (mut extents, mut remote) = (Vec::with_capacity(places.len()), Vec::new());
+        let mut extents = Vec::with_capacity(places.len());
+        let mut remote = Vec::new();
         for of_topic in places.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let topic = host.partitions().topic_by_id(of_topic[0].topic_id);
             for place in of_topic {
-                let (mut extent, mut is_led) = (None, false);
+                let mut extent = None;
+                let mut is_led = false;
                 if let Some(partition) = topic.as_ref().and_then(|it| it.get(place.index).ok()) {
                     let leadership = partition.leadership();
                     is_led = leadership.leader == host.node_id();
@@ -63,9 +65,10 @@ impl Remote {
             }
         }
         if !remote.is_empty() {
-            let timeout = match remote.iter().all(|&at| extents[at].is_some()) {
-                true => LEADER_TIMEOUT,
-                false => self.timeout,
+            let timeout = if remote.iter().all(|&at| extents[at].is_some()) {
+                LEADER_TIMEOUT
+            } else {
+                self.timeout
             };
             let (sender, response) = mpsc::channel();
             let wanted: BTreeSet<_> = remote.iter().map(|&at| places[at]).collect();

@@ -44,8 +44,9 @@ macro_rules! table {
     ($($($response:ident),+ => $fields:tt)*) => {$($(
         impl ErrorFields for $response {
             fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+                let response = self;
                 #[allow(unused_variables, reason = "the items of a list may all have names")]
-                let (response, named) = (self, Named::Nothing);
+                let named = Named::Nothing;
                 walk!(response named each $fields);
             }
         }

@@ -103,15 +103,18 @@ impl Inputs {
         code: ErrorCode,
         config: &Config,
     ) -> Vec<(String, String)> {
-        let (groups, timeout_ms) = (&config.groups, self.timeout_ms.to_string());
+        let groups = &config.groups;
+        let timeout_ms = self.timeout_ms.to_string();
         let assignors = self.assignors.iter().map(|it| cut(it, VALUE_MAX));
         let assignors = Vec::from_iter(assignors).join(",");
         let settings = match code {
             ErrorCode::InvalidSessionTimeout => {
-                let (min, max) = (groups.min_session_timeout_ms, groups.max_session_timeout_ms);
-                let limit = match self.timeout_ms < min {
-                    true => ("group.min.session.timeout.ms", min.to_string()),
-                    false => ("group.max.session.timeout.ms", max.to_string()),
+                let min = groups.min_session_timeout_ms;
+                let max = groups.max_session_timeout_ms;
+                let limit = if self.timeout_ms < min {
+                    ("group.min.session.timeout.ms", min.to_string())
+                } else {
+                    ("group.max.session.timeout.ms", max.to_string())
                 };
                 vec![("session.timeout.ms", timeout_ms), limit]
             }

@@ -48,7 +48,8 @@ impl<M: Machine> Runtime<M> {
             let mut backoff = LOAD_BACKOFF;
             loop {
                 let opened = {
-                    let (runtime, shard) = (Arc::clone(&runtime), Arc::clone(&shard));
+                    let runtime = Arc::clone(&runtime);
+                    let shard = Arc::clone(&shard);
                     task::spawn_blocking(move || runtime.open(&shard)).await
                 };
                 let partition = shard.partition.name();

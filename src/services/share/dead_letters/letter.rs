@@ -67,13 +67,12 @@ impl Letters<'_> {
             let part = |part: fn(&Record) -> &Option<bytes::Bytes>| {
                 original.and_then(|record| part(record).as_deref())
             };
-            let (key, value) = (part(|record| &record.key), part(|record| &record.value));
+            let key = part(|record| &record.key);
+            let value = part(|record| &record.value);
             let copied = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
             let fits = empty_size + size + copied <= max_bytes;
-            let (key, value, size) = match fits {
-                true => (key, value, size + copied),
-                false => (None, None, size),
-            };
+            let (key, value, size) =
+                if fits { (key, value, size + copied) } else { (None, None, size) };
             if !builder.is_empty() && max_bytes.min(BATCH_SIZE) < builder.size() + size {
                 break;
             }

@@ -95,17 +95,15 @@ pub(super) fn rejected(rules: &Rules) -> (Outcome, Option<Cause>) {
 
 /// The outcome of records that are released, or whose lock has expired.
 pub(super) fn released(delivery_count: i16, rules: &Rules) -> (Outcome, Option<Cause>) {
-    match delivery_count < rules.delivery_count_limit {
-        true => (Outcome::Available, None),
-        false => (archiving_outcome(rules), Some(Cause::DeliveredTooOften)),
+    if delivery_count < rules.delivery_count_limit {
+        (Outcome::Available, None)
+    } else {
+        (archiving_outcome(rules), Some(Cause::DeliveredTooOften))
     }
 }
 
 fn archiving_outcome(rules: &Rules) -> Outcome {
-    match rules.has_dead_letters {
-        true => Outcome::Archiving,
-        false => Outcome::Archived,
-    }
+    if rules.has_dead_letters { Outcome::Archiving } else { Outcome::Archived }
 }
 
 impl SharePartition {
@@ -128,9 +126,10 @@ impl SharePartition {
                 continue;
             }
             let range = Range::new(*first, span.last);
-            let cause = match span.delivery_count < rules.delivery_count_limit {
-                true => Cause::Rejected,
-                false => Cause::DeliveredTooOften,
+            let cause = if span.delivery_count < rules.delivery_count_limit {
+                Cause::Rejected
+            } else {
+                Cause::DeliveredTooOften
             };
             push_undeliverable(&mut letters, range, span.delivery_count, cause);
         }

@@ -94,7 +94,8 @@ fn all_acknowledgements_of_a_partition_are_refused_if_one_is() {
 #[test]
 fn a_poison_record_is_isolated_and_archived() {
     let mut partition = SharePartition::restore(0, &[]);
-    let (mut seen, mut exhausted_count) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut exhausted_count = 0;
     for _ in 0..20 {
         let Some(from) = partition.fetch_offset(&RULES).filter(|at| *at < 8) else {
             break;
@@ -103,9 +104,10 @@ fn a_poison_record_is_isolated_and_archived() {
         // Offset 1 is a poison record: a member that receives it releases all its records.
         let got = seen.last().expect("there is one");
         let met = got.starts_with("0-") && !got.starts_with("0-0") || got.starts_with("1-");
-        let write = match met {
-            true => partition.release("a", &RULES),
-            false => ack_type(&mut partition, "a", &format!("{} accept", &got[..3])).expect("held"),
+        let write = if met {
+            partition.release("a", &RULES)
+        } else {
+            ack_type(&mut partition, "a", &format!("{} accept", &got[..3])).expect("held")
         };
         let write = write.expect("something to store");
         exhausted_count += write.exhausted_count();

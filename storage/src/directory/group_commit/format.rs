@@ -55,7 +55,8 @@ impl Frame {
         room: u64,
         read: impl FnOnce(&mut [u8], u64) -> Option<()>,
     ) -> Option<()> {
-        let (before, from) = (self.0.len(), position.saturating_sub(OVERLAP));
+        let before = self.0.len();
+        let from = position.saturating_sub(OVERLAP);
         let size = u32::try_from(end - from).ok()?;
         let after = before + ENTRY_HEADER + log.len() + size as usize;
         if room < after.next_multiple_of(BLOCK) as u64 {
@@ -117,8 +118,12 @@ pub(super) fn scan<E>(
     read: impl Fn(&mut [u8], u64) -> Result<(), E>,
     mut visit: impl FnMut(&Entry<'_>) -> Result<(), E>,
 ) -> Result<bool, E> {
-    let (mut header, mut frame) = ([0; FRAME_HEADER], Vec::new());
-    let (mut at, mut salt, mut has_skipped, mut is_damaged) = (0, [0; 8], false, false);
+    let mut header = [0; FRAME_HEADER];
+    let mut frame = Vec::new();
+    let mut at = 0;
+    let mut salt = [0; 8];
+    let mut has_skipped = false;
+    let mut is_damaged = false;
     while at + FRAME_HEADER as u64 <= file_size {
         read(&mut header, at)?;
         // The first frame need not be valid: the later ones then show that it is damaged.
@@ -135,7 +140,8 @@ pub(super) fn scan<E>(
             read(&mut frame, at)?;
         }
         let Some(frame) = checked(&frame) else {
-            (at, has_skipped) = (at + BLOCK as u64, true);
+            at += BLOCK as u64;
+            has_skipped = true;
             continue;
         };
         is_damaged |= has_skipped;
@@ -149,7 +155,8 @@ pub(super) fn scan<E>(
 /// The frame at the start of `bytes`, if it is whole.
 fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let mut header = bytes;
-    let (crc, size) = (header.try_get_u32().ok()?, header.try_get_u32().ok()?);
+    let crc = header.try_get_u32().ok()?;
+    let size = header.try_get_u32().ok()?;
     let frame = bytes.get(..CHECKED_FROM + size as usize).filter(|it| FRAME_HEADER <= it.len())?;
     (crc32c::crc32c(&frame[CHECKED_FROM..]) == crc).then_some(frame)
 }
@@ -157,7 +164,8 @@ fn checked(bytes: &[u8]) -> Option<&[u8]> {
 fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
     let name_size = rest.try_get_u16().ok()?;
     let log = str::from_utf8(rest.split_off(..usize::from(name_size))?).ok()?;
-    let (base_offset, position) = (rest.try_get_i64().ok()?, rest.try_get_u64().ok()?);
+    let base_offset = rest.try_get_i64().ok()?;
+    let position = rest.try_get_u64().ok()?;
     let size = rest.try_get_u32().ok()?;
     let (overlap, bytes) = rest
         .split_off(..size as usize)?

@@ -59,7 +59,8 @@ pub(in crate::directory) fn recover(
 /// As [`remove`], but the files only get other names.
 fn keep(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
     for name in order.map(|at| FILES[at]) {
-        let (path, kept) = (volume.root.join(name), volume.root.join(format!("{name}.kept-{now}")));
+        let path = volume.root.join(name);
+        let kept = volume.root.join(format!("{name}.kept-{now}"));
         match volume.disk.rename(&path, &kept) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
             renamed => volume.done("rename", &path, renamed)?,
@@ -84,7 +85,8 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
 
 /// `None` if the file is not there.
 fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
-    let (path, mut first) = (volume.root.join(FILES[at]), [0; BLOCK]);
+    let path = volume.root.join(FILES[at]);
+    let mut first = [0; BLOCK];
     match volume.disk.open(&path, Mode::Open).and_then(|file| file.read_at(&mut first, 0)) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
         read => volume.done("read", &path, read).map(|_| Some(format::generation(&first))),
@@ -165,7 +167,8 @@ fn each_entry(
     order: [usize; 2],
     mut visit: impl FnMut(u64, &Entry<'_>) -> Result<(), Error>,
 ) -> Result<Vec<PathBuf>, Error> {
-    let (mut number, mut damaged) = (0, Vec::new());
+    let mut number = 0;
+    let mut damaged = Vec::new();
     for path in order.map(|at| volume.root.join(FILES[at])) {
         let file = match volume.disk.open_to_read(&path) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
@@ -209,7 +212,8 @@ fn restore(
 
 /// False if Apache Kafka, an older release or an operator has put other records there, knowing nothing of the journal.
 fn continues(file: &dyn File, entry: &Entry<'_>, end_offset: i64) -> io::Result<bool> {
-    let (overlap, ours) = (entry.overlap, Header::parse(entry.bytes));
+    let overlap = entry.overlap;
+    let ours = Header::parse(entry.bytes);
     if read(file, entry.position - overlap.len() as u64, overlap.len())? != overlap
         || ours.as_ref().is_ok_and(|it| end_offset <= it.base_offset)
     {

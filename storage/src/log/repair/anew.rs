@@ -60,7 +60,8 @@ impl Log {
         }
         let _no_compaction = self.keep_from_compaction();
         let mut download = Download::begin(self, replica, now)?;
-        let (sources, end) = (download.sources.clone(), download.offsets.end);
+        let sources = download.sources.clone();
+        let end = download.offsets.end;
         self.update_marks(|marks| {
             if !marks.source_covers(leader) {
                 marks.begin_copy(leader);
@@ -202,7 +203,8 @@ impl<'a> Download<'a> {
         let aborts = Aborts::after(mem::take(&mut self.aborts.producers));
         let mut copy = Copy::begin(self.log, sources, offsets.clone(), aborts, self.now, pace)?;
         let epochs = self.log.view().epochs.clone();
-        let (mut copied_epochs, mut is_checkpoint_wrong) = (Epochs::default(), false);
+        let mut copied_epochs = Epochs::default();
+        let mut is_checkpoint_wrong = false;
         while let Some(batch) = self.next_before(end)? {
             let header = batch.header();
             if !epochs.allow(header) {
@@ -237,7 +239,8 @@ impl<'a> Download<'a> {
     }
 
     fn end_transactions(&self) -> Result<(), Error> {
-        let (end, copied) = (self.offsets.end, &self.aborts.producers);
+        let end = self.offsets.end;
+        let copied = &self.aborts.producers;
         (self.log).end_transactions_at(end, copied, self.truncations, self.now)
     }
 }

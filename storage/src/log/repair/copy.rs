@@ -88,17 +88,15 @@ impl<'a, 'b> Copy<'a, 'b> {
         self.headers.push(*header);
         self.bytes.extend(batch.stamped(header.base_offset, header.leader_epoch));
         self.bytes.extend_from_slice(&batch.bytes()[HEADER_SIZE..]);
-        match STEP_BYTES <= self.bytes.len() {
-            true => self.write(),
-            false => Ok(()),
-        }
+        if STEP_BYTES <= self.bytes.len() { self.write() } else { Ok(()) }
     }
 
     /// Replaces the sources, unless the log has had other `truncations`.
     pub(super) fn finish(&mut self, truncations: u64) -> Result<(), Unrepaired> {
         self.advance_to(i64::MAX)?;
         self.seal()?;
-        let (sources, copies) = (self.sources, &mem::take(&mut self.segments));
+        let sources = self.sources;
+        let copies = &mem::take(&mut self.segments);
         if !self.log.swap(&Swap { sources, copies, truncations }, self.now)? {
             return Err(Unrepaired::Stale);
         }
@@ -159,8 +157,9 @@ impl Drop for Copy<'_, '_> {
 
 pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
     let volume = &log.place.volume;
-    match volume.file_system.as_ref().is_none_or(|it| it.fits(Purpose::Move, size)) {
-        true => Ok(()),
-        false => Err(Error::no_room(&volume.root)),
+    if volume.file_system.as_ref().is_none_or(|it| it.fits(Purpose::Move, size)) {
+        Ok(())
+    } else {
+        Err(Error::no_room(&volume.root))
     }
 }

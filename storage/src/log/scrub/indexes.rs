@@ -52,7 +52,8 @@ impl IndexCheck {
             [header.base_offset, header.last_offset()].map(|it| it - self.base_offset);
         self.has_gaps |= self.next_offset < header.base_offset
             || header.record_count <= header.last_offset_delta;
-        (self.next_offset, self.size) = (header.next_offset(), position + header.size as u64);
+        self.next_offset = header.next_offset();
+        self.size = position + header.size as u64;
         self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
         if let Some(entries) = &mut self.offsets
             && let Some(entry) = entries.front()

@@ -163,7 +163,8 @@ fn retries_neither_lose_nor_double_nor_reorder_a_record() {
             let bytes = value.to_be_bytes();
             *accumulator.append(&record(&bytes), ms(0)).unwrap() = value;
         }
-        let (mut log, mut leader) = (Log::default(), 0);
+        let mut log = Log::default();
+        let mut leader = 0;
         let mut in_flight = [VecDeque::new(), VecDeque::new()];
         while !accumulator.is_empty() {
             let node: u8 = random.random_range(0..2);

@@ -16,7 +16,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     if !cx.access().is_guarded() {
         return Ok(frame(&cx).body(no_authorizer()));
     }
-    let (image, principal) = (cx.image(), cx.params.get("principal"));
+    let image = cx.image();
+    let principal = cx.params.get("principal");
     let acls: Vec<&Acl> = match principal {
         "" => image.acls.iter().map(|acl| &**acl).collect(),
         _ => image.acls.of_principal(principal).map(|acl| &**acl).collect(),

@@ -32,7 +32,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 fn users(cx: &Cx) -> Markup {
-    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let image = cx.image();
+    let config = cx.config();
+    let access = cx.access();
     if !access.has_cluster(Operation::DESCRIBE) {
         return ui::empty(html! { "The list of users needs DESCRIBE on the cluster." }, None);
     }

@@ -231,7 +231,8 @@ fn rule(acl: &Acl) -> Markup {
 
 /// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
 fn decides_openness(cx: &Cx, acl: &Acl) -> bool {
-    let (config, image) = (cx.config(), cx.image());
+    let config = cx.config();
+    let image = cx.image();
     let is_open = config.authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     let pattern = |it: &Acl| (it.resource_type, it.pattern_type, it.name.clone());
     let mut others = image.acls.iter().filter(|other| ***other != *acl);
@@ -266,9 +267,11 @@ fn back_to_acls() -> Back {
 
 async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
-    let (key, limit) = (form.get("key"), form.number::<f64>("value")?);
+    let key = form.get("key");
+    let limit = form.number::<f64>("value")?;
     let mut command = Command::new(&cx, "configs").words("--alter");
-    let (mut entity, mut names) = (QuotaEntity::new(), Vec::new());
+    let mut entity = QuotaEntity::new();
+    let mut names = Vec::new();
     for (field, kind) in [("user", USER), ("client", CLIENT_ID), ("ip", IP)] {
         let name = form.get(field);
         if name.is_empty() {
@@ -326,7 +329,8 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
 }
 
 fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
-    let (user, wanted) = (form.get("user").to_owned(), form.get("mechanism"));
+    let user = form.get("user").to_owned();
+    let wanted = form.get("mechanism");
     let old = credentials(cx, &user)?;
     let mut new = HASHES.to_vec();
     new.retain(|hash| wanted == "both" || wanted == hash.mechanism());
@@ -383,7 +387,8 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
             .with_mechanism(hash.code());
         AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])
     });
-    let (requests, done) = (requests.collect(), format!("Deleted the user {user}."));
+    let requests = requests.collect();
+    let done = format!("Deleted the user {user}.");
     let command = user_command(cx, user).option("delete-config", mechanisms(&old, ","));
     let plan = Plan::new(cx, command, back_to_users(), move |client, _| async move {
         alter_credentials(client, requests).await.map(|()| done)

@@ -56,15 +56,16 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
             "This broker has sordini.telemetry.enable=false, so its clients push no metrics.",
         ));
     }
-    let (name, selector) = (name(id), format!("client_id={}", literal(id)));
+    let name = name(id);
+    let selector = format!("client_id={}", literal(id));
     let configs = [("metrics", "*"), ("interval.ms", INTERVAL_MS), ("match", &selector)];
     let configs = configs.map(|(key, value)| (key, subscribes.then(|| value.to_owned())));
     let resource = Resource::client_metrics(&name);
     resource.alter(cx.client(), configs.to_vec(), true).await?;
 
     let command = Command::new(&cx, "client-metrics").option("name", &name);
-    let (command, effect, done) = match subscribes {
-        true => (
+    let (command, effect, done) = if subscribes {
+        (
             command
                 .words("--alter")
                 .option("metrics", "*")
@@ -72,12 +73,13 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
                 .option("match", &selector),
             html! { "Clients with the id " strong { (id) } " push their metrics every 5 s, until the subscription is ended. They need no restart." },
             format!("Subscribed to {id}. Its first metrics arrive within 45 s."),
-        ),
-        false => (
+        )
+    } else {
+        (
             command.words("--delete"),
             html! { "The subscription " code { (name) } " is deleted. Other subscriptions may still match the client." },
             format!("Ended the subscription to {id}."),
-        ),
+        )
     };
     let back =
         Back::to("the client", "/client", &[("id", id), ("principal", form.get("principal"))]);
@@ -95,9 +97,10 @@ fn name(client_id: &str) -> String {
 fn literal(text: &str) -> String {
     text.chars().fold(String::new(), |mut pattern, c| {
         // Writing to a string cannot fail.
-        let _ = match c.is_ascii_alphanumeric() || "-_".contains(c) {
-            true => pattern.write_char(c),
-            false => write!(pattern, r"\x{{{:x}}}", u32::from(c)),
+        let _ = if c.is_ascii_alphanumeric() || "-_".contains(c) {
+            pattern.write_char(c)
+        } else {
+            write!(pattern, r"\x{{{:x}}}", u32::from(c))
         };
         pattern
     })

@@ -67,7 +67,8 @@ pub(super) fn is_secret(form: &Params) -> bool {
 
 async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (resource, subject, back) = resource(&form)?;
-    let (key, is_set) = (form.get("key").trim(), form.get("operation") == "set");
+    let key = form.get("key").trim();
+    let is_set = form.get("operation") == "set";
     if form.get("type") == "topics" {
         check_setting(&cx, form.get("name"), key)?;
     }
@@ -110,8 +111,10 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
         @if form.get("type") == "broker-loggers" { " The change lasts until the node restarts." }
     };
     let may_delete = (is_set || has_own) && may_delete_records(key, old_value, new_value);
-    let (command, basis) = (command(&cx, &form, is_asked), format!("{old_value:?}"));
-    let (done, key) = (format!("Changed {key} for {subject}."), key.to_owned());
+    let command = command(&cx, &form, is_asked);
+    let basis = format!("{old_value:?}");
+    let done = format!("Changed {key} for {subject}.");
+    let key = key.to_owned();
     let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
         let value = is_asked.then(|| secret.reveal().to_owned()).or(value);
         resource.alter(client, vec![(&key, value)], false).await?;
@@ -153,7 +156,8 @@ fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
 }
 
 fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
-    let (key, value) = (form.get("key").trim(), form.get("value").trim());
+    let key = form.get("key").trim();
+    let value = form.get("value").trim();
     let command =
         Command::new(cx, "configs").words("--alter").option("entity-type", form.get("type"));
     let command = match form.get("name") {

@@ -94,7 +94,8 @@ pub(super) fn values(fields: &[Field], sent: &Params, linked: &Params) -> Params
 
 pub(super) fn check(fields: &[Field], values: &Params) -> Result<(), Failure> {
     for field in fields {
-        let (label, value) = (field.label, values.get(field.name));
+        let label = field.label;
+        let value = values.get(field.name);
         if field.is_required && value.is_empty() {
             return Err(invalid(format!("The field \"{label}\" is required.")));
         }

@@ -81,8 +81,10 @@ struct Move {
 }
 
 async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (id, is_share) = (form.get("group").to_owned(), form.get("kind") == "share");
-    let (goal, group) = (Goal::parse(&form)?, idle(&cx, &form).await?);
+    let id = form.get("group").to_owned();
+    let is_share = form.get("kind") == "share";
+    let goal = Goal::parse(&form)?;
+    let group = idle(&cx, &form).await?;
     let is_new = group.is_none();
     let (committed, sources) = group.map_or_else(Default::default, |it| (it.offsets, it.sources));
     let mut partitions: Vec<Partition> = committed.keys().cloned().collect();
@@ -110,9 +112,10 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
     // The tool for streams groups moves only offsets that exist.
     let is_equal = sources.is_none() || moves.values().all(|it| it.old.is_some());
     let command = reset_command(&cx, &form, goal).only_if(is_equal);
-    let back = match is_share {
-        true => Back::to("the queue", "/queue", &[("id", &id)]),
-        false => Back::to("the group", "/group", &[("id", &id)]),
+    let back = if is_share {
+        Back::to("the queue", "/queue", &[("id", &id)])
+    } else {
+        Back::to("the group", "/group", &[("id", &id)])
     };
     let new: Offsets = moves.into_iter().map(|(at, it)| (at, it.new)).collect();
     let done = format!("Reset the offsets of {id} in {}.", counted(new.len(), "partition"));
@@ -171,7 +174,8 @@ async fn moves(
 }
 
 fn reset_command(cx: &Cx, form: &Params, goal: Goal) -> Command {
-    let (kind, topic) = (form.get("kind"), form.get("topic"));
+    let kind = form.get("kind");
+    let topic = form.get("topic");
     let partition = form.get("partition").trim();
     let (one, all) = match kind {
         "streams" => ("input-topic", "--all-input-topics"),
@@ -196,7 +200,8 @@ fn reset_command(cx: &Cx, form: &Params, goal: Goal) -> Command {
 }
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (id, kind) = (form.get("group").to_owned(), form.get("kind"));
+    let id = form.get("group").to_owned();
+    let kind = form.get("kind");
     let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
     let offsets = idle(&cx, &form).await?.ok_or_else(missing)?.offsets;
     let effect = html! {
@@ -241,7 +246,9 @@ fn command(cx: &Cx, form: &Params, action: &'static str) -> Command {
 
 /// `None` if there is no such consumer or share group. A group with members is an error.
 async fn idle(cx: &Cx, form: &Params) -> Result<Option<Idle>, Failure> {
-    let (id, kind, mut client) = (form.get("group"), form.get("kind"), cx.client());
+    let id = form.get("group");
+    let kind = form.get("kind");
+    let mut client = cx.client();
     let described = match kind {
         "share" => (client.describe_share_group(id).await).map(|it| (it.members.len(), None)),
         "streams" => client.describe_streams_group(id).await.map(|group| {
@@ -278,7 +285,8 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<Idle>, Failure> {
 
 impl Goal {
     fn parse(form: &Params) -> Result<Self, Failure> {
-        let (to, value) = (form.get("to"), form.get("value").trim());
+        let to = form.get("to");
+        let value = form.get("value").trim();
         let number = || {
             let missing = || invalid(format!("The {to} is missing."));
             form.number::<i64>("value")?.ok_or_else(missing)

@@ -99,7 +99,8 @@ pub(super) async fn readers(cx: &Cx, topic: &str) -> (Vec<Reader>, Vec<(i32, Fai
     let brokers = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
     let ids: Vec<i32> = brokers.map(|(id, _)| *id).collect();
     let requests: Vec<_> = ids.iter().map(|id| readers_at(cx, *id, topic)).collect();
-    let (mut readers, mut missing) = (Vec::new(), Vec::new());
+    let mut readers = Vec::new();
+    let mut missing = Vec::new();
     for (outcome, id) in join_all(requests).await.into_iter().zip(ids) {
         match outcome {
             Ok(found) => readers.extend(found),
@@ -115,9 +116,10 @@ async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Fa
     let mut client = cx.client();
     let listed = client.at(broker, 5, &ListGroupsRequest::default()).await?;
     refused(listed.error_code, None)?;
-    let (mut of_shares, mut of_others) =
-        (DescribeShareGroupOffsetsRequest::default(), OffsetFetchRequest::default());
-    let (mut groups, access) = (listed.groups, cx.access());
+    let mut of_shares = DescribeShareGroupOffsetsRequest::default();
+    let mut of_others = OffsetFetchRequest::default();
+    let mut groups = listed.groups;
+    let access = cx.access();
     groups.retain(|group| access.sees_group(&group.group_id));
     for group in groups {
         let id = group.group_id;

@@ -74,7 +74,8 @@ pub(super) const ABORT_TRANSACTION: Action = Action {
 };
 
 fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
-    let (image, access) = (cx.image(), cx.access());
+    let image = cx.image();
+    let access = cx.access();
     let (mut topics, back) = match (form.get("topic"), form.get("partition")) {
         ("", "") => (image.topics().cloned().collect(), Back::to("the nodes", "/nodes", &[])),
         ("", _) => return Err(invalid("Name the topic of the partition.")),
@@ -82,7 +83,8 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     };
     topics.retain(|topic| access.sees_topic(&topic.name));
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let (mut ready, mut unready_count) = (Vec::new(), 0);
+    let mut ready = Vec::new();
+    let mut unready_count = 0;
     for topic in &topics {
         for partition in offsets::partitions(topic, form)? {
             let info = &topic.partitions[&partition.1];
@@ -140,7 +142,8 @@ async fn send_election(mut client: Client, request: ElectLeadersRequest) -> Resu
     let request = request.with_timeout_ms(client.timeout_ms());
     let response = client.any(2, &request).await?;
     refused(response.error_code, None)?;
-    let (mut elected_count, mut failure) = (0, None);
+    let mut elected_count = 0;
+    let mut failure = None;
     for topic in response.replica_election_results {
         for result in topic.partition_result {
             let partition = (topic.topic.to_string(), result.partition_id);
@@ -178,7 +181,8 @@ async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
         let why = format!("Name other replicas. The partition has {:?}.", info.replicas);
         return Err(invalid(why));
     }
-    let (added, removed) = (without(&new, &info.replicas), without(&info.replicas, &new));
+    let added = without(&new, &info.replicas);
+    let removed = without(&info.replicas, &new);
     let size = size(&cx, info.leader, &partition).await;
     let effect = html! {
         "The replicas of " (link::partition(&partition.0, partition.1)) " change from " (nodes(&info.replicas)) " to " (nodes(&new)) ". "
@@ -268,7 +272,8 @@ async fn size(cx: &Cx, broker: i32, (topic, index): &Partition) -> Option<u64> {
 
 async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (partition, _) = partition(&cx, &form)?;
-    let (topic, index) = (form.get("topic"), partition.1);
+    let topic = form.get("topic");
+    let index = partition.1;
     let offset: i64 = form.number("start_offset")?.unwrap_or(-1);
     let producers = cx.client().describe_producers(std::slice::from_ref(&partition), None).await?;
     let mut producers = producers.into_values().flatten();

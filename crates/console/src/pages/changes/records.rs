@@ -180,7 +180,8 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let mut basis = DefaultHasher::new();
     (target.partition, &record.key, &record.value, &record.headers).hash(&mut basis);
 
-    let (command, as_user) = (command(&cx, &form, &record), cx.clone());
+    let command = command(&cx, &form, &record);
+    let as_user = cx.clone();
     let back = Back::to("the records", "/topic/records", &[("name", topic)]);
     let plan = Plan::new(&cx, command, back, move |_, _| async move {
         let offset = target.produce(&as_user, &record).await?;
@@ -207,8 +208,9 @@ async fn bytes(
     part: Part,
     headers: &mut Vec<Header>,
 ) -> Result<Option<Vec<u8>>, Failure> {
-    let (topic, text, format) =
-        (form.get("topic"), form.get(&part.to_string()), form.get(&format!("{part}_format")));
+    let topic = form.get("topic");
+    let text = form.get(&part.to_string());
+    let format = form.get(&format!("{part}_format"));
     let bytes = match format {
         "text" if part == Part::Key && text.is_empty() => return Ok(None),
         "null" if text.is_empty() => return Ok(None),
@@ -250,9 +252,10 @@ async fn bytes(
 }
 
 async fn latest(cx: &Cx, topic: &str, part: Part) -> Result<Option<Version>, Failure> {
-    match has_registry(cx) {
-        true => found(Version::read(cx, &format!("{topic}-{part}"), None).await),
-        false => Ok(None),
+    if has_registry(cx) {
+        found(Version::read(cx, &format!("{topic}-{part}"), None).await)
+    } else {
+        Ok(None)
     }
 }
 
@@ -316,7 +319,8 @@ fn plain_text(bytes: &[u8]) -> Option<&str> {
 
 /// The tool takes a line of text, with a tab after the key.
 fn command(cx: &Cx, form: &Params, record: &Record) -> Command {
-    let (key, value) = (form.get("key"), form.get("value"));
+    let key = form.get("key");
+    let value = form.get("value");
     let is_text = |part: &str| {
         form.get(&format!("{part}_format")) == "text" && !form.get(part).contains(['\n', '\t'])
     };

@@ -75,7 +75,9 @@ pub(super) const SET_COMPATIBILITY: Action = Action {
 };
 
 async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (name, format, text) = (form.get("subject"), form.get("format"), form.get("schema"));
+    let name = form.get("subject");
+    let format = form.get("format");
+    let text = form.get("schema");
     let references: Vec<&str> = form::lines(form.get("references")).collect();
     let command = command(&cx, name)?
         .words("--register")
@@ -90,7 +92,8 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let latest = found(Version::read(&cx, name, None).await)?;
     let level = subjects::compatibility(&cx, name).await?;
 
-    let (registry, target) = (cx.clone(), path(name) + "/versions");
+    let registry = cx.clone();
+    let target = path(name) + "/versions";
     let back = match latest {
         Some(_) => back_to(name),
         None => back_to(""),
@@ -133,7 +136,8 @@ fn reference(line: &str) -> Result<Value, Failure> {
 }
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (name, version) = (form.get("subject"), form.number::<i32>("version")?);
+    let name = form.get("subject");
+    let version = form.number::<i32>("version")?;
     let command = command(&cx, name)?.words("--delete").options("version", version);
     let all = subjects::versions(&cx, name).await?;
     let (target, doomed) = match version {
@@ -156,7 +160,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         "This is a soft delete: the ids stay, so consumers can still decode existing records."
     };
     let warning = html! { "A producer that looks up a deleted schema under this subject fails, unless it may register the schema again." };
-    let (registry, done) = (cx.clone(), format!("Soft-deleted {what} of {name}."));
+    let registry = cx.clone();
+    let done = format!("Soft-deleted {what} of {name}.");
     let back = back_to(if is_all { "" } else { name });
     let plan = Plan::new(&cx, command, back, move |_, _| async move {
         registry.registry(Method::DELETE, &target, None).await?;
@@ -167,7 +172,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
 }
 
 async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (name, new) = (form.get("subject"), form.get("level"));
+    let name = form.get("subject");
+    let new = form.get("level");
     let command = command(&cx, name)?.option("set-compatibility", new);
     let old = subjects::compatibility(&cx, name).await?;
     let scope = match name {
@@ -178,11 +184,10 @@ async fn set_compatibility(cx: Cx, form: Params) -> Result<Plan, Failure> {
         "The compatibility level of " strong { (scope) } " changes from " (old) " to " (new) ". "
         (subjects::meaning(new)) " Existing versions are not checked again."
     };
-    let (registry, target) = (cx.clone(), subjects::config_path(name));
-    let (body, done) = (
-        json!({"compatibility": new}),
-        format!("Set the compatibility level of {scope} to {new}."),
-    );
+    let registry = cx.clone();
+    let target = subjects::config_path(name);
+    let body = json!({"compatibility": new});
+    let done = format!("Set the compatibility level of {scope} to {new}.");
     let plan = Plan::new(&cx, command, back_to(name), move |_, _| async move {
         registry.registry(Method::PUT, &target, Some(&body)).await?;
         Ok(done)

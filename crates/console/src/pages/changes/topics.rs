@@ -86,11 +86,13 @@ pub(super) const DELETE_RECORDS: Action = Action {
 async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let name = form.get("topic").to_owned();
     refuse_internal(&cx, &name)?;
-    let (mut settings, mut configs) = (Vec::new(), Vec::new());
+    let mut settings = Vec::new();
+    let mut configs = Vec::new();
     for line in form::lines(form.get("configs")) {
         let pair = line.split_once('=');
         let (key, value) = pair.ok_or_else(|| invalid(format!("\"{line}\" is not key=value.")))?;
-        let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+        let key = key.trim().to_owned();
+        let value = value.trim().to_owned();
         settings.push(format!("{key}={value}"));
         let config = CreatableTopicConfig::default().with_name(key.into());
         configs.push(config.with_value(Some(value.into())));
@@ -104,9 +106,11 @@ async fn create(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (count, factor) = send_create(cx.client(), dry_run, topic.clone()).await?;
     // The broker hides the numbers from a user without DESCRIBE_CONFIGS.
     if 0 < count {
-        (topic.num_partitions, topic.replication_factor) = (count, factor);
+        topic.num_partitions = count;
+        topic.replication_factor = factor;
     }
-    let (count, factor) = (topic.num_partitions, topic.replication_factor);
+    let count = topic.num_partitions;
+    let factor = topic.replication_factor;
     let command = Command::new(&cx, "topics")
         .words("--create")
         .option("topic", &name)
@@ -151,7 +155,8 @@ fn topic_of_users(cx: &Cx, form: &Params) -> Result<Arc<Topic>, Failure> {
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let topic = topic_of_users(&cx, &form)?;
-    let (name, id) = (form.get("topic"), topic.id);
+    let name = form.get("topic");
+    let id = topic.id;
     let partitions = offsets::partitions(&topic, &form)?;
     // A topic whose leaders are gone can still be deleted.
     let logs = offsets::logs(&cx, &partitions).await;
@@ -190,7 +195,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
 
 async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let topic = topic_of_users(&cx, &form)?;
-    let (name, old) = (form.get("topic"), topic.partitions.len());
+    let name = form.get("topic");
+    let old = topic.partitions.len();
     let new: i32 = form.number("partitions")?.unwrap_or_default();
     let wanted = CreatePartitionsTopic::default()
         .with_name(topic_name(name))
@@ -224,9 +230,11 @@ async fn add_partitions(cx: Cx, form: Params) -> Result<Plan, Failure> {
 
 async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let topic = topic_of_users(&cx, &form)?;
-    let (name, wanted) = (form.get("topic"), form.number::<i64>("offset")?);
+    let name = form.get("topic");
+    let wanted = form.number::<i64>("offset")?;
     let mut doomed = offsets::logs(&cx, &offsets::partitions(&topic, &form)?).await?;
-    let (pinned, mut basis) = (offsets::pinned(&form), format!("{}\n", topic.id));
+    let pinned = offsets::pinned(&form);
+    let mut basis = format!("{}\n", topic.id);
     for (partition, log) in &mut doomed {
         let end = log.end;
         log.end = wanted.or(pinned.get(partition).copied()).unwrap_or(end);

@@ -34,7 +34,8 @@ pub(super) const UNDELETE: Action = Action {
 };
 
 async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
-    let (name, id) = (form.get("topic").to_owned(), form.get("id"));
+    let name = form.get("topic").to_owned();
+    let id = form.get("id");
     let mut found = deleted::all(&cx).await?;
     found.retain(|it| it.name == name && (id.is_empty() || id == encode_uuid(it.topic_id)));
     let topic = match &found[..] {

@@ -165,12 +165,13 @@ impl<'a> Facts<'a> {
             let more = html! { " There is still no such topic: compare the name with the " a href="/topics" { "topics" } "." };
             return Outlook::Open(more, vec![remedy]);
         };
-        match partition < 0 || known.partitions.contains_key(&partition) {
-            true => Outlook::Resolved("It exists now."),
-            false => Outlook::Open(
+        if partition < 0 || known.partitions.contains_key(&partition) {
+            Outlook::Resolved("It exists now.")
+        } else {
+            Outlook::Open(
                 html! { " The topic has " (counted(known.partitions.len(), "partition", "partitions")) "." },
                 Vec::new(),
-            ),
+            )
         }
     }
 
@@ -226,8 +227,10 @@ impl<'a> Facts<'a> {
 
     /// `None` if the event's texts cannot be parsed, as from a newer broker.
     fn allows(&self, client: &Client, operation: &str, kind: &str, name: &str) -> Option<bool> {
-        let (rules, acls) = (self.authorizer?, &*self.image.acls);
-        let (operation, kind) = (Operation::parse(operation)?, ResourceType::parse(kind)?);
+        let rules = self.authorizer?;
+        let acls = &*self.image.acls;
+        let operation = Operation::parse(operation)?;
+        let kind = ResourceType::parse(kind)?;
         let principal = Principal::parse(&client.principal)?;
         let who = authorizer::Client { principal: &principal, host: client.host };
         let writes_any = || {
@@ -332,7 +335,8 @@ mod tests {
     }
 
     fn causes(authorizer: &Authorizer, events: &[Seen]) -> Vec<Cause> {
-        let (image, access) = (ClusterImage::empty("cluster"), Access::default());
+        let image = ClusterImage::empty("cluster");
+        let access = Access::default();
         Facts::new(&image, Some(authorizer), &access, NOW).causes(events)
     }
 

@@ -141,10 +141,7 @@ fn given_up(instance: &Instance) -> Option<Cause> {
         "The producer has given up records: " (name(instance)) " has failed " (count(total)) " since its start"
         @if is_recent { ", some in the last minute" } ". No broker may have seen them. The application's callbacks got the errors."
     };
-    let level = match is_recent {
-        true => Level::Critical,
-        false => Level::Warning,
-    };
+    let level = if is_recent { Level::Critical } else { Level::Warning };
     Some(Cause::new(level, "Records given up", sentence))
 }
 
@@ -204,10 +201,7 @@ fn count(value: f64) -> String {
 
 #[expect(clippy::cast_possible_truncation, reason = "a client's number may saturate")]
 fn duration(ms: f64) -> String {
-    match (0.0..10.0).contains(&ms) {
-        true => format!("{ms:.1} ms"),
-        false => fmt::duration(ms.round() as i64),
-    }
+    if (0.0..10.0).contains(&ms) { format!("{ms:.1} ms") } else { fmt::duration(ms.round() as i64) }
 }
 
 fn percent(ratio: f64) -> String {

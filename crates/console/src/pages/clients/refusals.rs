@@ -140,9 +140,10 @@ fn explains((_, event): &events::Seen, series: &Series<Refused>) -> bool {
 }
 
 fn cause(series: &Series<Refused>, now: i64) -> Cause {
-    let (level, label) = match now.saturating_sub(series.last_ms) < RECENT_MS {
-        true => label(&series.item),
-        false => (Level::Info, EARLIER),
+    let (level, label) = if now.saturating_sub(series.last_ms) < RECENT_MS {
+        label(&series.item)
+    } else {
+        (Level::Info, EARLIER)
     };
     let sentence = html! {
         (sentence(&series.item)) " "
@@ -309,7 +310,8 @@ mod tests {
     fn commits_that_are_refused_again_and_again_are_trouble_despite_their_pauses() {
         let level = |api_key: ApiKey, count: i64| {
             let refusals = (0..count).map(|at| {
-                let (code, ms) = (ErrorCode::UnknownMemberId, NOW - at * 30_000);
+                let code = ErrorCode::UnknownMemberId;
+                let ms = NOW - at * 30_000;
                 let mut seen = series(code, Severity::Transient, ms, ms);
                 seen.1.item.error = Error::Kafka { api_key: api_key as i16, code: code.code() };
                 seen

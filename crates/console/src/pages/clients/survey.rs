@@ -94,7 +94,8 @@ impl Survey {
 
         let mut clients: BTreeMap<Key, Client> = BTreeMap::new();
         clients.extend(only.map(|key| (key, Client::default())));
-        let (now, mut unlisted) = (clock::now(), 0);
+        let now = clock::now();
+        let mut unlisted = 0;
         for (node, report) in connections.reports {
             unlisted += report.unlisted;
             for it in report.connections {
@@ -130,7 +131,9 @@ impl Survey {
             }
         }
 
-        let (image, config, access) = (cx.image(), cx.config(), cx.access());
+        let image = cx.image();
+        let config = cx.config();
+        let access = cx.access();
         let facts = Facts::new(&image, config.authorizer.as_ref(), &access, now);
         let clients =
             clients.into_iter().map(|((id, principal), client)| Client { id, principal, ..client });

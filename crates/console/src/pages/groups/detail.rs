@@ -45,7 +45,8 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
 
     let mut page = Page::new(&cx, Section::Groups, id).missing(&missing).live();
     if let Some(group) = examination.groups.first() {
-        let (detail, params) = (&group.evidence.detail, group.params());
+        let detail = &group.evidence.detail;
+        let params = group.params();
         let mut verdicts = examination.with_facts(&cx, group, verdict::verdicts);
         refusals.add(id, &mut verdicts);
         page = page

@@ -58,10 +58,7 @@ impl Examination {
             is_held |= partition.is_at_transaction();
         }
         read_newest(cx, &mut groups, missing).await;
-        let open = match is_held {
-            true => Open::gather(cx, None, missing).await,
-            false => Open::default(),
-        };
+        let open = if is_held { Open::gather(cx, None, missing).await } else { Open::default() };
         Self { groups, open }
     }
 
@@ -74,8 +71,8 @@ impl Examination {
     ) -> R {
         let Evidence { detail, rebalances, skips, .. } = &group.evidence;
         let skip = |at: &Position| {
-            let (partition, next) =
-                (at.partition.to_string(), at.offset.saturating_add(1).to_string());
+            let partition = at.partition.to_string();
+            let next = at.offset.saturating_add(1).to_string();
             let place = [
                 ("topic", &*at.topic),
                 ("partition", &partition),
@@ -119,7 +116,8 @@ impl Examined {
 async fn read_newest(cx: &Cx, groups: &mut [Examined], missing: &mut Missing) {
     // The last offset may be a transaction's marker.
     const FROM_END: [i64; 2] = [1, 2];
-    let (mut uncommitted, mut positions) = (Vec::new(), Vec::new());
+    let mut uncommitted = Vec::new();
+    let mut positions = Vec::new();
     for partition in groups.iter_mut().flat_map(|it| &mut it.partitions) {
         if let Some(log) = partition.log
             && !partition.is_committed()
@@ -147,7 +145,8 @@ async fn read_newest(cx: &Cx, groups: &mut [Examined], missing: &mut Missing) {
 fn examine(image: &ClusterImage, all: Vec<Evidence>, connections: &[Connection]) -> Vec<Examined> {
     let members = all.iter().flat_map(|it| &it.detail.members).cloned();
     let mut members = members::with_connections(members.collect(), connections).into_iter();
-    let (mut groups, mut partition_count) = (Vec::new(), 0);
+    let mut groups = Vec::new();
+    let mut partition_count = 0;
     for mut evidence in all {
         let partitions = partitions(image, &evidence);
         partition_count += partitions.len();
@@ -190,7 +189,8 @@ fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
         };
         let commit = commits.get(&place).copied().cloned().unwrap_or_else(uncommitted);
         let restart = restarts.get(&place).filter(|it| it.position == commit.position);
-        let (owner, is_subscribed) = (owners.get(&place).copied(), subscribed.contains(topic));
+        let owner = owners.get(&place).copied();
+        let is_subscribed = subscribed.contains(topic);
         Some(Partition {
             leader: image.topic(topic)?.partitions.get(&partition)?.leader,
             log: None,

@@ -127,7 +127,8 @@ impl Listing {
     async fn read_ages(mut self, cx: &Cx) -> Self {
         let positions: Vec<_> = self.rows.iter().flat_map(|it| &it.group.lagging).collect();
         let logs = inspect(cx, &positions, &mut self.missing).await;
-        let (mut logs, now) = (&logs[..], clock::now());
+        let mut logs = &logs[..];
+        let now = clock::now();
         for row in &mut self.rows {
             let own;
             (own, logs) = logs.split_at(row.group.lagging.len());
@@ -147,7 +148,8 @@ impl Listing {
         });
         let mut ids: BTreeMap<i32, Vec<String>> = BTreeMap::new();
         for row in &mut self.rows {
-            let (group, own) = (&row.group, ids.entry(row.coordinator).or_default());
+            let group = &row.group;
+            let own = ids.entry(row.coordinator).or_default();
             if group.kind == SHARE {
                 let length = row.lag().unwrap_or(0);
                 row.verdicts = Some(queues::verdicts(
@@ -207,7 +209,8 @@ impl Listing {
     }
 
     fn headlines_of(&self, list: &str, is_wanted: fn(&Verdict) -> bool) -> Vec<Finding> {
-        let (mut findings, mut unchecked) = (Vec::new(), 0_usize);
+        let mut findings = Vec::new();
+        let mut unchecked = 0_usize;
         for row in &self.rows {
             let is_in_use = row.has_members() || Some(0) < row.lag() || row.group.is_partial;
             unchecked += usize::from(row.verdicts.is_none() && is_in_use);
@@ -236,7 +239,8 @@ impl Listing {
     }
 
     pub(super) fn table(self, cx: &Cx, empty: Markup) -> Markup {
-        let (note, findings) = (self.note(), self.headlines("/groups"));
+        let note = self.note();
+        let findings = self.headlines("/groups");
         let rate = |rate: Option<f64>| known(rate.map(fmt::rate));
         let table = Table::new(cx, "", self.rows)
             .search(|row| &row.group.id)
@@ -285,9 +289,10 @@ impl Row {
     }
 
     pub(in crate::pages) fn link(&self) -> Markup {
-        match self.group.kind == SHARE {
-            true => link::queue(&self.group.id),
-            false => link::group(&self.group.id),
+        if self.group.kind == SHARE {
+            link::queue(&self.group.id)
+        } else {
+            link::group(&self.group.id)
         }
     }
 

@@ -176,9 +176,10 @@ impl Partition {
 
     /// The records that the group has yet to read. Without a commit, that may be all of them.
     pub(super) fn waiting(&self) -> i64 {
-        match self.is_committed() {
-            true => self.lag().filter(|_| self.has_unread()).unwrap_or(0),
-            false => self.log.as_ref().map_or(0, records_of),
+        if self.is_committed() {
+            self.lag().filter(|_| self.has_unread()).unwrap_or(0)
+        } else {
+            self.log.as_ref().map_or(0, records_of)
         }
     }
 
@@ -362,7 +363,8 @@ impl Facts<'_> {
         let standing: Vec<_> = standing.filter(|it| !it.is_at_transaction()).collect();
         let longest = standing.iter().max_by_key(|it| (it.commit.standing_ms, it.lag()));
         let partition = longest.filter(|_| self.state == "Stable")?;
-        let (offset, standing_ms) = (partition.next_offset()?, partition.commit.standing_ms);
+        let offset = partition.next_offset()?;
+        let standing_ms = partition.commit.standing_ms;
         let owner = partition.owner.and_then(|owner| self.members.get(owner));
         Some(finding(
             Level::Critical,

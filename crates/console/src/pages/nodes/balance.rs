@@ -54,7 +54,8 @@ pub(in crate::pages) fn remaining(status: &Status) -> String {
 
 /// A broker's value, and that after the moves if it differs.
 pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> String) -> Markup {
-    let (now, after) = (cell(&broker.now), cell(&broker.after));
+    let now = cell(&broker.now);
+    let after = cell(&broker.after);
     html! { (now) @if now != after { " → " (after) } }
 }
 

@@ -26,7 +26,8 @@ pub(crate) struct Known {
 impl Coverage {
     /// By the brokers' own samples.
     pub(crate) async fn query(cx: &Cx) -> Self {
-        let (reports, image) = (cx.query_all(&Sampling).await.reports, cx.image());
+        let reports = cx.query_all(&Sampling).await.reports;
+        let image = cx.image();
         let fencings = reports.iter().flat_map(|(_, it)| &it.fenced_at);
         let fenced = fencings.filter(|(id, _)| image.brokers.get(id).is_some_and(|it| it.fenced));
         let mut known = BTreeMap::<i32, Known>::new();
@@ -99,7 +100,8 @@ mod tests {
         let [since_ms, fenced_ms] = [since, fenced].map(|step| step.map(|it| it * STEP_MS));
         let first = Known { since_ms: Some(0), fenced_ms: None };
         let coverage = Coverage([(1, first), (2, Known { since_ms, fenced_ms })].into());
-        let (steady, second) = (line(6, &[1.0; 6]), line(end, values));
+        let steady = line(6, &[1.0; 6]);
+        let second = line(end, values);
         let sum =
             coverage.sum([(1, Some(&steady)), (2, Some(&second).filter(|_| !values.is_empty()))]);
         sum.values.into_iter().map(|it| it.unwrap_or(-1.0)).collect()
@@ -108,7 +110,8 @@ mod tests {
     #[test]
     fn a_sum_of_sizes_begins_with_its_last_line() {
         let line = |count| Line { end_ms: 6 * STEP_MS, values: vec![Some(1.0); count] };
-        let (leader, follower) = (line(3), line(2));
+        let leader = line(3);
+        let follower = line(2);
         let parts = [(1, Some(&leader)), (2, Some(&follower))];
         let sum = Coverage::default().sum_of_sizes(parts.into_iter());
         assert_eq!(sum.values, [None, Some(2.0), Some(2.0)]);

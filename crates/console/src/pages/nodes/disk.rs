@@ -53,7 +53,8 @@ impl<'a> Disk<'a> {
     }
 
     pub(super) fn finding(&self) -> Option<Finding> {
-        let (id, path) = (self.node, &self.directory.path);
+        let id = self.node;
+        let path = &self.directory.path;
         let Some(space) = self.directory.space else {
             let sentence = html! { (node(id)) " has a log directory that has failed: " code { (path) } ". Its replicas are offline until the node restarts." };
             return Some(finding(Level::Critical, sentence));
@@ -135,7 +136,9 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
 
 /// The topics of one node. `connections` are that node's.
 pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection]) -> Markup {
-    let (image, config, access) = (cx.image(), cx.config(), cx.access());
+    let image = cx.image();
+    let config = cx.config();
+    let access = cx.access();
     Table::new(cx, "topics", usages.iter().collect::<Vec<_>>())
         .column("Topic", |it| link::topic(&it.name))
         .number("Size", |it| fmt::bytes(it.size_bytes))

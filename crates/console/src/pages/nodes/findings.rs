@@ -119,8 +119,8 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
 
 /// Why a node has stopped, as far as it has told the others.
 fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
-    let (state, is_back) =
-        (broker.last_state.as_ref()?, broker.silence.is_none() && !broker.is_fenced);
+    let state = broker.last_state.as_ref()?;
+    let is_back = broker.silence.is_none() && !broker.is_fenced;
     if let Some(why) = &state.failure {
         let sentence = html! {
             (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." @if is_back { " It runs again." }
@@ -250,7 +250,8 @@ mod tests {
 
     /// The findings of the brokers 1 and 2 and the voters 1 to 3, after a change to a healthy cluster.
     fn findings(change: impl FnOnce(&mut Survey, &mut Broker, &mut [Voter])) -> Vec<String> {
-        let (mut survey, mut second) = (Survey::default(), Broker::default());
+        let mut survey = Survey::default();
+        let mut second = Broker::default();
         let mut voters = [1, 2, 3].map(|id| Voter { id, ..Voter::default() });
         survey.brokers.insert(1, Broker::default());
         change(&mut survey, &mut second, &mut voters);
@@ -264,7 +265,8 @@ mod tests {
     fn a_node_that_is_away_has_one_finding_with_its_effect() {
         assert_eq!(findings(|_, _, _| ()), [""; 0]);
         let fenced = findings(|survey, broker, voters| {
-            (broker.is_fenced, broker.silence) = (true, Some(String::new()));
+            broker.is_fenced = true;
+            broker.silence = Some(String::new());
             voters[1].is_silent = true;
             let status = NodeStatus { fenced_at: [(2, 1000)].into(), ..NodeStatus::default() };
             survey.brokers.entry(1).or_default().status = Some(status);

@@ -37,8 +37,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         if registered.fenced && id != cx.config().node_id {
             return None;
         }
-        let (topics, clients) =
-            (DiskUsage { topic: None }, Connections { topic: None, client: None });
+        let topics = DiskUsage { topic: None };
+        let clients = Connections { topic: None, client: None };
         Some(tokio::join!(cx.query(id, &topics), cx.query(id, &clients)))
     };
     let (survey, usage) = tokio::join!(Survey::take(&cx), usage);
@@ -46,7 +46,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         return Err(not_found(id));
     }
 
-    let (broker, voter) = (survey.brokers.get(&id), survey.voter(id));
+    let broker = survey.brokers.get(&id);
+    let voter = survey.voter(id);
     let subtitle = html! {
         @if let Some(broker) = broker {
             @let share = survey.health.by_node.get(&id);
@@ -57,7 +58,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             "In the quorum: " (super::voter_state(voter, *leader))
         }
     };
-    let (mut filling, mut missing) = (None, Vec::new());
+    let mut filling = None;
+    let mut missing = Vec::new();
     match usage {
         Some((Ok(topics), clients)) => {
             missing.extend(clients.as_ref().err().map(|refusal| (id, refusal.clone())));
@@ -115,13 +117,10 @@ pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
     let root = root.and_then(|it| it.value.clone());
     loggers.sort_by_key(|it| (it.name.as_str() != "root", it.value == root));
 
-    let toggle = match shows_defaults {
-        true => {
-            html! { a href=(ui::url("/node/settings", &[("id", &name)])) { "Hide the defaults" } }
-        }
-        false => {
-            html! { a href=(ui::url("/node/settings", &[("id", &name), ("defaults", "1")])) { "Show the defaults too" } }
-        }
+    let toggle = if shows_defaults {
+        html! { a href=(ui::url("/node/settings", &[("id", &name)])) { "Hide the defaults" } }
+    } else {
+        html! { a href=(ui::url("/node/settings", &[("id", &name), ("defaults", "1")])) { "Show the defaults too" } }
     };
     let body = html! {
         (ui::card("Settings", settings::table(&cx, Kind::Broker, &name, own)))
@@ -148,10 +147,7 @@ fn frame(cx: &Cx, id: i32) -> Page {
     let page = Page::new(cx, Section::Nodes, format!("Node {id}"));
     let tabs = [("Overview", "/node"), ("Settings", "/node/settings")];
     let tabs = tabs.map(|(label, path)| (label, ui::url(path, &[("id", &id.to_string())])));
-    match cx.image().brokers.contains_key(&id) {
-        true => page.tabs(&tabs),
-        false => page,
-    }
+    if cx.image().brokers.contains_key(&id) { page.tabs(&tabs) } else { page }
 }
 
 fn last_state(cx: &Cx, state: &LastState) -> Markup {

@@ -103,7 +103,9 @@ impl Survey {
             Quorum::describe(cx),
             last_states(cx)
         );
-        let (image, config, access) = (cx.image(), cx.config(), cx.access());
+        let image = cx.image();
+        let config = cx.config();
+        let access = cx.access();
         let mut addresses = BTreeMap::from_iter(addresses.reports);
         let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
         let mut refusals = BTreeMap::from_iter(statuses.missing);
@@ -222,7 +224,8 @@ impl Quorum {
                 Self::of(&quorum, config.controller_quorum_fetch_timeout.max(SILENCE_MIN))
             }
             None => {
-                let (image, listener) = (cx.image(), config.controller_listener_name.as_deref());
+                let image = cx.image();
+                let listener = config.controller_listener_name.as_deref();
                 let recorded = image.voters(listener.unwrap_or_default());
                 let mut ids: Vec<i32> = recorded.map(|(id, ..)| id).collect();
                 if ids.is_empty() {

@@ -54,7 +54,8 @@ async fn step(search: &mut Search) -> (String, bool) {
 }
 
 fn gap(search: &Search) -> Option<String> {
-    let (progress, counts) = (&search.progress, search.progress.counts);
+    let progress = &search.progress;
+    let counts = search.progress.counts;
     if let Some((partition, why)) = search.failed.first_key_value() {
         return Some(format!("Partition {partition} cannot be read: {why}"));
     }
@@ -78,7 +79,8 @@ fn incomplete(search: &Search, why: &str) -> String {
 /// The text is put together by hand, because `serde_json` would round the numbers of a value.
 fn line(topic: &str, hit: &Hit) -> String {
     let headers = hit.headers.iter().map(|(name, value)| {
-        let (name, value) = (members("name", Some(name)), members("value", value.as_ref()));
+        let name = members("name", Some(name));
+        let value = members("value", value.as_ref());
         format!("{{{name},{value}}}")
     });
     let mut line = format!(

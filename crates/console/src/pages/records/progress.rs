@@ -31,9 +31,10 @@ pub(super) struct Place {
 
 impl Progress {
     pub(super) fn set(&mut self, span: Span) {
-        match span.is_empty() {
-            true => self.spans.remove(&span.partition),
-            false => self.spans.insert(span.partition, span),
+        if span.is_empty() {
+            self.spans.remove(&span.partition)
+        } else {
+            self.spans.insert(span.partition, span)
         };
     }
 
@@ -113,7 +114,9 @@ mod tests {
         let again = |progress: &Progress| Progress::parse(&progress.token()?);
         assert_eq!(again(&progress), Some(progress.clone()));
         progress.set(Span::new(3, 7, i64::MAX));
-        (progress.omitted, progress.hit_count, progress.counts.skipped) = (vec![4], 5, 6);
+        progress.omitted = vec![4];
+        progress.hit_count = 5;
+        progress.counts.skipped = 6;
         progress.first_hit = Some(Place { partition: 3, offset: 6, timestamp_ms: -1 });
         assert_eq!(again(&progress), Some(progress.clone()));
         for token in ["", "1.2", "0.0.0.0.0.0__0.-1.5", "0.0.0.0.0.0_x"] {

@@ -28,7 +28,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let mut findings = Vec::from_iter(outcome(&hit));
     findings
         .push(finding(Level::Info, groups::passed(&cx, topic, hit.partition, hit.offset).await));
-    let (partition, offset) = (hit.partition.to_string(), hit.offset.to_string());
+    let partition = hit.partition.to_string();
+    let offset = hit.offset.to_string();
     let onward =
         [("name", topic), ("from", "offset"), ("partition", &*partition), ("offset", &*offset)];
     let time = DateTime::from_timestamp_millis(hit.timestamp_ms).filter(|_| 0 <= hit.timestamp_ms);
@@ -55,7 +56,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 
 /// The bytes of the `part`: `key`, `value`, or the index of a header.
 pub(super) async fn download(cx: Cx) -> Result<Response, Failure> {
-    let (topic, part) = (cx.params.get("topic"), cx.params.get("part"));
+    let topic = cx.params.get("topic");
+    let part = cx.params.get("part");
     let hit = read(&cx, &cx.params, Detail::Raw).await?;
     let (data, suffix) = match (part, part.parse::<usize>()) {
         ("key", _) => (hit.key.as_ref(), part.to_owned()),

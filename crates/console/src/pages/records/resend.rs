@@ -21,7 +21,8 @@ pub(super) async fn preview(cx: Cx) -> Result<Page, Failure> {
             "This console sends no records, because the broker has sordini.console.read.only=true.";
         return Err(Failure::new(StatusCode::FORBIDDEN, why));
     }
-    let (params, topic) = (&cx.params, cx.params.get("topic"));
+    let params = &cx.params;
+    let topic = cx.params.get("topic");
     let hit = record::read(&cx, params, Detail::Raw).await?;
     let place = html! {
         input type="hidden" name="topic" value=(topic);
@@ -66,7 +67,8 @@ pub(super) async fn send(cx: Cx, form: Bytes) -> Result<Redirect, Failure> {
     let hit = record::read(&cx, &params, Detail::Raw).await?;
     let target = target(&cx, &params, &hit)?;
     let offset = target.produce(&cx, &Record::of(&hit)?).await?;
-    let (partition, offset) = (target.partition.to_string(), offset.to_string());
+    let partition = target.partition.to_string();
+    let offset = offset.to_string();
     let place = [("topic", &*target.topic), ("partition", &*partition), ("offset", &*offset)];
     Ok(Redirect::to(&ui::url("/record/sent", &place)))
 }
@@ -84,7 +86,8 @@ pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
 
 /// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
 fn target(cx: &Cx, params: &Params, hit: &Hit) -> Result<Target, Failure> {
-    let (topic, key) = (target_topic(params), hit.key.as_ref().map(record::bytes).transpose()?);
+    let topic = target_topic(params);
+    let key = hit.key.as_ref().map(record::bytes).transpose()?;
     let key = key.as_deref().filter(|_| topic != params.get("topic"));
     Target::new(cx, topic, params.number("to_partition")?, key, hit.partition)
 }

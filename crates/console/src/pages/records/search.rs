@@ -91,7 +91,8 @@ impl Search {
 
     /// An empty `token` starts anew.
     pub(super) async fn resume(cx: &Cx, detail: Detail, token: &str) -> Result<Self, Failure> {
-        let (topic, text) = (cx.params.get("name"), cx.params.get("filter"));
+        let topic = cx.params.get("name");
+        let text = cx.params.get("filter");
         let partition_count = authorize(cx, topic)?;
         let filter = parse_filter(text).await?.map_err(bad_request)?;
         let mut search = Self {
@@ -357,7 +358,8 @@ impl Search {
         for (leader, _, query) in &queries {
             calls.push(self.cx.query(*leader, query));
         }
-        let (outcomes, mut reports) = (join_all(calls).await, Vec::new());
+        let outcomes = join_all(calls).await;
+        let mut reports = Vec::new();
         for ((_, partitions, _), outcome) in queries.into_iter().zip(outcomes) {
             match outcome {
                 Ok(report) => reports.push(report),

@@ -39,7 +39,8 @@ pub(super) async fn render(search: &mut Search, activity: Activity) -> Markup {
         && search.readers.is_none()
         && let Some(hit) = search.progress.first_hit
     {
-        let (cx, topic) = (&search.cx, &search.topic);
+        let cx = &search.cx;
+        let topic = &search.topic;
         search.readers = Some(groups::passed(cx, topic, hit.partition, hit.offset).await);
     }
     let search = &*search;
@@ -59,19 +60,14 @@ pub(super) async fn render(search: &mut Search, activity: Activity) -> Markup {
 }
 
 fn verdict(search: &Search) -> Finding {
-    let (topic, progress) = (&search.topic, &search.progress);
-    let so_far = match progress.spans.is_empty() {
-        true => "",
-        false => " so far",
-    };
+    let topic = &search.topic;
+    let progress = &search.progress;
+    let so_far = if progress.spans.is_empty() { "" } else { " so far" };
     let filter = html! { code { (search.filter) } };
     let Some(hit) = progress.first_hit else {
         let is_certain = progress.omitted.is_empty()
             && (progress.counts.undecoded, progress.counts.unreadable) == (0, 0);
-        let subject = match is_certain {
-            true => "No record",
-            false => "No readable record",
-        };
+        let subject = if is_certain { "No record" } else { "No readable record" };
         return finding(Level::Info, html! { (subject) " matches " (filter) (so_far) "." });
     };
     let sentence = html! {
@@ -127,7 +123,8 @@ fn gaps(search: &Search) -> Vec<Finding> {
 
 fn extent(search: &Search, activity: &Activity) -> Markup {
     let progress = &search.progress;
-    let (all, size) = (progress.offset_count, ui::fmt::bytes(progress.counts.size));
+    let all = progress.offset_count;
+    let size = ui::fmt::bytes(progress.counts.size);
     let done = all.saturating_sub(progress.offsets_left());
     let onward = match (search.is_filtered, search.start) {
         (true, _) => "Search on",

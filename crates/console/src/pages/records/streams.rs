@@ -69,9 +69,10 @@ impl Stream {
         let until = cx.params.number("until")?.unwrap_or(u64::MAX);
         let room = until.saturating_sub(search.progress.hit_count);
         Ok(Self {
-            room: match search.is_tail() {
-                true => TAIL_HITS_PER_SECOND,
-                false => usize::try_from(room).map_or(HITS_MAX, |it| it.min(HITS_MAX)),
+            room: if search.is_tail() {
+                TAIL_HITS_PER_SECOND
+            } else {
+                usize::try_from(room).map_or(HITS_MAX, |it| it.min(HITS_MAX))
             },
             search,
             second_began_at: Instant::now(),
@@ -82,9 +83,10 @@ impl Stream {
 
     /// The next events, and whether more follow.
     async fn step(&mut self) -> (Vec<Event>, bool) {
-        let (name, found) = match self.search.is_tail() {
-            true => ("prepend", self.follow().await),
-            false => ("append", self.search_on().await),
+        let (name, found) = if self.search.is_tail() {
+            ("prepend", self.follow().await)
+        } else {
+            ("append", self.search_on().await)
         };
         let (hits, activity) = found.unwrap_or_else(|it| (Vec::new(), Activity::Failed(it)));
         let goes_on = matches!(activity, Activity::Running);
@@ -127,7 +129,8 @@ impl Stream {
     async fn follow(&mut self) -> Result<(Vec<Hit>, Activity), Failure> {
         tokio::time::sleep(TAIL_PAUSE).await;
         if Duration::from_secs(1) <= self.second_began_at.elapsed() {
-            (self.second_began_at, self.room) = (Instant::now(), TAIL_HITS_PER_SECOND);
+            self.second_began_at = Instant::now();
+            self.room = TAIL_HITS_PER_SECOND;
         }
         // A tail outlasts elections and restarts.
         self.search.failed.clear();

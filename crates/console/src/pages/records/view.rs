@@ -80,7 +80,8 @@ pub(super) fn contents(topic: &str, hit: &Hit) -> Markup {
 
 /// A path of the console with the place of the record.
 pub(super) fn url(path: &str, topic: &str, hit: &Hit, more: &[(&str, &str)]) -> String {
-    let (partition, offset) = (hit.partition.to_string(), hit.offset.to_string());
+    let partition = hit.partition.to_string();
+    let offset = hit.offset.to_string();
     let place = [("topic", topic), ("partition", &*partition), ("offset", &*offset)];
     ui::url(path, &[&place[..], more].concat())
 }

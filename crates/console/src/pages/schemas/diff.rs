@@ -49,7 +49,8 @@ fn compare<'a>(old: &'a str, new: &'a str) -> Vec<(Change, &'a str)> {
     let new = &new[..new.len() - tail_count];
 
     let mut lines: Vec<_> = head.iter().map(|line| (Change::Kept, *line)).collect();
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     if old.len().saturating_mul(new.len()) <= PAIRS_MAX {
         let common = common_lengths(old, new);
         while i < old.len() && j < new.len() {
@@ -74,9 +75,10 @@ fn common_lengths(old: &[&str], new: &[&str]) -> Vec<Vec<u32>> {
     let mut lengths = vec![vec![0; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {
         for j in (0..new.len()).rev() {
-            lengths[i][j] = match old[i] == new[j] {
-                true => lengths[i + 1][j + 1] + 1,
-                false => lengths[i + 1][j].max(lengths[i][j + 1]),
+            lengths[i][j] = if old[i] == new[j] {
+                lengths[i + 1][j + 1] + 1
+            } else {
+                lengths[i + 1][j].max(lengths[i][j + 1])
             };
         }
     }

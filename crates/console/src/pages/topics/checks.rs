@@ -60,7 +60,8 @@ impl Checks {
     }
 
     pub(super) fn verdicts(&self, cx: &Cx, topic: &Topic) -> Vec<Verdict> {
-        let (name, mut verdicts) = (&*topic.name, Vec::new());
+        let name = &*topic.name;
+        let mut verdicts = Vec::new();
         let checks = self.topics.get(name).map_or(&[][..], Vec::as_slice);
         let expired = checks.iter().filter_map(|(_, it)| it.expired);
         verdicts.extend(expired.max_by_key(|it| it.arrived_ms).map(|it| old_timestamp(name, it)));
@@ -88,7 +89,8 @@ impl Checks {
 
     /// The worst verdicts on trouble. [`Self::missing`] says what is not known.
     pub(in crate::pages) fn headlines(&self, cx: &Cx) -> Vec<Finding> {
-        let (image, mut names) = (cx.image(), Vec::from_iter(self.topics.keys()));
+        let image = cx.image();
+        let mut names = Vec::from_iter(self.topics.keys());
         names.sort_unstable();
         let topics = names.into_iter().filter_map(|name| image.topic(name));
         let all = topics.flat_map(|topic| self.verdicts(cx, topic)).map(|it| it.finding);
@@ -116,9 +118,10 @@ fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
         }
         " " span.muted { "With " code { "message.timestamp.type=LogAppendTime" } " retention counts from a record's arrival." }
     };
-    match is_in_seconds {
-        true => Verdict::new("timestamps in seconds", finding(Level::Critical, sentence)),
-        false => Verdict::new("old timestamps", finding(Level::Warning, sentence)),
+    if is_in_seconds {
+        Verdict::new("timestamps in seconds", finding(Level::Critical, sentence))
+    } else {
+        Verdict::new("old timestamps", finding(Level::Warning, sentence))
     }
 }
 

@@ -60,7 +60,8 @@ pub(crate) fn states<'a>(
 
 impl State {
     fn of(partition: &PartitionInfo, min_isr: impl FnOnce() -> usize) -> Self {
-        let (isr, replicas) = (partition.isr.len(), partition.replicas.len());
+        let isr = partition.isr.len();
+        let replicas = partition.replicas.len();
         if !partition.has_leader() {
             Self::Offline
         } else if isr < replicas && isr < min_isr() {

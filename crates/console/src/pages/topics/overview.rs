@@ -36,7 +36,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     );
     let coverage = coverage.with_silent(&logs.missing);
 
-    let (image, config) = (cx.image(), cx.config());
+    let image = cx.image();
+    let config = cx.config();
     let mut findings = Health::of(&image, &config, [&*topic]).findings();
     findings.extend(checks.verdicts(&cx, &topic).into_iter().map(|it| it.finding));
 

@@ -28,7 +28,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let logs = cx.query_all(&Logs { topic: name.to_owned() }).await;
-    let (image, config, led) = (cx.image(), cx.config(), leaders_logs(&topic, &logs));
+    let image = cx.image();
+    let config = cx.config();
+    let led = leaders_logs(&topic, &logs);
     let rows = health::states(&image, &config, &topic).map(|(index, info, state)| Row {
         index,
         info,
@@ -81,7 +83,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Markup {
-    let (info, index) = (row.info, row.index.to_string());
+    let info = row.info;
+    let index = row.index.to_string();
     let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();
     let replicas = replicas.join(",");
     let params = [("topic", topic), ("partition", &index), ("replicas", &replicas)];

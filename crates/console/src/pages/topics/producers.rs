@@ -119,7 +119,8 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
         .sorted_by(|(_, it)| it.last_timestamp)
         .column("Open transaction", |(index, it)| {
             let offset = it.current_txn_start_offset;
-            let (partition, start) = (index.to_string(), offset.to_string());
+            let partition = index.to_string();
+            let start = offset.to_string();
             let params = [("topic", topic), ("partition", &partition), ("start_offset", &start)];
             html! {
                 @if 0 <= offset {

@@ -71,7 +71,8 @@ pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
 impl<'a> Parser<'a> {
     /// Reads up to a `)` or the end.
     fn alternatives(&mut self, depth: usize) -> Result<Condition, Mistake> {
-        let (mut any, mut all) = (Vec::new(), Vec::new());
+        let mut any = Vec::new();
+        let mut all = Vec::new();
         loop {
             all.push(self.condition(depth)?);
             if self.is_at_end_of_group() {
@@ -148,7 +149,8 @@ impl<'a> Parser<'a> {
 
     /// Words without quotes, up to the end of the term.
     fn text(&mut self) -> Result<&'a str, Mistake> {
-        let (start, mut open) = (self.at, Vec::new());
+        let start = self.at;
+        let mut open = Vec::new();
         loop {
             self.skip_spaces();
             if let Some(advice) = self.misplaced_operator() {

@@ -68,7 +68,9 @@ proptest! {
         (start, length) in (0..300_i64, 1..2000_i64),
         (is_backward, batches_per_read, hits_max, calls_per_step) in (any::<bool>(), 1..4_usize, 1..9_usize, 20..500_u32),
     ) {
-        let (mut log, mut end, mut expected) = (Vec::new(), 0, Vec::new());
+        let mut log = Vec::new();
+        let mut end = 0;
+        let mut expected = Vec::new();
         for (hole, count) in sizes {
             let offsets = (end + hole..).take(count);
             let values = offsets.clone().map(|it| if it % 37 == 0 { &b"hit"[..] } else { b"no" });
@@ -77,8 +79,10 @@ proptest! {
             end += hole + count as i64;
         }
         let order = if is_backward { Order::NewestFirst } else { Order::OldestFirst };
-        let (query, calls) = (query("hit", order, hits_max + 1), Cell::new(0_u32));
-        let (mut span, mut offsets) = (Span::new(0, start, end.min(start + length)), Vec::new());
+        let query = query("hit", order, hits_max + 1);
+        let calls = Cell::new(0_u32);
+        let mut span = Span::new(0, start, end.min(start + length));
+        let mut offsets = Vec::new();
         while !span.is_empty() {
             let from = next_read(&span, order);
             let read = log.iter().filter(|it| from <= it.header().last_offset()).take(batches_per_read);

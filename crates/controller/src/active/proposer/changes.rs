@@ -38,11 +38,13 @@ pub(crate) enum Change {
 
 impl Proposer {
     pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
-        let (voters, level) = (self.config.voters.clone(), self.images.current().kraft_version());
+        let voters = self.config.voters.clone();
+        let level = self.images.current().kraft_version();
         let mut ids = voters.membership.voter_set().ids();
         match change {
             Change::AddLearner(node) => {
-                let (disk, dir) = (self.config.disk.clone(), self.config.directory.clone());
+                let disk = self.config.disk.clone();
+                let dir = self.config.directory.clone();
                 blocking(move || {
                     seal(&*disk, &dir.path().join(crate::metadata::log::LOG_NAME))?;
                     mark_several_voters(&*disk, dir.path())
@@ -97,7 +99,8 @@ impl Proposer {
 
     /// Stores the addresses of all members, and of `node`, in Raft's membership. From then on they override the configured ones.
     async fn set_address(&self, node: Option<&VoterNode>) -> Result<(), Error> {
-        let (voters, own) = (&self.config.voters, voter_records::own_node(&self.config));
+        let voters = &self.config.voters;
+        let own = voter_records::own_node(&self.config);
         let voter_set = voters.membership.voter_set();
         // The other voters have reached this node at its configured address, whatever it advertises.
         let own = Some(&own).filter(|_| voters.node.settings.voters.len() < 2);

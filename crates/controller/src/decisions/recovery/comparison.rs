@@ -68,9 +68,12 @@ impl<'a> Comparison<'a> {
     /// nothing, and the next one may have committed the other log without appending a record.
     pub(crate) fn best(&self, may_lead: impl Fn(i32) -> bool) -> Option<(i32, &'a LogEnd)> {
         let members = last_synced_isr(self.partition);
-        let rank = |id| match is_in_isr_or_elr(self.partition, id) {
-            true => 0,
-            false => members.iter().position(|it| *it == id).unwrap_or(usize::MAX),
+        let rank = |id| {
+            if is_in_isr_or_elr(self.partition, id) {
+                0
+            } else {
+                members.iter().position(|it| *it == id).unwrap_or(usize::MAX)
+            }
         };
         let logs = || self.logs.iter().copied().filter(|(id, _)| may_lead(*id));
         let mut ranked = Vec::from_iter(logs());
@@ -134,9 +137,10 @@ impl<'a> Comparison<'a> {
         }
         // These may have acknowledged records without the other members, and a missing log may be on a disk that is merely unmounted.
         let last = &members[..self.min_isr().min(members.len())];
-        match last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
-            true => Ok(()),
-            false => Err(Wait::LostLog(self.replicas(|id| last.contains(&id)))),
+        if last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
+            Ok(())
+        } else {
+            Err(Wait::LostLog(self.replicas(|id| last.contains(&id))))
         }
     }
 

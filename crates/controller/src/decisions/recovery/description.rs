@@ -82,7 +82,8 @@ impl Description {
     fn decode(mut field: &[u8]) -> Option<Self> {
         let waits_for = text(&mut field)?;
         let replica = || {
-            let (broker_id, state) = (field.try_get_i32().ok()?, text(&mut field)?);
+            let broker_id = field.try_get_i32().ok()?;
+            let state = text(&mut field)?;
             let log = Log {
                 end_offset: field.try_get_i64().ok()?,
                 last_epoch: field.try_get_i32().ok()?,

@@ -87,12 +87,14 @@ impl LogEnd {
 
     /// `None` if the field is too short.
     pub(super) fn decode(field: &mut &[u8], offsets: &mut &[u8]) -> Option<Option<LogEnd>> {
-        let (offset, count) = (field.try_get_i64().ok()?, field.try_get_u8().ok()?);
+        let offset = field.try_get_i64().ok()?;
+        let count = field.try_get_u8().ok()?;
         let epoch = |_| Some((field.try_get_i32().ok()?, field.try_get_i64().ok()?));
         let epochs = (0..count).map(epoch).collect::<Option<_>>()?;
         let mut log = LogEnd::new(offset, epochs);
         let mut next = || offsets.try_get_i64().ok().filter(|it| (0..=offset).contains(it));
-        (log.start_offset, log.high_watermark) = (next(), next());
+        log.start_offset = next();
+        log.high_watermark = next();
         Some((0 <= offset).then_some(log))
     }
 }

@@ -109,7 +109,9 @@ impl Reports {
         index: i32,
         partition: &'a PartitionInfo,
     ) -> Comparison<'a> {
-        let (mut logs, mut lost, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut lost = Vec::new();
+        let mut missing = Vec::new();
         let replicas = partition.replicas.iter();
         for &id in replicas.filter(|id| image.brokers.contains_key(id)) {
             let report = self.of(image, id).and_then(|it| it.logs.get(&(topic.id, index)));
@@ -133,7 +135,9 @@ impl BrokerReport {
     /// The tagged fields of a heartbeat, big-endian. An entry of `tag::SYNCED_LOGS` has a topic id, an index and an epoch. In
     /// `tag::LOG_REPORTS` the [end](LogEnd::encode) follows these.
     pub fn encode(&self) -> [(i32, Bytes); 3] {
-        let (mut logs, mut offsets, mut synced) = (Vec::new(), Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut offsets = Vec::new();
+        let mut synced = Vec::new();
         for (key, report) in &self.logs {
             put_entry(&mut logs, key, report.leader_epoch);
             LogEnd::encode(report.log.as_ref(), &mut logs, &mut offsets);

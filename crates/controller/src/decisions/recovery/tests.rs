@@ -400,8 +400,10 @@ fn a_later_epoch_beats_the_last_member_only_if_it_is_known_as_committed() {
 fn fields_round_trip_and_a_truncated_one_is_harmless() {
     let report = |log| Report { leader_epoch: 50, log };
     let epochs = (0..50).map(|epoch| (epoch, i64::from(epoch))).collect();
-    let (id, mut log) = (Uuid::from_u128(7), LogEnd::new(60, epochs));
-    (log.start_offset, log.high_watermark) = (Some(3), Some(55));
+    let id = Uuid::from_u128(7);
+    let mut log = LogEnd::new(60, epochs);
+    log.start_offset = Some(3);
+    log.high_watermark = Some(55);
     let reported = BrokerReport {
         logs: [((id, 0), report(None)), ((id, 1), report(Some(log)))].into(),
         synced: [((id, 2), 815)].into(),

@@ -157,9 +157,10 @@ impl Deletion {
             let state = LastState {
                 replicas: info.replicas.clone(),
                 adding_replicas: info.adding_replicas.clone(),
-                complete: match info.isr.is_empty() {
-                    true => info.eligible_leader_replicas.clone(),
-                    false => info.isr.clone(),
+                complete: if info.isr.is_empty() {
+                    info.eligible_leader_replicas.clone()
+                } else {
+                    info.isr.clone()
                 },
                 leader: info.leader,
                 leader_epoch: info.leader_epoch,
@@ -252,9 +253,10 @@ fn choose_complete(
             None => format!("broker {id} is not available"),
         };
         let reasons: Vec<String> = complete.map(why).collect();
-        return Err(match reasons.is_empty() {
-            true => "no replica was known to have all committed records".to_owned(),
-            false => reasons.join(", "),
+        return Err(if reasons.is_empty() {
+            "no replica was known to have all committed records".to_owned()
+        } else {
+            reasons.join(", ")
         });
     };
     let kept_until = usable.iter().map(|(report, _)| report.kept_until).max();

@@ -105,7 +105,8 @@ fn two_neighbours_that_freeze_together_are_both_fenced() {
 /// Once one of them is fenced, the other has a new witness that cannot connect to it.
 #[test]
 fn neither_of_two_silent_neighbours_is_fenced_before_the_other() {
-    let (image, mut evidence) = (cluster(5, |_| ()), Evidence::default());
+    let image = cluster(5, |_| ());
+    let mut evidence = Evidence::default();
     evidence.take(&image, 1, &[report(2)], 0);
     for (now, expected) in [(200, &[][..]), (400, &[]), (600, &[2, 3])] {
         evidence.take(&image, 1, &[report(2)], now);
@@ -131,7 +132,8 @@ fn all_brokers_of_a_failed_rack_are_fenced_in_any_order() {
 
 #[test]
 fn a_new_controller_needs_each_report_twice() {
-    let (image, mut evidence) = (cluster(3, |_| ()), Evidence::default());
+    let image = cluster(3, |_| ());
+    let mut evidence = Evidence::default();
     for (now, count) in [(0, 0), (100, 1)] {
         for witness in [1, 3] {
             evidence.take(&image, witness, &[report(2)], now);
@@ -142,7 +144,8 @@ fn a_new_controller_needs_each_report_twice() {
 
 #[test]
 fn a_controller_that_was_paused_has_no_evidence() {
-    let (image, mut evidence) = (cluster(3, |_| ()), Evidence::default());
+    let image = cluster(3, |_| ());
+    let mut evidence = Evidence::default();
     for now in [0, 100] {
         for witness in [1, 3] {
             evidence.take(&image, witness, &[report(2)], now);
@@ -266,7 +269,8 @@ fn simulate(
     let brokers = image.brokers.keys();
     let brokers = brokers.map(|id| (*id, BTreeMap::<i32, Probe>::new(), None, 0));
     let mut brokers: Vec<_> = brokers.collect();
-    let (mut evidence, mut fenced) = (Evidence::default(), BTreeMap::new());
+    let mut evidence = Evidence::default();
+    let mut fenced = BTreeMap::new();
     for now in (0..fault_at + DURATION_MS).step_by(STEP_MS) {
         let after = now - fault_at;
         let reaches = |from: i32, to: i32| {

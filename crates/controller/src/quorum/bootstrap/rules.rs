@@ -33,7 +33,8 @@ pub(crate) struct InitialState {
 }
 
 pub(crate) fn initial_state<'a>(others: impl IntoIterator<Item = &'a VoterStatus>) -> InitialState {
-    let (mut term, mut end) = (0, None);
+    let mut term = 0;
+    let mut end = None;
     for other in others {
         term = term.max(other.term);
         // A voter that has lost its log too still knows how far that went.

@@ -78,14 +78,18 @@ impl Campaign {
     /// Runs for as long as Raft does.
     pub(crate) async fn run(mut self) {
         let election = self.election.clone();
-        let (node, peers, membership) = (&election.node, &election.peers, &election.membership);
+        let node = &election.node;
+        let peers = &election.peers;
+        let membership = &election.membership;
         let mut changes = self.member.raft.server_metrics();
-        let (mut leaders, mut voter_sets) = (node.watch_leader(), membership.watch());
+        let mut leaders = node.watch_leader();
+        let mut voter_sets = membership.watch();
         while node.member().is_some() {
             changes.borrow_and_update();
             voter_sets.mark_unchanged();
             let is_voter = election.identities.has_vote();
-            let (term, leader) = (self.member.term(), election.leader(&self.member));
+            let term = self.member.term();
+            let leader = election.leader(&self.member);
             if node.set_leader(leader, term)
                 && let Some(id) = leader
             {
@@ -152,7 +156,8 @@ impl Campaign {
     /// Returns when the leader is overdue and has not responded to a probe in time. Any response will do: a leader that has a longer
     /// heartbeat interval, or that waits for its disk, gets the whole fetch timeout.
     async fn failed_probe(&self, leader: NodeId) {
-        let (node, client) = (&self.election.node, &self.election.client);
+        let node = &self.election.node;
+        let client = &self.election.client;
         if !self.election.are_probes_enabled.load(Relaxed) {
             return std::future::pending().await;
         }
@@ -206,8 +211,10 @@ impl Campaign {
 
     /// One attempt to be elected: a delay, the pre-vote, and the vote.
     async fn campaign(&self) -> Outcome {
-        let (election, member) = (&*self.election, &self.member);
-        let (node, membership) = (&election.node, &election.membership);
+        let election = &*self.election;
+        let member = &self.member;
+        let node = &election.node;
+        let membership = &election.membership;
         let rank = membership.voter_set().ids().range(..node.id).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         let delay = election.state().campaign_delay(rank, self.attempts, election.now());
@@ -227,7 +234,8 @@ impl Campaign {
         election.state().note_vote(election.now());
         while member.term() <= highest_term && election.vote_for_self(member).await {}
 
-        let (term, mut rejections) = (member.term(), election.rejections.subscribe());
+        let term = member.term();
+        let mut rejections = election.rejections.subscribe();
         let is_lost = |rejections: &Rejections| {
             term <= rejections.term
                 && !membership.voter_set().is_majority(|id| !rejections.ids.contains(&id))
@@ -245,11 +253,14 @@ impl Campaign {
 
     /// If a majority grants the pre-vote, returns the highest term among them.
     async fn pre_vote(&self) -> Option<u64> {
-        let (node, membership) = (&self.election.node, &self.election.membership);
+        let node = &self.election.node;
+        let membership = &self.election.membership;
         let request = PreVoteRequest { last_log_id: self.member.log.last() };
-        let (lost_leader, mut responses) = (self.member.elected(), JoinSet::new());
+        let lost_leader = self.member.elected();
+        let mut responses = JoinSet::new();
         for id in membership.others() {
-            let (client, mut timeout) = (self.election.client.clone(), node.timeouts().election);
+            let client = self.election.client.clone();
+            let mut timeout = node.timeouts().election;
             // The others may refuse because they notice the silence a moment later. The next attempt must not wait for the silent node.
             if lost_leader == Some(id) {
                 timeout = timeout
@@ -259,7 +270,8 @@ impl Campaign {
                 (id, client.send(id, RequestBody::PreVote(request), timeout).await)
             });
         }
-        let (mut granted, mut highest_term) = (BTreeSet::from([node.id]), self.member.term());
+        let mut granted = BTreeSet::from([node.id]);
+        let mut highest_term = self.member.term();
         while !membership.voter_set().is_majority(|id| granted.contains(&id)) {
             let Ok((id, response)) = responses.join_next().await? else {
                 continue;

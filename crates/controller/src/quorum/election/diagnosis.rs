@@ -59,7 +59,8 @@ pub(crate) fn obstacle(
     own: VoterStatus,
     others: BTreeMap<NodeId, Option<VoterStatus>>,
 ) -> Option<String> {
-    let (mut silent, mut present) = (Vec::new(), vec![(id, own)]);
+    let mut silent = Vec::new();
+    let mut present = vec![(id, own)];
     for (id, status) in others {
         match status {
             Some(status) => present.push((id, status)),

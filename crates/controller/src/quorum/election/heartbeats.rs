@@ -106,8 +106,10 @@ impl Heartbeats {
         id: NodeId,
         vote: Vote,
     ) -> io::Result<PeerConnection> {
-        let (peers, client) = (&self.election.peers, &self.election.client);
-        let (peer, fetch_timeout) = (peers.get(id)?, self.election.node.timeouts().fetch);
+        let peers = &self.election.peers;
+        let client = &self.election.client;
+        let peer = peers.get(id)?;
+        let fetch_timeout = self.election.node.timeouts().fetch;
         let request = RequestBody::AppendEntries(AppendEntriesRequest {
             vote,
             prev_log_id: None,
@@ -132,7 +134,8 @@ impl Heartbeats {
 
     /// Runs for as long as this node leads in `term`, and node `id` runs Apache Kafka.
     async fn lead_kafka(&self, id: NodeId, term: u64) {
-        let (election, member) = (&*self.election, &self.member);
+        let election = &*self.election;
+        let member = &self.member;
         let mut voter = KafkaVoter::new(&election.node, &election.peers, &election.membership, id);
         while election.peers.is_kafka(id)
             && election.leader(member) == Some(election.node.id)

@@ -45,7 +45,8 @@ impl ElectionState {
 
     /// Returns whether this leader had counted as lost.
     pub(super) fn note_leader_contact(&mut self, term: u64, now: Duration) -> bool {
-        (self.leader_contact_at, self.is_superseded) = (now, false);
+        self.leader_contact_at = now;
+        self.is_superseded = false;
         let was_lost = self.lost_term == term;
         self.lost_term = self.lost_term.min(term.saturating_sub(1));
         was_lost

@@ -140,7 +140,8 @@ impl IdentityStore {
         self: &Arc<Self>,
         has_older_leader: bool,
     ) -> Result<(), Error> {
-        let (id, known) = (self.node.id, self.current());
+        let id = self.node.id;
+        let known = self.current();
         let is_due =
             (known.table.get(&id)).is_none_or(|it| has_older_leader && Some(*it) != known.own);
         let has_caught_up = || self.node.member().is_some_and(|it| it.log.lost_end().is_none());
@@ -170,11 +171,12 @@ impl IdentityStore {
             return Err(format!("the metadata of node {id} has been replaced"));
         }
         let is_voter = self.membership.voter_set().is_voter(sender);
-        match known.admits(sender, theirs.and_then(|it| it.own), is_voter) {
-            true => Ok(()),
-            false => Err(format!(
+        if known.admits(sender, theirs.and_then(|it| it.own), is_voter) {
+            Ok(())
+        } else {
+            Err(format!(
                 "node {sender} runs on other metadata than the voter with that id, and has no vote"
-            )),
+            ))
         }
     }
 
@@ -192,7 +194,8 @@ impl IdentityStore {
 
     /// The ids that a full table keeps.
     fn is_needed(&self) -> impl Fn(NodeId) -> bool {
-        let (own, voter_set) = (self.node.id, self.membership.voter_set());
+        let own = self.node.id;
+        let voter_set = self.membership.voter_set();
         move |id| id == own || voter_set.addresses.contains_key(&id)
     }
 
@@ -233,7 +236,8 @@ impl IdentityStore {
     }
 
     fn publish(&self, known: Identities) {
-        let (id, was_replaced) = (self.node.id, self.is_replaced());
+        let id = self.node.id;
+        let was_replaced = self.is_replaced();
         let successor = known.successor(id);
         *lock(&self.current) = Arc::new(known);
         if let Some(successor) = successor.filter(|_| !was_replaced) {

@@ -84,13 +84,15 @@ impl Content {
     /// Checks that `records` keep Raft's invariants. A peer's request that would break them is refused before it gets here.
     fn check(&self, records: &[Record]) -> Result<(), String> {
         let term_of = |id: Option<LogId>| id.map_or(0, |id| id.leader_id.term);
-        let (mut end, mut last_term) = (self.end(), term_of(self.last()));
+        let mut end = self.end();
+        let mut last_term = term_of(self.last());
         let voted = self.vote.map_or(0, |vote| vote.leader_id.term);
         let committed = self.base.as_ref().and_then(|it| it.applied).max(self.purged);
         for record in records {
             match record {
                 Record::Entry(entry) => {
-                    let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+                    let index = entry.log_id.index;
+                    let term = entry.log_id.leader_id.term;
                     if index != end {
                         return Err(format!(
                             "entry {index} would be written in the place of entry {end}"
@@ -101,7 +103,8 @@ impl Content {
                             "entry {index} of epoch {term} would follow one of epoch {last_term}"
                         ));
                     }
-                    (end, last_term) = (end.saturating_add(1), term);
+                    end = end.saturating_add(1);
+                    last_term = term;
                 }
                 Record::Vote(vote) if vote.leader_id.term < voted => {
                     let term = vote.leader_id.term;
@@ -254,7 +257,8 @@ mod tests {
         let entry = |term, index| {
             Record::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
         };
-        let (disk, dir) = (storage::disk::real(), tempfile::tempdir().unwrap());
+        let disk = storage::disk::real();
+        let dir = tempfile::tempdir().unwrap();
         let mut state = State::create(&*disk, &dir.path().join("journal"), &[]).unwrap();
         let base = Record::Base(Base {
             applied: Some(log_id(2, 1)),

@@ -27,9 +27,10 @@ pub(crate) struct VoterSet {
 impl VoterSet {
     /// The voters according to the configuration alone.
     pub(crate) fn configured(settings: &Settings) -> VoterSet {
-        let ids: Vec<NodeId> = match settings.voters.is_empty() {
-            true => settings.initial.iter().map(|it| it.voter_id).collect(),
-            false => settings.voters.keys().copied().collect(),
+        let ids: Vec<NodeId> = if settings.voters.is_empty() {
+            settings.initial.iter().map(|it| it.voter_id).collect()
+        } else {
+            settings.voters.keys().copied().collect()
         };
         let membership = (!ids.is_empty()).then(|| membership_of(ids));
         VoterSet::new(settings, &membership.unwrap_or_default(), &[])

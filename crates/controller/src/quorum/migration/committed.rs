@@ -102,7 +102,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let open = |cluster_id| Committed::open(disk::real(), dir.path(), cluster_id).unwrap();
         let mut image = ClusterImage::empty("a");
-        (image.epoch, image.offset) = (3, 59);
+        image.epoch = 3;
+        image.offset = 59;
         let committed = open("a");
         committed.follow(Arc::new(Images::new(Arc::new(image))));
         let seen = committed.save().unwrap();

@@ -220,8 +220,9 @@ impl Inherited {
     }
 
     fn keep_copy(&self) -> Result<(), Error> {
-        let (disk, dir, image) =
-            (self.log.disk(), self.log.dir(), self.log.load(&self.cluster_id)?);
+        let disk = self.log.disk();
+        let dir = self.log.dir();
+        let image = self.log.load(&self.cluster_id)?;
         let path = SnapshotFile::write_copy(disk, dir, &image)?;
         info!(target: LOG, path = %path.display(), "a copy of the metadata that Apache Kafka has left here is kept");
         Ok(())

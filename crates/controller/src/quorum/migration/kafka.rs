@@ -66,7 +66,8 @@ impl<'a> KafkaVoter<'a> {
 
     /// Returns the voter's epoch.
     async fn begin_quorum_epoch(&mut self, term: u64) -> io::Result<u64> {
-        let (node, remote) = (self.node, self.peers.get(self.id)?);
+        let node = self.node;
+        let remote = self.peers.get(self.id)?;
         let timeout = node.timeouts().fetch;
         let mut peer = match self.connection.take().and_then(Peer::if_open) {
             Some(peer) => peer,

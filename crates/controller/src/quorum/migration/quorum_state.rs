@@ -55,10 +55,8 @@ impl QuorumState {
         candidate: NodeId,
     ) -> Result<(), Error> {
         // Apache Kafka would take a vote for itself as a candidacy, and could lead a second time in that epoch.
-        let (epoch, voted) = match candidate == own {
-            true => (self.epoch + 1, -1),
-            false => (self.epoch, candidate),
-        };
+        let (epoch, voted) =
+            if candidate == own { (self.epoch + 1, -1) } else { (self.epoch, candidate) };
         let state = json!({
             "clusterId": "",
             "leaderId": -1,

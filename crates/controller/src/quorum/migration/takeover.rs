@@ -76,9 +76,11 @@ pub(crate) async fn run(
     let (sender, mut states) = watch::channel(BTreeMap::new());
     let poll = |id| poll(voters.clone(), id, directories.get(&id).copied(), sender.clone());
     let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
-    let (mut gap, mut next_warning) = (EPOCH_GAP, Instant::now() + WARNING_INTERVAL);
+    let mut gap = EPOCH_GAP;
+    let mut next_warning = Instant::now() + WARNING_INTERVAL;
     // This node's own vote state, and when another candidate has last changed it.
-    let (mut known, mut followed_at) = (None, None::<Instant>);
+    let mut known = None;
+    let mut followed_at = None::<Instant>;
     loop {
         let (term, position) =
             run_blocking(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
@@ -92,10 +94,7 @@ pub(crate) async fn run(
         let is_proven =
             voters.observer.watch_leader().borrow().as_ref().is_some_and(|it| !it.is_kafka)
                 && covers(inherited.committed().fetched(), committed);
-        let required = match is_proven {
-            true => Position::default(),
-            false => committed,
-        };
+        let required = if is_proven { Position::default() } else { committed };
         let own = (voters.node.id, term, position);
         let next = next_step(own, required, &voters.membership.voter_set(), &others);
         // A waiting node writes no file of sordini's into Apache Kafka's folder.
@@ -197,10 +196,7 @@ fn next_step(
         }
     }
     let waits = |id| id == own_id || matches!(others.get(&id), Some(ReportedState::Waiting { .. }));
-    match is_newest && voter_set.is_majority(waits) {
-        true => Step::Campaign(highest),
-        false => Step::Wait,
-    }
+    if is_newest && voter_set.is_majority(waits) { Step::Campaign(highest) } else { Step::Wait }
 }
 
 /// Steps 1 to 3. `None` if a majority has not taken part to the end.
@@ -249,9 +245,12 @@ async fn campaign(
         async move { voters.client.send_snapshot(id, Vote::new(term, own), &snapshot).await.is_ok() }
     };
     let is_committed = has_majority(voters, accept).await;
-    let finish = move |it: &Inherited| match is_committed {
-        true => it.continue_after(&base, Some(&snapshot_file)),
-        false => it.withdraw(&snapshot_file).map(|()| None),
+    let finish = move |it: &Inherited| {
+        if is_committed {
+            it.continue_after(&base, Some(&snapshot_file))
+        } else {
+            it.withdraw(&snapshot_file).map(|()| None)
+        }
     };
     run_blocking(inherited, finish).await
 }
@@ -302,9 +301,10 @@ fn warn_of_no_leader(
     let is_majority = voters.membership.voter_set().is_majority(|id| !absent.contains(&id));
     if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
         let newest = ends.into_iter().max().unwrap_or(own);
-        let advice = match absent.is_empty() {
-            true => "Put back the metadata folder that was replaced".to_owned(),
-            false => format!("Start sordini on the voters {absent:?}, which may have them"),
+        let advice = if absent.is_empty() {
+            "Put back the metadata folder that was replaced".to_owned()
+        } else {
+            format!("Start sordini on the voters {absent:?}, which may have them")
         };
         warn!(
             target: LOG,
@@ -376,7 +376,8 @@ mod tests {
 
     #[test]
     fn no_node_campaigns_with_a_log_below_what_it_has_seen_committed() {
-        let (term, position) = (7, at(7, 50));
+        let term = 7;
+        let position = at(7, 50);
         let step =
             |committed| step_after(committed, 2, [(1, ReportedState::Waiting { term, position })]);
         assert_eq!(step(OWN), Step::Campaign(7));

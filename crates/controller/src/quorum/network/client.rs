@@ -71,10 +71,12 @@ impl Client {
             _ => return Err(io::ErrorKind::NotConnected.into()),
         };
         // The response to the last chunk comes after the installation.
-        let (timeout, mut position) = (self.node.timeouts().fetch * 10, 0);
+        let timeout = self.node.timeouts().fetch * 10;
+        let mut position = 0;
         loop {
             let chunk = snapshots.read_chunk(vote, snapshot, position).await?;
-            let (size, end) = (chunk.size, chunk.position + chunk.bytes.len() as u64);
+            let size = chunk.size;
+            let end = chunk.position + chunk.bytes.len() as u64;
             let response = self.call(id, RequestBody::InstallSnapshot(chunk), timeout).await;
             let is_refused =
                 (response.as_ref()).is_err_and(|err| err.kind() == io::ErrorKind::Other);
@@ -201,9 +203,10 @@ impl Client {
 
     /// A replaced Raft log sends nothing, because voters of earlier releases would count it.
     fn check_not_replaced(&self) -> io::Result<()> {
-        match self.identities.is_replaced() && self.node.member().is_some() {
-            true => Err(io::Error::new(io::ErrorKind::NotConnected, "this node has no vote")),
-            false => Ok(()),
+        if self.identities.is_replaced() && self.node.member().is_some() {
+            Err(io::Error::new(io::ErrorKind::NotConnected, "this node has no vote"))
+        } else {
+            Ok(())
         }
     }
 
@@ -214,7 +217,8 @@ impl Client {
         request: &RequestBody,
         response: &Response,
     ) -> Result<(), String> {
-        let (ours, theirs) = (self.node.cluster_id(), &response.header.cluster_id);
+        let ours = self.node.cluster_id();
+        let theirs = &response.header.cluster_id;
         let vote = match &response.body {
             // A refusal changes nothing.
             ResponseBody::Refused(_) => return Ok(()),
@@ -235,16 +239,18 @@ impl Client {
         if request.needs_cluster_id() && theirs.is_empty() {
             return Err("its response has no cluster id".to_owned());
         }
-        let (member, voter_set) = (self.node.member(), self.membership.voter_set());
+        let member = self.node.member();
+        let voter_set = self.membership.voter_set();
         // A node without a Raft log only gets back the vote that it has sent.
         let own_term = member.as_ref().map_or(request.term().unwrap_or(0), Member::term);
         // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
         let may_change = voter_set.is_dynamic
             || member.is_some_and(|it| 0 < it.images.current().kraft_version());
         let is_voter = |id| may_change || voter_set.is_voter(id);
-        match vote.is_none_or(|vote| validation::is_possible_vote(&vote, is_voter, own_term)) {
-            true => Ok(()),
-            false => Err("its response has a vote that no voter can give".to_owned()),
+        if vote.is_none_or(|vote| validation::is_possible_vote(&vote, is_voter, own_term)) {
+            Ok(())
+        } else {
+            Err("its response has a vote that no voter can give".to_owned())
         }
     }
 }

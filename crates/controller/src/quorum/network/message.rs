@@ -225,7 +225,8 @@ impl From<TryGetError> for Malformed {
 /// The sender of a frame that has arrived in part, if it is a request that only a leader sends.
 pub(super) fn sending_leader(mut part: &[u8]) -> Option<NodeId> {
     let _size = part.try_get_i32().ok()?;
-    let (key, version) = (part.try_get_i16().ok()?, part.try_get_i16().ok()?);
+    let key = part.try_get_i16().ok()?;
+    let version = part.try_get_i16().ok()?;
     let _correlation_id = part.try_get_i32().ok()?;
     let name = usize::try_from(part.try_get_i16().ok()?).unwrap_or(0);
     let sender = part.get(name..)?.try_get_i32().ok()?;
@@ -345,7 +346,8 @@ impl Request {
 
     pub(super) fn decode(key: i16, version: i16, mut body: Bytes) -> Result<Request, Malformed> {
         let body = &mut body;
-        let (sender, recipient) = (body.try_get_i32()?, body.try_get_i32()?);
+        let sender = body.try_get_i32()?;
+        let recipient = body.try_get_i32()?;
         let cluster_id = text(body)?;
         let voters = ids(body)?;
         let is_dynamic = DYNAMIC <= version && flag(body)?;
@@ -369,7 +371,8 @@ impl Request {
                 last_log_id: optional_log_id(body)?,
             }),
             QUORUM_APPEND_ENTRIES => {
-                let (vote, prev_log_id) = (vote(body)?, optional_log_id(body)?);
+                let vote = vote(body)?;
+                let prev_log_id = optional_log_id(body)?;
                 let leader_commit = optional_log_id(body)?;
                 let mut next = prev_log_id.map_or(Some(0), |id| id.index.checked_add(1));
                 let entries = list(body, ENTRIES_MAX, "entries", |body| {
@@ -399,10 +402,7 @@ impl Request {
                 epoch: body.try_get_i32()?,
                 size: body.try_get_u64()?,
                 position: body.try_get_u64()?,
-                tail: match WITH_TAIL <= version {
-                    true => bytes(body)?,
-                    false => Bytes::new(),
-                },
+                tail: if WITH_TAIL <= version { bytes(body)? } else { Bytes::new() },
                 bytes: bytes(body)?,
             }),
             _ => return Err(Malformed::new("an unknown API key")),
@@ -411,9 +411,10 @@ impl Request {
         let header =
             RequestHeader { sender, recipient, cluster_id, voters, is_dynamic, identities };
         let request = Request { header, body: request };
-        match request.fits(version) {
-            true => Ok(request),
-            false => Err(Malformed::new("a request of a later version")),
+        if request.fits(version) {
+            Ok(request)
+        } else {
+            Err(Malformed::new("a request of a later version"))
         }
     }
 }
@@ -487,7 +488,8 @@ impl Decoded {
         if !known.contains(&version) {
             return Ok(Decoded::UnsupportedVersion(known));
         }
-        let (sender, cluster_id) = (body.try_get_i32()?, text(body)?);
+        let sender = body.try_get_i32()?;
+        let cluster_id = text(body)?;
         let identities = identities(body, version)?;
         let response = match body.try_get_u8()? {
             0 => ResponseBody::decode(key, body)?,

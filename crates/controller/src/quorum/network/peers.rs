@@ -304,7 +304,8 @@ impl PeerConnection {
         monitor: &Monitor,
     ) -> io::Result<Response> {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-        let (key, mut is_retry) = (request.key(), false);
+        let key = request.key();
+        let mut is_retry = false;
         loop {
             if !request.fits(self.version) {
                 let why = "its release does not support changes of the quorum: upgrade it";

@@ -65,12 +65,14 @@ impl RaftNetwork<TypeConfig> for Target {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
         let Network { node, peers, client, election } = &self.network;
-        let (term, leader_term_min) = (request.vote.leader_id.term, election.leader_term_min());
+        let term = request.vote.leader_id.term;
+        let leader_term_min = election.leader_term_min();
         if term < leader_term_min {
             // openraft steps down only for a higher vote.
             return Ok(AppendEntriesResponse::HigherVote(Vote::new(leader_term_min, self.id)));
         }
-        let (member, prev) = (node.member(), request.prev_log_id);
+        let member = node.member();
+        let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let is_whole_log = member.as_ref().is_some_and(|it| it.log.last() <= last);
         if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
@@ -83,7 +85,8 @@ impl RaftNetwork<TypeConfig> for Target {
             return Err(unreachable(io::Error::other("this node cannot lead now")));
         }
         let peer = peers.get(self.id).map_err(unreachable)?;
-        let (sent_at, timeout) = (Instant::now(), self.append_timeout(&request));
+        let sent_at = Instant::now();
+        let timeout = self.append_timeout(&request);
         let response = tokio::select! {
             response = client.call(self.id, RequestBody::AppendEntries(request), timeout) => response,
             () = self.heartbeats_time_out() => Err(io::ErrorKind::TimedOut.into()),
@@ -115,8 +118,10 @@ impl RaftNetwork<TypeConfig> for Target {
         request: VoteRequest<NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RpcError> {
-        let (client, election) = (&self.network.client, &self.network.election);
-        let (term, sent_at) = (request.vote.leader_id.term, Instant::now());
+        let client = &self.network.client;
+        let election = &self.network.election;
+        let term = request.vote.leader_id.term;
+        let sent_at = Instant::now();
         if !election.is_candidate_in(term) {
             return Err(unreachable(io::Error::other("this node is no candidate in this term")));
         }
@@ -182,7 +187,8 @@ impl Target {
 
     /// Returns when the node has acknowledged no heartbeat for two fetch timeouts. A long append is not worth waiting for then.
     async fn heartbeats_time_out(&self) {
-        let (since, timeout) = (Instant::now(), self.network.node.timeouts().fetch * 2);
+        let since = Instant::now();
+        let timeout = self.network.node.timeouts().fetch * 2;
         loop {
             let acknowledged_at = self.network.peers.progress(self.id).acknowledged_at;
             let silence = acknowledged_at.map_or(since, |at| at.max(since)).elapsed();

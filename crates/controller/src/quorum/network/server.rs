@@ -44,7 +44,8 @@ type Handled = Result<ResponseBody, String>;
 impl Server {
     /// Takes a request without its size, and returns the response with its size.
     pub(crate) async fn handle(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
-        let (key, version) = (frame.try_get_i16()?, frame.try_get_i16()?);
+        let key = frame.try_get_i16()?;
+        let version = frame.try_get_i16()?;
         let correlation_id = frame.try_get_i32()?;
         let client_id_size = usize::try_from(frame.try_get_i16()?).unwrap_or(0);
         if frame.len() < client_id_size {
@@ -119,9 +120,13 @@ impl Server {
     /// Fails if the request is meant for another node, cluster or quorum.
     pub(super) fn check_header(&self, request: &Request) -> Result<(), String> {
         let header = &request.header;
-        let (sender, recipient, voters) = (header.sender, header.recipient, &header.voters);
-        let (ours, theirs) = (self.node.cluster_id(), &header.cluster_id);
-        let (id, voter_set) = (self.node.id, self.membership.voter_set());
+        let sender = header.sender;
+        let recipient = header.recipient;
+        let voters = &header.voters;
+        let ours = self.node.cluster_id();
+        let theirs = &header.cluster_id;
+        let id = self.node.id;
+        let voter_set = self.membership.voter_set();
         let is_static = !header.is_dynamic && !voter_set.is_dynamic;
         Err(if self.node.is_disk_hung() {
             format!("the metadata directory of node {id} hangs")
@@ -214,7 +219,8 @@ impl Server {
                 let read = move |last| {
                     blocking(move || {
                         // The position is read first, because `last` must not be behind it.
-                        let (position, base) = (log.position()?, log.base());
+                        let position = log.position()?;
+                        let base = log.base();
                         let last = log.last().unwrap_or(last);
                         Ok(Box::new(MemberLog { last, position, base }))
                     })
@@ -237,7 +243,8 @@ impl Server {
         sender: NodeId,
         request: RequestBody,
     ) -> Handled {
-        let (election, own) = (&self.election, member.term());
+        let election = &self.election;
+        let own = member.term();
         if let Some(term) = request.term()
             && !validation::is_plausible_term(own, term)
         {
@@ -293,7 +300,8 @@ impl Server {
         }
         // Raft's Log Matching property fails if voters that were restored from backups have elected a second leader in a term.
         if (request.entries.first()).is_some_and(|it| Some(it.log_id) <= member.log.last()) {
-            let (log, entries) = (member.log.clone(), request.entries.clone());
+            let log = member.log.clone();
+            let entries = request.entries.clone();
             if let Ok(true) = blocking(move || log.has_conflicting_records(&entries)).await {
                 return Err(fail_as_diverged(member, sender));
             }
@@ -328,7 +336,8 @@ impl Server {
     /// Notes the contact with a leader. Refuses a second leader of the same term, at which openraft would panic.
     fn accept_leader(&self, member: &Member, sender: NodeId, vote: &Vote) -> Result<(), String> {
         let known = member.vote();
-        let (term, leader) = (known.leader_id.term, known.leader_id.voted_for);
+        let term = known.leader_id.term;
+        let leader = known.leader_id.voted_for;
         if known.committed && term == vote.leader_id.term && leader != Some(sender) {
             return Err(format!("node {} leads in epoch {term}", leader.unwrap_or(-1)));
         }
@@ -359,12 +368,11 @@ async fn dispatch_to_takeover(waiting: Waiting, sender: NodeId, request: Request
         }
         _ => (Ok(false), ResponseBody::Accepted),
     };
-    match is_accepted.map_err(|err| err.to_string())? {
-        true => Ok(response),
-        false => {
-            Err("it has Apache Kafka's metadata log, and waits for a takeover that has all of it"
-                .to_owned())
-        }
+    if is_accepted.map_err(|err| err.to_string())? {
+        Ok(response)
+    } else {
+        Err("it has Apache Kafka's metadata log, and waits for a takeover that has all of it"
+            .to_owned())
     }
 }
 

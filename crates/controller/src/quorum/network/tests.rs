@@ -200,7 +200,8 @@ fn the_commit_index_is_capped_at_the_last_entry_of_the_request() {
             entries.iter().map(|id| Entry { log_id: *id, payload: EntryPayload::Blank }),
         ),
     };
-    let (prev, last) = (log_id(6, 41), log_id(7, 42));
+    let prev = log_id(6, 41);
+    let last = log_id(7, 42);
     for (commit, known) in [
         (Some(log_id(6, 40)), Some(log_id(6, 40))),
         (Some(last), Some(last)),
@@ -405,7 +406,8 @@ fn the_diagnosis_names_the_voters_that_an_election_waits_for() {
 
 fn second_of_three(cluster_id: Option<&str>) -> Voters {
     let addresses = (1..=3).map(|id| (id, "127.0.0.1:0".to_owned()));
-    let (timeouts, security) = (Timeouts::default(), Security::default());
+    let timeouts = Timeouts::default();
+    let security = Security::default();
     let cluster_id = cluster_id.map(str::to_owned);
     Voters::new(2, cluster_id, addresses.collect(), timeouts, &security).unwrap()
 }

@@ -43,10 +43,7 @@ pub(super) fn commit_within(request: &AppendEntriesRequest<TypeConfig>) -> Optio
     let last = request.entries.last().map(|entry| entry.log_id);
     let last = last.or(request.prev_log_id)?;
     let commit = request.leader_commit?;
-    Some(match commit.index <= last.index {
-        true => commit,
-        false => last,
-    })
+    Some(if commit.index <= last.index { commit } else { last })
 }
 
 /// Refuses a request that no correct controller sends.
@@ -90,10 +87,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), Malformed> {
                 && end.is_some_and(|end| end <= chunk.size)
         }
     };
-    match is_valid {
-        true => Ok(()),
-        false => Err(Malformed::new("it contradicts itself")),
-    }
+    if is_valid { Ok(()) } else { Err(Malformed::new("it contradicts itself")) }
 }
 
 /// The first entry is a membership. Any later membership has the addresses of its nodes.

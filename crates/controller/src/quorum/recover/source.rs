@@ -99,13 +99,14 @@ impl Source {
 
     fn check_cluster(&mut self, found: &str) -> Result<(), Error> {
         self.has_cluster_id = found == &*self.image.cluster_id;
-        match self.has_cluster_id {
-            true => Ok(()),
-            false => Err(Error::Setup(format!(
+        if self.has_cluster_id {
+            Ok(())
+        } else {
+            Err(Error::Setup(format!(
                 "{} belongs to the cluster {found}, and this node to {}",
                 self.path.display(),
                 self.image.cluster_id
-            ))),
+            )))
         }
     }
 

@@ -55,7 +55,8 @@ fn share_out(
     }
     let sharing = readers.len().div_ceil(partitions.len());
     let total = sharing * partitions.len();
-    let (least, mut with_more) = (total / readers.len(), total % readers.len());
+    let least = total / readers.len();
+    let mut with_more = total % readers.len();
     let mut free: BTreeMap<(Uuid, i32), usize> =
         partitions.iter().map(|partition| (*partition, sharing)).collect();
 
@@ -174,7 +175,8 @@ mod tests {
                 }
                 let sizes = assigned.iter().map(|it| it.values().map(BTreeSet::len).sum::<usize>());
                 let sizes: Vec<usize> = sizes.collect();
-                let (least, most) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
+                let least = sizes.iter().min().unwrap();
+                let most = sizes.iter().max().unwrap();
                 prop_assert!(1 <= *least && *most <= *least + 1, "{:?}", sizes);
                 if round == 0 {
                     assigned.extend(vec![Partitions::new(); more]);

@@ -22,7 +22,8 @@ impl ClassicGroup {
         let Some(written) = self.written.as_deref_mut().filter(|_| is_last) else {
             return;
         };
-        let (mut known_count, mut has_new) = (0, false);
+        let mut known_count = 0;
+        let mut has_new = false;
         for member in &mut written.members {
             if member.session_timeout == GONE {
                 known_count += 1;

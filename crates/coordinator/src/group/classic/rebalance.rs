@@ -62,7 +62,9 @@ impl ClassicGroup {
         member: Option<Culprit>,
         reason: &str,
     ) {
-        let (group_id, state, generation) = (&turn.group_id, self.state, self.generation);
+        let group_id = &turn.group_id;
+        let state = self.state;
+        let generation = self.generation;
         info!(target: LOG, ?group_id, %state, generation, reason, "preparing to rebalance");
         turn.effects.tasks.push(Task::Report(Rebalance {
             group_id: Arc::clone(group_id),
@@ -151,7 +153,8 @@ impl ClassicGroup {
         self.protocol = protocol.map(Arc::from);
         self.note_subscriptions();
 
-        let (group_id, generation) = (&turn.group_id, self.generation);
+        let group_id = &turn.group_id;
+        let generation = self.generation;
         let member_count = self.members.len();
         info!(target: LOG, ?group_id, generation, member_count, "a generation begins");
         if self.members.is_empty() {

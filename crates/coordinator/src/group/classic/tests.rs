@@ -107,10 +107,7 @@ impl Bench {
 
     fn carry_out(&mut self, effects: Effects<GroupCoordinator>) {
         let Effects { append, responses, then, .. } = effects;
-        let failure = match append.is_empty() {
-            true => None,
-            false => self.failure.take(),
-        };
+        let failure = if append.is_empty() { None } else { self.failure.take() };
         let written = failure.map_or(Ok(()), Err);
         if let Some(code) = failure {
             let append = append.clone();

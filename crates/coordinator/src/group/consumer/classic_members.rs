@@ -116,7 +116,8 @@ impl GroupCoordinator {
 
         let timer = |timer: fn(Arc<str>) -> Timer| timer(Arc::clone(&member_id));
         let session = timer(Timer::Session);
-        let (join_timer, sync_timer) = (timer(Timer::Join), timer(Timer::Sync));
+        let join_timer = timer(Timer::Join);
+        let sync_timer = timer(Timer::Sync);
         let rebalance_timer = timer(Timer::Rebalance);
         let session_timeout_ms = join.session_timeout_ms;
         let rebalance_timeout_ms = join.rebalance_timeout_ms;
@@ -324,7 +325,8 @@ impl ConsumerGroup {
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<&Arc<str>, Refusal> {
-        let (members, instances) = (&self.members, &self.static_members);
+        let members = &self.members;
+        let instances = &self.static_members;
         Ok(find_member(members, instances, group_id, member_id, instance_id)?.0)
     }
 

@@ -150,7 +150,8 @@ impl GroupCoordinator {
             self.set_timer(&group_id, session.clone(), config.session_timeout_ms, env);
         }
         let upgrades = arrival.upgrades;
-        let (mut records, follow) = (arrival.records, step.follow);
+        let mut records = arrival.records;
+        let follow = step.follow;
         records.extend(step.records);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             let responses = if upgrades { machine.upgraded(&group_id, env) } else { Vec::new() };

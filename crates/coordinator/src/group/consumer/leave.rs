@@ -35,7 +35,8 @@ impl GroupCoordinator {
         };
         let member_id = &*request.member_id;
         let instance_id = request.instance_id.as_deref();
-        let (members, instances) = (&group.members, &group.static_members);
+        let members = &group.members;
+        let instances = &group.static_members;
         let (id, member) = find_member(members, instances, &group_id, member_id, instance_id)?;
         let response = ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))

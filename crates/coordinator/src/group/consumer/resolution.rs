@@ -190,9 +190,10 @@ impl GroupCoordinator {
                 group.looked.regexes_rest_until = now + REFRESH_MIN_MS;
                 goes_on = false;
             }
-            match goes_on {
-                true => machine.set_timer(&group_id, Timer::Regexes, REST_MS, env),
-                false => machine.cancel_timer(&group_id, Timer::Regexes),
+            if goes_on {
+                machine.set_timer(&group_id, Timer::Regexes, REST_MS, env)
+            } else {
+                machine.cancel_timer(&group_id, Timer::Regexes)
             }
             Vec::new()
         };

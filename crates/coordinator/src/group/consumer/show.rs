@@ -53,7 +53,8 @@ impl GroupCoordinator {
 impl ConsumerGroup {
     pub(in crate::group) fn member_views(&self, image: &ClusterImage) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let (about, current) = (&member.about, &member.current);
+            let about = &member.about;
+            let current = &member.current;
             let owned = current.assigned.iter().chain(&current.revoking);
             let owned = owned.filter_map(|(topic, it)| stats::named(*topic, it.keys(), image));
             MemberView {
@@ -72,7 +73,8 @@ impl ConsumerGroup {
     fn described(&self, group_id: &str, env: &Env<'_>) -> DescribedGroup {
         let text = |text: Option<&str>| text.map(|text| text.to_owned().into());
         let members = self.members.iter().map(|(id, member)| {
-            let (about, current) = (&member.about, &member.current);
+            let about = &member.about;
+            let current = &member.current;
             let names = about.topic_names.iter();
             let names =
                 names.map(|name| kafka_protocol::messages::TopicName((**name).to_owned().into()));

@@ -356,7 +356,8 @@ impl World {
                 }
             }
         }
-        let (mut topics, mut patterns) = (BTreeSet::new(), BTreeSet::new());
+        let mut topics = BTreeSet::new();
+        let mut patterns = BTreeSet::new();
         for about in group.members.values().map(|member| &member.about) {
             topics.extend(&about.topic_names);
             patterns.extend(Some(&about.topic_regex).filter(|it| !it.is_empty()));
@@ -677,7 +678,9 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_rebalance_timeout_ms(60_000)
                 .with_member_id(text(member_id))
                 .with_protocol_type(text("consumer"));
-            let (mut topics, mut owned, mut protocol) = (Vec::new(), None, "range");
+            let mut topics = Vec::new();
+            let mut owned = None;
+            let mut protocol = "range";
             for word in words {
                 match (word.split_once('='), *word) {
                     (Some(("inst", id)), _) => join.group_instance_id = Some(text(id)),
@@ -1822,7 +1825,8 @@ proptest! {
             consumer.subscription = at % 3;
         }
         let mut grown = 5;
-        let (mut epoch, started_at) = (0, world.now);
+        let mut epoch = 0;
+        let started_at = world.now;
         for (step, at) in steps {
             match step {
                 0..=7 => {

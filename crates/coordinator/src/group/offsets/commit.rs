@@ -185,9 +185,10 @@ impl GroupCoordinator {
     }
 
     fn check_commit(&self, group_id: &str, committer: &Committer<'_>) -> Result<(), ErrorCode> {
-        let is_old = match committer.transactional {
-            true => committer.version < GROUP_ID_NOT_FOUND_IN_TRANSACTION,
-            false => committer.version < GROUP_ID_NOT_FOUND,
+        let is_old = if committer.transactional {
+            committer.version < GROUP_ID_NOT_FOUND_IN_TRANSACTION
+        } else {
+            committer.version < GROUP_ID_NOT_FOUND
         };
         match self.groups.get(group_id) {
             Some(group) => group.check_commit(committer).map_err(|code| match code {

@@ -203,7 +203,8 @@ mod tests {
     #[test]
     fn partitions_stay_in_order_and_empty_entries_are_removed() {
         let mut table = Table::default();
-        let (group, topic) = (Arc::from("g"), Arc::from("t"));
+        let group = Arc::from("g");
+        let topic = Arc::from("t");
         for partition in [2, 0, 1, 2] {
             let value = OffsetCommitValue::default();
             table.put(&group, &topic, Committed::new(partition, value, 0));

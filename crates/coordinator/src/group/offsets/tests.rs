@@ -146,10 +146,7 @@ impl World {
     ) -> Option<Result<Response, ErrorCode>> {
         let Effects { append, producer, responses, then, tasks: _ } = effects;
         let fails = !append.is_empty() && std::mem::take(&mut self.fails);
-        let written = match fails {
-            true => Err(ErrorCode::NotCoordinator),
-            false => Ok(()),
-        };
+        let written = if fails { Err(ErrorCode::NotCoordinator) } else { Ok(()) };
         if let Err(code) = written {
             let append = append.clone();
             self.with_env(|machine, env| machine.append_failed(append, code, env));
@@ -286,7 +283,8 @@ impl World {
                 shown(self.call(Request::CommitInTransaction(from(version, body))))
             }
             ("end", [producer, outcome]) => {
-                let (producer, commit) = (parsed(producer), *outcome == "commit");
+                let producer = parsed(producer);
+                let commit = *outcome == "commit";
                 self.log.push(Entry::End(producer, commit));
                 self.machine.end_transaction(producer, commit);
                 String::new()
@@ -473,7 +471,9 @@ fn note(written: &mut String, record: &GroupRecord) {
         GroupRecord::OffsetCommit { key, value } => {
             let offset = value.as_ref().map(|value| value.offset.to_string());
             let offset = offset.as_deref().unwrap_or("gone");
-            let (group, topic, index) = (&key.group, &key.topic, key.partition);
+            let group = &key.group;
+            let topic = &key.topic;
+            let index = key.partition;
             write!(written, "{group}:{topic}-{index}={offset} ")
         }
         GroupRecord::GroupMetadata { key, value: None } => write!(written, "{}=gone ", key.group),

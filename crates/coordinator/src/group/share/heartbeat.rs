@@ -156,7 +156,8 @@ impl ShareGroup {
         if is_other {
             records.push(about.record(group_id, member_id));
         }
-        let (mut epoch, mut target_epoch) = (self.epoch, self.target_epoch);
+        let mut epoch = self.epoch;
+        let mut target_epoch = self.target_epoch;
         let mut target = self.targets.get(member_id).cloned().unwrap_or_default();
         // The subscriptions of all members are scanned only if something has changed.
         let looks = is_other || self.settled_in != Some(env.image.offset);
@@ -311,15 +312,16 @@ fn check_member(
     if epoch == JOINS || is_current {
         return Ok(());
     }
-    let (than, and) = match epoch < member.epoch {
-        true => (
+    let (than, and) = if epoch < member.epoch {
+        (
             "smaller",
             format!(
                 ", and it does not match the previous member epoch ({})",
                 member.previous_epoch
             ),
-        ),
-        false => ("greater", String::new()),
+        )
+    } else {
+        ("greater", String::new())
     };
     let message = format!(
         "The share group member has a {than} member epoch ({epoch}) than the one known by the group coordinator ({}){and}. \

@@ -85,10 +85,7 @@ impl ShareGroup {
                 continue;
             }
             // Partitions added to an already subscribed topic are read from their beginning.
-            let start = match self.states.initialized.contains_key(&topic_id) {
-                true => 0,
-                false => -1,
-            };
+            let start = if self.states.initialized.contains_key(&topic_id) { 0 } else { -1 };
             states.names.insert(topic_id, topic.name.to_string());
             states.deleting.remove(&topic_id);
             states.initializing.entry(topic_id).or_default().extend(&new);
@@ -130,10 +127,7 @@ impl GroupCoordinator {
         };
         let initializing = group.states.initializing.iter();
         let topics = initializing.map(|(topic, indexes)| {
-            let start = match group.states.initialized.contains_key(topic) {
-                true => 0,
-                false => -1,
-            };
+            let start = if group.states.initialized.contains_key(topic) { 0 } else { -1 };
             (*topic, indexes.clone(), start)
         });
         let topics: Vec<_> = topics.collect();
@@ -251,10 +245,7 @@ impl GroupCoordinator {
             names: group.states.names.clone(),
             ..States::default()
         };
-        let records = match all.is_empty() {
-            true => Vec::new(),
-            false => vec![states.record(group_id)],
-        };
+        let records = if all.is_empty() { Vec::new() } else { vec![states.record(group_id)] };
         Effects::append(records, ticket, Response::ShareDeleting(all))
     }
 }

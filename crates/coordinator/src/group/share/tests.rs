@@ -137,7 +137,9 @@ impl World {
     fn say(&mut self, words: &str) -> String {
         let mut words = words.split(' ');
         let mut next = || words.next();
-        let (member, epoch, topics) = (next().expect("a member"), next(), next());
+        let member = next().expect("a member");
+        let epoch = next();
+        let topics = next();
         let names = topics.map(|topics| {
             let names = topics.split(',').filter(|name| !name.is_empty());
             let names = names.map(|name| TopicName(StrBytes::from_string(name.to_owned())));

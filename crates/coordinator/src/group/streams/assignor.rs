@@ -224,10 +224,7 @@ impl<'a> Work<'a> {
     /// Returns how many tasks the member has then.
     fn give(&mut self, member: usize, (id, index): Task<'a>, is_active: bool) -> usize {
         let roles = &mut self.given[member];
-        let tasks = match is_active {
-            true => &mut roles.active,
-            false => &mut roles.standby,
-        };
+        let tasks = if is_active { &mut roles.active } else { &mut roles.standby };
         add(tasks, id, index);
         let at = self.process_of[member];
         self.tasks.insert((at, id, index));
@@ -295,11 +292,9 @@ mod tests {
             let tasks = of(tasks).map(|(id, index)| format!("{id}_{index}"));
             tasks.collect::<Vec<_>>().join(" ")
         };
-        let (active, standby) = (list(&roles.active), list(&roles.standby));
-        match standby.is_empty() {
-            true => active,
-            false => format!("{active} ({standby})"),
-        }
+        let active = list(&roles.active);
+        let standby = list(&roles.standby);
+        if standby.is_empty() { active } else { format!("{active} ({standby})") }
     }
 
     /// Assigns to members given by process, each with its previous tasks. Returns the tasks of each.
@@ -310,7 +305,8 @@ mod tests {
         tasks: &str,
         standbys: usize,
     ) -> Vec<Roles> {
-        let (nothing, nowhere) = (Roles::default(), Positions::new());
+        let nothing = Roles::default();
+        let nowhere = Positions::new();
         let members = processes.iter().enumerate();
         let members = members.map(|(member, process_id)| Candidate {
             process_id,

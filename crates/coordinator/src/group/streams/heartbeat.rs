@@ -100,7 +100,8 @@ impl GroupCoordinator {
         };
         let member_id = &*request.member_id;
         let instance_id = request.instance_id.as_deref();
-        let (members, instances) = (&group.members, &group.static_members);
+        let members = &group.members;
+        let instances = &group.static_members;
         let (id, member) = find_member(members, instances, &group_id, member_id, instance_id)?;
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
@@ -112,7 +113,8 @@ impl GroupCoordinator {
             AWAY => vec![member.current.away().record(&group_id, member_id)],
             _ => group.removal(&group_id, member_id),
         };
-        let (id, shuts_down) = (Arc::clone(id), request.shutdown_application);
+        let id = Arc::clone(id);
+        let shuts_down = request.shutdown_application;
         let then = move |machine: &mut Self, _: &mut Env<'_>| {
             if let Some(Group::Streams(group)) = machine.groups.get_mut(&group_id)
                 && shuts_down
@@ -168,7 +170,8 @@ impl GroupCoordinator {
             // The member is alive, even if its records cannot be written.
             self.set_timer(&group_id, session.clone(), session_timeout_ms, env);
         }
-        let (follow, was_revoking) = (step.follow, speaker.before.current.revoking.clone());
+        let follow = step.follow;
+        let was_revoking = speaker.before.current.revoking.clone();
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
             machine.set_timer(&group_id, session, session_timeout_ms, env);
             if begins_to_wait {
@@ -310,7 +313,8 @@ impl StreamsGroup {
         owned: Option<&Roles>,
     ) -> Result<Step, Refusal> {
         let Turn { group_id, env, .. } = *turn;
-        let (id, before) = (&speaker.id, &speaker.before);
+        let id = &speaker.id;
+        let before = &speaker.before;
         let joins = request.member_epoch == 0;
         let mut records = Vec::new();
         let mut current = Arc::clone(&before.current);
@@ -459,7 +463,8 @@ impl StreamsGroup {
             let said = said.as_ref();
             said.map(|said| positions(said, |id, index| layout.has_task(id, index)))
         };
-        let (offsets, end_offsets) = (said(&request.task_offsets), said(&request.task_end_offsets));
+        let offsets = said(&request.task_offsets);
+        let end_offsets = said(&request.task_end_offsets);
         Ok(Step {
             records,
             heartbeat: Heartbeat { response, missing },
@@ -501,7 +506,8 @@ impl StreamsGroup {
         layout: &Layout,
         config: &StreamsGroupConfig,
     ) -> Vec<(&'a Arc<str>, Roles)> {
-        let (nothing, nowhere) = (Roles::default(), Positions::new());
+        let nothing = Roles::default();
+        let nowhere = Positions::new();
         let known = self.members.iter();
         let known = known.map(|(id, member)| (id, (&*member.about.process_id, id)));
         let mut members: BTreeMap<&Arc<str>, (&str, &Arc<str>)> = known.collect();

@@ -75,7 +75,8 @@ impl Current {
             });
             ids.collect()
         };
-        let (assigned, revoking) = (&self.assigned, &self.revoking);
+        let assigned = &self.assigned;
+        let revoking = &self.revoking;
         GroupRecord::StreamsGroupCurrentMemberAssignment {
             key: member_key(group_id, member_id),
             value: Some(StreamsGroupCurrentMemberAssignmentValue {

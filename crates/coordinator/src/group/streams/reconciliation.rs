@@ -146,10 +146,7 @@ impl Current {
 fn split(tasks: &Tasks, stays: impl Fn(&str, i32) -> bool) -> (Tasks, Tasks) {
     let mut parts = (Tasks::new(), Tasks::new());
     for (id, index) in of(tasks) {
-        let to = match stays(id, index) {
-            true => &mut parts.0,
-            false => &mut parts.1,
-        };
+        let to = if stays(id, index) { &mut parts.0 } else { &mut parts.1 };
         add(to, id, index);
     }
     parts

@@ -111,7 +111,8 @@ fn check_offsets(offsets: &[TaskOffset]) -> Result<(), Refusal> {
     let mut offsets = offsets.iter();
     let again = offsets.find(|it| !tasks.insert((&*it.subtopology_id, it.partition)));
     again.map_or(Ok(()), |it| {
-        let (id, index) = (&it.subtopology_id, it.partition);
+        let id = &it.subtopology_id;
+        let index = it.partition;
         Err(invalid(format!(
             "Task offsets contain a duplicate entry for subtopology {id} and partition {index}."
         )))

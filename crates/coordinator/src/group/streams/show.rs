@@ -54,7 +54,8 @@ impl StreamsGroup {
     /// A member's partitions are the sources of its active tasks.
     pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let (about, current) = (&member.about, &member.current);
+            let about = &member.about;
+            let current = &member.current;
             let mut assignment = Vec::new();
             for (id, tasks) in current.assigned.active.iter().chain(&current.revoking.active) {
                 let subtopology =
@@ -77,7 +78,8 @@ impl StreamsGroup {
 
     fn described(&self, group_id: &str, image: &ClusterImage) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let (about, current) = (&member.about, &member.current);
+            let about = &member.about;
+            let current = &member.current;
             let said = self.known.positions.get(id);
             streams::Member {
                 member_id: id.to_string().into(),

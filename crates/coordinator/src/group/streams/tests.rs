@@ -138,7 +138,8 @@ impl World {
     }
 
     fn heartbeat(&mut self, request: StreamsGroupHeartbeatRequest) -> Heartbeat {
-        let (client, body) = (client(1), request);
+        let client = client(1);
+        let body = request;
         match self.call(Request::StreamsHeartbeat(Sent { client, body })) {
             Response::StreamsHeartbeat(heartbeat) => heartbeat,
             other => panic!("{other:?}"),
@@ -579,7 +580,8 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
         .with_protocol_type("consumer".into())
         .with_protocols(vec![JoinGroupRequestProtocol::default()]);
     let classic = || {
-        let (client, body) = (client(4), join.clone());
+        let client = client(4);
+        let body = join.clone();
         Request::Join(Sent { client, body })
     };
     // Version 4 issues a member id first, so the group has no members yet.
@@ -642,11 +644,12 @@ fn members_hear_where_others_are() {
 #[test]
 fn a_new_coordinator_reads_from_the_log_since_when_the_group_is_empty() {
     use crate::{batches, group::RetentionBase};
-    let (mut world, mut loaded) = (World::hasty(), GroupCoordinator::default());
+    let mut world = World::hasty();
+    let mut loaded = GroupCoordinator::default();
     let mut write_at = |now, words| {
         world.say(words);
-        let (records, codec) =
-            (std::mem::take(&mut world.log), protocol::compression::Compression::None);
+        let records = std::mem::take(&mut world.log);
+        let codec = protocol::compression::Compression::None;
         let batch = batches::batch_of::<GroupCoordinator>(&records, None, codec, usize::MAX, now);
         batches::replay(&mut loaded, &batch.expect("a batch")).expect("valid records");
         loaded.groups[GROUP].retention_base()
@@ -771,7 +774,8 @@ fn check_threads(world: &World, threads: &[Thread]) {
     };
     let members = threads.iter();
     let members = members.filter(|it| 0 < it.epoch && group.members.contains_key(&*it.member_id));
-    let (mut active, mut here) = (BTreeMap::new(), BTreeMap::new());
+    let mut active = BTreeMap::new();
+    let mut here = BTreeMap::new();
     for thread in members {
         for index in &thread.active {
             assert_eq!(active.insert(*index, thread), None, "{index} is processed twice");

@@ -53,7 +53,8 @@ fn cached_pages_are_found_on_overlayfs() {
 }
 
 fn release_and_read(dir: &Path) {
-    let (path, mut content) = (dir.join("file"), vec![b'x'; SIZE]);
+    let path = dir.join("file");
+    let mut content = vec![b'x'; SIZE];
     fs::write(&path, &content).unwrap();
     let file = File::options().read(true).write(true).open(path).unwrap();
     if cached_pages(&file, 0, SIZE).is_none() {

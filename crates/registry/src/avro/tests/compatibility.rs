@@ -20,7 +20,8 @@ fn list(value: &str) -> String {
 /// B: the new schema reads the old one's data. F: the old schema reads the new one's.
 #[test]
 fn each_change_has_its_verdict() {
-    let (a, b) = ("{'name':'a','type':'int'}", "{'name':'b','type':'int'}");
+    let a = "{'name':'a','type':'int'}";
+    let b = "{'name':'b','type':'int'}";
     let added = |field: &str| record("R", &format!("{a},{field}"));
     let decimal = |scale| {
         field(&format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"))

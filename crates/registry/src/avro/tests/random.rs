@@ -168,7 +168,8 @@ fn join<T>(items: &[T], text: impl Fn(&T) -> String) -> String {
 /// A schema, a value as JSON, and its payload.
 fn sample(place: u64, version: u64) -> (Schema, String, Vec<u8>) {
     let Sample { ty, value, .. } = Dice { place, version }.record(3);
-    let (schema, value) = (schema(&ty), json(&value));
+    let schema = schema(&ty);
+    let value = json(&value);
     let payload = schema.from_json(&value).unwrap();
     (schema, value, payload)
 }
@@ -195,7 +196,8 @@ proptest! {
     #[test]
     fn printing_and_parsing_agree(place: u64) {
         let (original, value, payload) = sample(place, 0);
-        let (printed, normalized) = (original.print(), original.normalized());
+        let printed = original.print();
+        let normalized = original.normalized();
         prop_assert_eq!(schema(&printed).print(), printed);
         let normal = schema(&normalized);
         prop_assert_eq!(&normal.print(), &normalized);

@@ -30,7 +30,8 @@ fn identity_is_that_of_confluent() {
     use Same::*;
     let inner =
         |name| record("n.R", &format!("{{'name':'a','type':{{'type':'fixed','size':1,{name}}}}}"));
-    let (a, b) = ("{'name':'a','type':'int'}", "{'name':'b','type':'int'}");
+    let a = "{'name':'a','type':'int'}";
+    let b = "{'name':'b','type':'int'}";
     let cases = [
         (Always, field("'int'"), field("'int'").replace(',', " ,\n\t")),
         (
@@ -61,7 +62,8 @@ fn identity_is_that_of_confluent() {
         (Never, record("R", &format!("{a},{b}")), record("R", &format!("{b},{a}"))),
     ];
     for (expected, one, other) in cases {
-        let (x, y) = (schema(&one), schema(&other));
+        let x = schema(&one);
+        let y = schema(&other);
         let same = match (x.print() == y.print(), x.normalized() == y.normalized()) {
             (true, _) => Always,
             (false, true) => Normalized,

@@ -82,7 +82,8 @@ pub(super) struct Rules<'c, 'a> {
 
 impl<'c, 'a> Rules<'c, 'a> {
     pub(super) fn apply(comparison: &'c mut Comparison<'a>, pair: PairId) -> Checked<Vec<Fault>> {
-        let (writer, reader) = (comparison.pairs[pair].writer, comparison.pairs[pair].reader);
+        let writer = comparison.pairs[pair].writer;
+        let reader = comparison.pairs[pair].reader;
         let mut rules = Rules {
             comparison,
             pair,
@@ -165,10 +166,14 @@ impl<'c, 'a> Rules<'c, 'a> {
     /// Gives each branch of the shorter list a compatible partner of its own, by augmenting paths.
     /// Returns the first branch for which there is none.
     fn unmatched(&mut self, written: &[Term<'a>], read: &[Term<'a>]) -> Checked<Option<usize>> {
-        let (shorter, longer) = (written.len().min(read.len()), written.len().max(read.len()));
-        let pair = |branch: usize, partner: usize| match written.len() <= read.len() {
-            true => (written[branch], read[partner]),
-            false => (written[partner], read[branch]),
+        let shorter = written.len().min(read.len());
+        let longer = written.len().max(read.len());
+        let pair = |branch: usize, partner: usize| {
+            if written.len() <= read.len() {
+                (written[branch], read[partner])
+            } else {
+                (written[partner], read[branch])
+            }
         };
         let mut partners = vec![None; shorter];
         let mut owners = vec![None; longer];
@@ -212,7 +217,8 @@ impl<'c, 'a> Rules<'c, 'a> {
             }
             return Ok(());
         }
-        let (written, read) = (self.writer.set(keyword), self.reader.set(keyword));
+        let written = self.writer.set(keyword);
+        let read = self.reader.set(keyword);
         if self.is_subset(written, read)? {
             Ok(())
         } else if self.is_subset(read, written)? {
@@ -288,7 +294,8 @@ impl<'c, 'a> Rules<'c, 'a> {
     }
 
     fn tuple(&mut self) -> Checked {
-        let (writer, reader) = (self.writer, self.reader);
+        let writer = self.writer;
+        let reader = self.reader;
         let length = |schema: Subschema<'a>| schema.list("prefixItems").len();
         for index in 0..length(writer).max(length(reader)) {
             self.comparison.spend(2)?;
@@ -312,11 +319,14 @@ impl<'c, 'a> Rules<'c, 'a> {
     }
 
     fn properties(&mut self) -> Checked {
-        let (writer, reader) = (self.writer, self.reader);
-        let (written, read) = (writer.map("properties"), reader.map("properties"));
+        let writer = self.writer;
+        let reader = self.reader;
+        let written = writer.map("properties");
+        let read = reader.map("properties");
         for (name, id) in read {
             self.spend_on(name)?;
-            let (path, property) = (["properties", name], reader.at(*id));
+            let path = ["properties", name];
+            let property = reader.at(*id);
             let Some(id) = written.get(name) else {
                 self.added_property(name, property)?;
                 continue;
@@ -383,7 +393,8 @@ impl<'c, 'a> Rules<'c, 'a> {
     }
 
     fn dependencies(&mut self) -> Checked {
-        let (writer, reader) = (self.writer, self.reader);
+        let writer = self.writer;
+        let reader = self.reader;
         let lists = |schema: Subschema<'a>| match schema.operand("dependentRequired") {
             Some(Operand::NamesByName(lists)) => Some(lists),
             _ => None,
@@ -413,7 +424,8 @@ impl<'c, 'a> Rules<'c, 'a> {
     }
 
     fn scalars(&mut self, keyword: &str) -> Checked<(Option<&'a Json>, Option<&'a Json>)> {
-        let (written, read) = (self.writer.scalar(keyword), self.reader.scalar(keyword));
+        let written = self.writer.scalar(keyword);
+        let read = self.reader.scalar(keyword);
         for scalar in [written, read] {
             if let Some(Json::Number(text) | Json::String(text)) = scalar {
                 self.spend_on(text)?;

@@ -130,9 +130,10 @@ impl Compiler<'_> {
             }
         }
         for split in splits {
-            self.pattern.program[split] = match is_greedy {
-                true => Instruction::Split(split + 1, self.end()),
-                false => Instruction::Split(self.end(), split + 1),
+            self.pattern.program[split] = if is_greedy {
+                Instruction::Split(split + 1, self.end())
+            } else {
+                Instruction::Split(self.end(), split + 1)
             };
         }
         Ok(())

@@ -269,7 +269,8 @@ impl Matcher<'_> {
             self.tried = vec![0; word_count];
         }
         let choice = index * position_count + at;
-        let (word, bit) = (&mut self.tried[choice / 64], 1 << (choice % 64));
+        let word = &mut self.tried[choice / 64];
+        let bit = 1 << (choice % 64);
         Ok(std::mem::replace(word, *word | bit) & bit == 0)
     }
 

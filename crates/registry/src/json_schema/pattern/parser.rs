@@ -137,7 +137,8 @@ fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<Parsed, R
 
 /// Writes each character between `\Q` and `\E` as an escape.
 fn unquoted(text: &str) -> String {
-    let (mut unquoted, mut characters) = (String::new(), text.chars());
+    let mut unquoted = String::new();
+    let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match (character, characters.as_str().strip_prefix('Q')) {
             ('\\', Some(rest)) => {
@@ -169,7 +170,8 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn atom(&mut self, depth: usize) -> Result<Node, Refusal> {
-        let (flags, rest) = (self.flags, self.rest);
+        let flags = self.flags;
+        let rest = self.rest;
         // Java repeats the empty text if bounds follow nothing, or another repeat.
         if self.bounds().is_some() {
             self.rest = rest;
@@ -209,9 +211,10 @@ impl<'a> Parser<'a, '_> {
         };
         let is_greedy = !self.take("?");
         let repeat = Node::Repeat { node: node.into(), min, max, is_greedy };
-        Ok(match is_greedy && self.take("+") {
-            true => Node::Enclosed(Enclosure::Atomic, repeat.into()),
-            false => repeat,
+        Ok(if is_greedy && self.take("+") {
+            Node::Enclosed(Enclosure::Atomic, repeat.into())
+        } else {
+            repeat
         })
     }
 
@@ -239,7 +242,8 @@ impl<'a> Parser<'a, '_> {
             ("?<=", Enclosure::Behind { is_negated: false }),
             ("?<!", Enclosure::Behind { is_negated: true }),
         ];
-        let (outer_flags, number) = (self.flags, self.group_count);
+        let outer_flags = self.flags;
+        let number = self.group_count;
         let enclosure = enclosures.into_iter().find(|it| self.take(it.0));
         if enclosure.is_none() {
             if self.take("?<") {
@@ -370,9 +374,10 @@ impl<'a> Parser<'a, '_> {
                 operands.push(Vec::new());
                 continue;
             }
-            let set = match is_java && self.take("[") {
-                true => self.class(deeper(depth)?)?,
-                false => self.class_member()?,
+            let set = if is_java && self.take("[") {
+                self.class(deeper(depth)?)?
+            } else {
+                self.class_member()?
             };
             self.steps.spend(set.ranges().len())?;
             let last = operands.len() - 1;
@@ -446,7 +451,8 @@ impl<'a> Parser<'a, '_> {
 
     /// The digits of `\u`, and of a second `\u` if the two are a surrogate pair.
     fn utf16(&mut self) -> Result<u32, Refusal> {
-        let (first, rest) = (self.hexadecimal(4)?, self.rest);
+        let first = self.hexadecimal(4)?;
+        let rest = self.rest;
         if (0xd800..0xdc00).contains(&first)
             && self.take(r"\u")
             && let second @ 0xdc00..0xe000 = self.hexadecimal(4)?
@@ -470,13 +476,16 @@ impl<'a> Parser<'a, '_> {
 
     /// Takes up to `count_max` digits while their number stays within `limit`. Returns the number and the count.
     fn digits(&mut self, radix: u32, count_max: usize, limit: u32) -> (u32, usize) {
-        let (mut number, mut count) = (0_u32, 0);
+        let mut number = 0_u32;
+        let mut count = 0;
         while count < count_max
             && let Some(digit) = self.rest.chars().next().and_then(|it| it.to_digit(radix))
             && let next = number.saturating_mul(radix).saturating_add(digit)
             && next <= limit
         {
-            (number, count, self.rest) = (next, count + 1, &self.rest[1..]);
+            number = next;
+            count += 1;
+            self.rest = &self.rest[1..];
         }
         (number, count)
     }

@@ -41,9 +41,10 @@ impl Number {
             return Number::Integer(integer);
         }
         let float = text.parse::<f64>().unwrap_or_default();
-        match float.fract() == 0. && float.abs() < EXACT_MAX {
-            true => Number::Integer(float as i128),
-            false => Number::Float(float.clamp(f64::MIN, f64::MAX)),
+        if float.fract() == 0. && float.abs() < EXACT_MAX {
+            Number::Integer(float as i128)
+        } else {
+            Number::Float(float.clamp(f64::MIN, f64::MAX))
         }
     }
 

@@ -84,10 +84,7 @@ impl<'a> Evaluation<'a> {
         if !schema.types.has(type_of(value)) {
             self.check_whole(schema.types, value)?;
         }
-        match schema.rules.is_empty() {
-            true => Ok(()),
-            false => self.apply_all(&schema.rules, value, outer),
-        }
+        if schema.rules.is_empty() { Ok(()) } else { self.apply_all(&schema.rules, value, outer) }
     }
 
     /// `1.0` is an integer too.
@@ -184,10 +181,7 @@ impl<'a> Evaluation<'a> {
             }
             (_, view) => self.holds(rule, value, view),
         };
-        match holds? {
-            true => Ok(()),
-            false => Err(Stop::Breaks(value, rule)),
-        }
+        if holds? { Ok(()) } else { Err(Stop::Breaks(value, rule)) }
     }
 
     /// A rule about another type of value holds.
@@ -237,7 +231,8 @@ impl<'a> Evaluation<'a> {
         mut members: Members<'a>,
         mut marks: Evaluated<'_>,
     ) -> Verdict<'a> {
-        let (mut present, mut index) = (Marks::default(), 0);
+        let mut present = Marks::default();
+        let mut index = 0;
         while let Some((name, value)) = members.next() {
             let name = &*name;
             self.steps.spend_on(name)?;
@@ -561,7 +556,8 @@ impl fmt::Display for Stop<'_> {
             }
             Stop::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
             Stop::Lacks(object, name) => {
-                let (pointer, name) = (object.pointer(), Quoted(name));
+                let pointer = object.pointer();
+                let name = Quoted(name);
                 write!(f, "at #{pointer:.500}: {name} is a required property")
             }
             Stop::Exhausted => f.write_str("checking the payload takes too many steps"),

@@ -138,7 +138,8 @@ impl Rules {
         };
         let ids = 0..graph.nodes().len();
         let subschemas = ids.map(|id| graph.root().at(id)).map(|schema| {
-            let (types, rules) = (Types::of(schema), compiler.rules(schema)?);
+            let types = Types::of(schema);
+            let rules = compiler.rules(schema)?;
             Ok(Compiled { types, rules })
         });
         Ok(Rules {
@@ -314,7 +315,8 @@ fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<Rule>
 }
 
 fn values<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<Values, Invalid> {
-    let (mut strings, mut others) = (Vec::new(), Vec::new());
+    let mut strings = Vec::new();
+    let mut others = Vec::new();
     for text in texts {
         let tape = Tape::parse(text, usize::MAX)?;
         match tape.root().view() {

@@ -28,7 +28,8 @@ fn assert_refused(schema: &Schema, payload: &str, reason: &str) {
 #[test]
 fn the_deepest_schema_is_compared_and_compiled() {
     let with = |last| schema(&nested(99, "{'items':", last, "}"));
-    let (writer, reader) = (with("{'type':'number'}"), with("{'type':'integer'}"));
+    let writer = with("{'type':'number'}");
+    let reader = with("{'type':'integer'}");
     assert_eq!(faults(&writer, &reader, Policy::Strict).len(), 1);
     assert_eq!(validate(&writer, &nested(99, "[", "0.5", "]")), Ok(()));
     assert_refused(&reader, &nested(99, "[", "0.5", "]"), "not of type");
@@ -38,7 +39,8 @@ fn the_deepest_schema_is_compared_and_compiled() {
 #[test]
 fn a_long_path_through_definitions_needs_no_stack() {
     let with = |last| chain(1500, "{'items':NEXT}", last);
-    let (writer, reader) = (with("{'type':'null'}"), with("{'type':'string'}"));
+    let writer = with("{'type':'null'}");
+    let reader = with("{'type':'string'}");
     let faults = faults(&writer, &reader, Policy::Strict);
     assert!(faults.len() == 1 && faults[0].len() < 700, "{faults:?}");
     assert_eq!(validate(&reader, "[]"), Ok(()));
@@ -50,7 +52,8 @@ fn a_comparison_ends_with_its_steps() {
         let branches = list(60, |index| format!("{{'const':{}}}", order(index)));
         schema(&format!("{{'oneOf':[{branches}]}}"))
     };
-    let (ascending, descending) = (constants(|i| i), constants(|i| 59 - i));
+    let ascending = constants(|i| i);
+    let descending = constants(|i| 59 - i);
     let compare =
         |writer, steps: &mut u64| ascending.incompatibilities(writer, Policy::Strict, steps);
     assert_eq!(compare(&ascending, &mut 1000), Ok(vec![]));

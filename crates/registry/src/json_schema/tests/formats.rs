@@ -96,7 +96,8 @@ fn what_the_rfc_of_a_format_allows_is_accepted() {
 fn a_hostname_is_bounded() {
     let hostname = schema("{'format':'hostname'}");
     let allows = |text: &str| validate(&hostname, &format!("'{text}'")).is_ok();
-    let (label, name) = ("a".repeat(63), "a.".repeat(126) + "a");
+    let label = "a".repeat(63);
+    let name = "a.".repeat(126) + "a";
     assert!(allows(&label) && allows(&name));
     assert!(!allows(&(label + "a")) && !allows(&(name + "a")));
 }

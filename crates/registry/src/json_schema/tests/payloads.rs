@@ -49,7 +49,8 @@ fn a_refusal_names_the_path_and_the_reason() {
 #[test]
 fn json_goes_in_and_out_on_one_line_with_exact_numbers() {
     let schema = schema("{'type':'array'}");
-    let (spaced, compact) = ("[ 1.50,\n 18446744073709551617 ]", "[1.50,18446744073709551617]");
+    let spaced = "[ 1.50,\n 18446744073709551617 ]";
+    let compact = "[1.50,18446744073709551617]";
     assert_eq!(schema.to_json(spaced.as_bytes()).unwrap(), compact);
     assert_eq!(schema.from_json(spaced).unwrap(), compact.as_bytes());
     assert!(schema.from_json("{}").is_err());

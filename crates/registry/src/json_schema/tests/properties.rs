@@ -92,7 +92,8 @@ fn printing_and_parsing_agree() {
     let number = "-?(0|[1-9][0-9]{0,3})(\\.[0-9]{1,9})?([eE][+-]?[0-9]{1,2})?";
     check(200, (schemas(), number), |(text, number)| {
         let first = schema(&format!("{{ 'minimum': {number}, 'items': {text} }}"));
-        let (second, normal) = (schema(&first.print()), schema(&first.normalized()));
+        let second = schema(&first.print());
+        let normal = schema(&first.normalized());
         assert_eq!(second.print(), first.print());
         assert_eq!(normal.print(), first.normalized());
         assert!(faults(&first, &normal, Policy::Strict).is_empty());

@@ -117,7 +117,8 @@ const LENIENT: &[(&str, &str, &str)] = &[
 fn each_change_has_its_verdict() {
     for (policy, cases) in [(Policy::Strict, STRICT), (Policy::Lenient, LENIENT)] {
         for (expected, old_text, new_text) in cases {
-            let (old, new) = (schema(old_text), schema(new_text));
+            let old = schema(old_text);
+            let new = schema(new_text);
             let directions = [("B", &old, &new), ("F", &new, &old)].into_iter();
             let allowed = directions.filter(|(_, w, r)| faults(w, r, policy).is_empty());
             let verdict: String = allowed.map(|(letter, ..)| letter).collect();
@@ -143,7 +144,8 @@ fn a_branch_that_relied_on_a_failed_cycle_fails_too() {
 #[test]
 fn a_message_names_the_change_and_its_path_also_within_a_reference() {
     let with = |text| parse("{'properties':{'a':{'$ref':'a'}}}", &[("a", text)]).unwrap();
-    let (writer, reader) = (with("{'maxLength':2}"), with("{'maxLength':1}"));
+    let writer = with("{'maxLength':2}");
+    let reader = with("{'maxLength':1}");
     let message = "{errorType:\"MAX_LENGTH_DECREASED\", description:\"At path \
                    '#/properties/a/maxLength' the reader's schema allows less than the writer's\"}";
     assert_eq!(faults(&writer, &reader, Policy::Strict), [message]);

@@ -114,7 +114,8 @@ fn a_comparison_has_its_steps_and_100_messages() {
             (1..=200).map(|n| format!("{ty} f{n} = {n};")).collect::<Vec<_>>().concat()
         ))
     };
-    let (reader, writer) = (file("int32"), file("string"));
+    let reader = file("int32");
+    let writer = file("string");
     let mut steps = 402;
     assert_eq!(reader.incompatibilities(&writer, &mut steps).unwrap().len(), 100);
     assert_eq!(steps, 0);

@@ -125,7 +125,8 @@ fn spellings_are_one_schema_always_or_when_normalized_or_never() {
         ("option (x) = 1;", "option (x) = 2;", false, false),
     ];
     for (a, b, is_printed_alike, is_normalized_alike) in cases {
-        let (first, second) = (proto3(a), proto3(b));
+        let first = proto3(a);
+        let second = proto3(b);
         assert_eq!(first.print() == second.print(), is_printed_alike, "{a}");
         assert_eq!(first.normalized() == second.normalized(), is_normalized_alike, "{a}");
     }

@@ -54,7 +54,8 @@ fn fields(count_max: usize) -> impl Strategy<Value = Fields> {
 }
 
 fn text(syntax: &str, fields: &Fields) -> String {
-    let (mut body, mut oneof) = (String::new(), String::new());
+    let mut body = String::new();
+    let mut oneof = String::new();
     for (number, (shape, (ty, _), options)) in fields.iter().rev() {
         let rest =
             format!("f_{number} = {number} {};", options.replace("NAME", &format!("j{number}")));
@@ -116,7 +117,8 @@ fn a_compatible_reader_reads_the_writers_data() {
     let count = Cell::new(0);
     check(120, (fields(5), fields(2)), |(old, changes)| {
         let new: Fields = old.clone().into_iter().chain(changes).collect();
-        let (writer, reader) = (parse(&text("proto3", &old)), parse(&text("proto3", &new)));
+        let writer = parse(&text("proto3", &old));
+        let reader = parse(&text("proto3", &new));
         // Confluent passes a repeated number that becomes a field without a label, although the data is packed.
         let is_unpacked = |(number, field): (_, &(Shape, _, _))| {
             matches!((field.0, new[number].0), (Shape::Repeated, Shape::Oneof))

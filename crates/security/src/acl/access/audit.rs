@@ -109,10 +109,7 @@ impl Audit {
             listed.sort_unstable_by_key(|(_, decision)| decision.position);
             for ((operation, kind, name), decision) in listed {
                 let Decision { rule, count, .. } = &decision;
-                let outcome = match decision.is_allowed {
-                    true => "Allowed",
-                    false => "Denied",
-                };
+                let outcome = if decision.is_allowed { "Allowed" } else { "Denied" };
                 level.log(format_args!(
                     "Principal = {principal} is {outcome} operation = {operation} from host = {host} on resource = \
                      {}:LITERAL:{name} for request = {api_key:?} with resourceRefCount = {count} based on rule {rule}",

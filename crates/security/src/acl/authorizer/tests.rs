@@ -89,7 +89,8 @@ proptest! {
         allow_if_no_acl: bool,
     ) {
         let authorizer = Authorizer { allow_if_no_acl, ..Authorizer::default() };
-        let (mut acls, mut plain) = (Acls::default(), BTreeMap::new());
+        let mut acls = Acls::default();
+        let mut plain = BTreeMap::new();
         let mut copies = Vec::new();
         for (id, change) in changes {
             // What has been published does not change.
@@ -112,7 +113,8 @@ proptest! {
             let host = ["10.0.0.1", "10.0.0.3"][host];
             let principal = Principal::parse(ALICE).expect("a principal");
             let client = Client { principal: &principal, host: host.parse().expect("an address") };
-            let (resource_type, operation) = (ResourceType(resource_type), Operation(operation));
+            let resource_type = ResourceType(resource_type);
+            let operation = Operation(operation);
             let rule = authorizer.decide(&acls, client, operation, resource_type, &name);
             let allowed = model(&plain, &authorizer, (ALICE, host), operation, (resource_type, &name));
             prop_assert_eq!(rule.allows(), allowed, "{} {} {}", operation, name, rule);
@@ -150,12 +152,14 @@ fn check(authorizer: &Authorizer, script: &str) {
             [principal, wanted, kind, name, "=", answer] => {
                 let principal = Principal::parse(principal).expect("a principal");
                 let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
-                let (wanted, kind) = (operation(wanted), resource_type(kind));
+                let wanted = operation(wanted);
+                let kind = resource_type(kind);
                 let shown = match name {
                     "any" => {
-                        match authorizer.allows_any(&acls, acls.iter(), client, wanted, kind) {
-                            true => "yes".to_owned(),
-                            false => "no".to_owned(),
+                        if authorizer.allows_any(&acls, acls.iter(), client, wanted, kind) {
+                            "yes".to_owned()
+                        } else {
+                            "no".to_owned()
                         }
                     }
                     _ => match authorizer.decide(&acls, client, wanted, kind, name) {
@@ -337,7 +341,8 @@ fn a_hundred_thousand_entries() {
     let own: Vec<_> = acls.of_principal("User:app-77").cloned().collect();
     println!("a right to any topic, at first: {:?}", begun.elapsed());
     let begun = Instant::now();
-    let (wanted, kind) = (Operation::WRITE, ResourceType::TOPIC);
+    let wanted = Operation::WRITE;
+    let kind = ResourceType::TOPIC;
     assert!(authorizer.allows_any(&acls, &own, client, wanted, kind));
     println!("later: {:?}", begun.elapsed());
 }

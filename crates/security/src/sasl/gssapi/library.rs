@@ -162,7 +162,8 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
     let mut mechanism = describe(&GSS_MECH_KRB5);
     let mut mechanisms = gss_OID_set_desc { count: 1, elements: &raw mut mechanism };
     let name = principal.map(RawName::new).transpose()?;
-    let (mut minor, mut credentials) = (0, ptr::null_mut());
+    let mut minor = 0;
+    let mut credentials = ptr::null_mut();
     // SAFETY: everything that is pointed to lives until the call is over, and the library keeps none of it.
     let major = unsafe {
         gss_acquire_cred_from(
@@ -192,7 +193,8 @@ impl RawName {
             value: principal.as_ptr().cast_mut().cast(),
         };
         let mut kind = describe(&GSS_NT_KRB5_PRINCIPAL);
-        let (mut minor, mut name) = (0, ptr::null_mut());
+        let mut minor = 0;
+        let mut name = ptr::null_mut();
         // SAFETY: the library copies the text, and does not write to it.
         let major =
             unsafe { gss_import_name(&raw mut minor, &raw mut text, &raw mut kind, &raw mut name) };

@@ -117,7 +117,8 @@ impl Token {
 
     /// The first message of a login.
     pub fn message(&self, extensions: &Extensions) -> Vec<u8> {
-        let (token, extensions) = (self.text.reveal(), extensions.0.reveal());
+        let token = self.text.reveal();
+        let extensions = extensions.0.reveal();
         format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01").into_bytes()
     }
 }

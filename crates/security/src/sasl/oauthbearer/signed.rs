@@ -296,7 +296,8 @@ mod tests {
     fn a_token_without_a_key_id_is_verified_with_the_keys_of_its_type() {
         let (key, _) = issuer("k");
         let jwk = json!(Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a public key"));
-        let (token, other) = (sign(&key, None, &claims(|_| ())), rsa(Algorithm::RS256).0);
+        let token = sign(&key, None, &claims(|_| ()));
+        let other = rsa(Algorithm::RS256).0;
         assert_eq!(check(&[&other, &jwk], &token), Ok(()));
         assert!(check(&[&other], &token).is_err());
     }

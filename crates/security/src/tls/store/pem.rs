@@ -64,9 +64,10 @@ pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
             certificates.push(read.ok_or_else(|| Flaw::Damaged(why()))?);
         }
     }
-    match certificates.is_empty() {
-        true => Err(Flaw::Damaged("there is no certificate in it".to_owned())),
-        false => Ok(certificates),
+    if certificates.is_empty() {
+        Err(Flaw::Damaged("there is no certificate in it".to_owned()))
+    } else {
+        Ok(certificates)
     }
 }
 
@@ -75,9 +76,10 @@ pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
     let text = without_comments(text);
     let mut lists = sections(&text)?;
     lists.retain(|it| matches!(it.label, "X509 CRL" | "CRL"));
-    match lists.is_empty() {
-        true => Err(Flaw::Damaged("there is no PEM section X509 CRL in it".to_owned())),
-        false => lists.iter().map(Section::der).collect(),
+    if lists.is_empty() {
+        Err(Flaw::Damaged("there is no PEM section X509 CRL in it".to_owned()))
+    } else {
+        lists.iter().map(Section::der).collect()
     }
 }
 

@@ -40,7 +40,8 @@ fn open_3des(sealed: EncryptedPrivateKeyInfo, password: &str) -> Option<Vec<u8>>
     let derive = |what, size| {
         derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), what, iterations, size).ok()
     };
-    let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, 24)?, derive(Pkcs12KeyType::Iv, 8)?);
+    let key = derive(Pkcs12KeyType::EncryptionKey, 24)?;
+    let iv = derive(Pkcs12KeyType::Iv, 8)?;
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
     cipher.decrypt_padded_vec::<Pkcs7>(sealed.encrypted_data.as_bytes()).ok()
 }

@@ -78,7 +78,8 @@ impl Cloud {
         let store = build(settings, &access);
         let explainer = Explainer::new(settings, access);
         let store = store.map_err(|err| {
-            let (why, source) = (explainer.cause(&err), &explainer.credentials_source);
+            let why = explainer.cause(&err);
+            let source = &explainer.credentials_source;
             format!("the bucket cannot be used: {} (check {source})", shortened(&why))
         })?;
         let class = settings.text(key::S3_STORAGE_CLASS);
@@ -220,7 +221,8 @@ impl Backend for Cloud {
 
     fn put<'a>(&'a self, key: &'a str, pieces: Vec<Bytes>) -> Request<'a, ()> {
         self.request(key, |path| async move {
-            let (payload, options) = (PutPayload::from_iter(pieces), self.attributes.clone());
+            let payload = PutPayload::from_iter(pieces);
+            let options = self.attributes.clone();
             self.store.put_opts(&path, payload, options.into()).await?;
             Ok(())
         })
@@ -423,10 +425,8 @@ fn is_about_checksums(status: &str, body: &str) -> bool {
 fn shortened(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     let words = words.filter(|word| !word.is_empty()).take(REASON_MAX);
-    let words = words.map(|word| match word.len() > WORD_MAX || word.contains("sig=") {
-        true => "[hidden]",
-        false => word,
-    });
+    let words = words
+        .map(|word| if word.len() > WORD_MAX || word.contains("sig=") { "[hidden]" } else { word });
     let line = words.collect::<Vec<_>>().join(" ");
     let line: String = line.chars().take(REASON_MAX).collect();
     line.trim_end_matches(['.', ':']).to_owned()

@@ -119,7 +119,8 @@ impl Directory {
         size: usize,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Request<'static, T> {
-        let (time, written) = (buffer_time(size as u64, self.attempt_timeout), self.run(work));
+        let time = buffer_time(size as u64, self.attempt_timeout);
+        let written = self.run(work);
         Box::pin(async move {
             Progress::current().allow(time);
             written.await
@@ -188,7 +189,8 @@ impl Backend for Directory {
     }
 
     fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>> {
-        let (directory, path) = (self.clone(), path_of(&self.root, key));
+        let directory = self.clone();
+        let path = path_of(&self.root, key);
         self.run(move |root| {
             Ok(
                 Box::new(OpenFile {
@@ -207,7 +209,8 @@ impl Backend for Directory {
     }
 
     fn list(&self, directory: &str) -> BoxStream<'static, Result<String, Failure>> {
-        let (this, path) = (self.clone(), path_of(&self.root, directory));
+        let this = self.clone();
+        let path = path_of(&self.root, directory);
         let pages = stream::try_unfold(None, move |entries: Option<fs::ReadDir>| {
             let path = path.clone();
             this.run(move |root| {
@@ -246,7 +249,8 @@ impl Backend for Directory {
 
 impl Parts for OpenFile {
     fn put(&mut self, part: Bytes) -> Request<'static, Option<Checksum>> {
-        let (file, position) = (Arc::clone(&self.file), self.size);
+        let file = Arc::clone(&self.file);
+        let position = self.size;
         self.size += part.len() as u64;
         self.directory.write(part.len(), move |_| {
             file.write_all_at(&part, position)?;
@@ -256,7 +260,8 @@ impl Parts for OpenFile {
     }
 
     fn complete(&mut self) -> Request<'_, Option<Checksum>> {
-        let (path, file) = (self.path.clone(), Arc::clone(&self.file));
+        let path = self.path.clone();
+        let file = Arc::clone(&self.file);
         self.directory.run(move |root| sync(root, &path, &file).map(|()| None))
     }
 

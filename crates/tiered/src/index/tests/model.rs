@@ -58,8 +58,9 @@ impl Model {
             if step == (2, 3) {
                 self.segments.remove(at);
             } else if step.0 == step.1 || [(0, 1), (0, 2), (1, 2)].contains(&step) {
-                (known.state, known.broker_id, known.event_timestamp_ms) =
-                    (state, other.into(), other.into());
+                known.state = state;
+                known.broker_id = other.into();
+                known.event_timestamp_ms = other.into();
                 known.custom_metadata =
                     new.custom_metadata.clone().or(known.custom_metadata.take());
             }
@@ -124,7 +125,9 @@ pub(super) fn run(cases: u32, drive: impl Fn(&mut dyn FnMut(&Index) -> bool)) {
         ..Config::default()
     };
     let result = TestRunner::new(config).run(&calls, |calls| {
-        let (mut model, mut log, mut calls) = (Model::default(), Vec::new(), calls.into_iter());
+        let mut model = Model::default();
+        let mut log = Vec::new();
+        let mut calls = calls.into_iter();
         drive(&mut |index| {
             model.check(index);
             let Some((steps, repeated, batch_size)) = calls.next() else {

@@ -57,14 +57,12 @@ impl<'a> Judge<'a> {
         if is_recorded != matches!(candidate, Candidate::Recorded(_)) {
             return Verdict::Ignore;
         }
-        match self.named.is_empty() {
-            true => self.without_names(candidate),
-            false => self.by_names(candidate),
-        }
+        if self.named.is_empty() { self.without_names(candidate) } else { self.by_names(candidate) }
     }
 
     fn by_names(&self, candidate: &Candidate<'_>) -> Verdict {
-        let (named, partition) = (self.named, candidate.partition());
+        let named = self.named;
+        let partition = candidate.partition();
         let topic = self.survey.topic(candidate.topic(), partition);
         let other = self.evidence.histories.other_of(candidate.id());
         if topic.is_some_and(|it| it.is_being_restored)
@@ -89,7 +87,9 @@ impl<'a> Judge<'a> {
     }
 
     fn without_names(&self, candidate: &Candidate<'_>) -> Verdict {
-        let (survey, name, partition) = (self.survey, candidate.topic(), candidate.partition());
+        let survey = self.survey;
+        let name = candidate.topic();
+        let partition = candidate.partition();
         let topic_id = encode_uuid(partition.topic_id);
         let keep_topic = |why: &str| Verdict::Keep(format!("{name} with the id {topic_id}: {why}"));
         let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
@@ -200,7 +200,8 @@ impl fmt::Display for Candidate<'_> {
                 listed.log_size_bytes().unwrap_or(0)
             ),
             Self::Recorded(it) => {
-                let (id, held) = (encode_uuid(it.partition.topic_id), offsets(&offsets_of(it)));
+                let id = encode_uuid(it.partition.topic_id);
+                let held = offsets(&offsets_of(it));
                 write!(f, "{}-{id}/{}, {held}", it.topic, it.partition.index)
             }
         }

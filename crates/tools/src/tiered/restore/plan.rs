@@ -95,7 +95,8 @@ impl<'a> Plan<'a> {
         ids: &mut Vec<Uuid>,
     ) -> Result<(), bucket::Error> {
         self.highest_partition = self.highest_partition.max(index);
-        let (mut segments, mut salvaged) = (Vec::new(), HashMap::new());
+        let mut segments = Vec::new();
+        let mut salvaged = HashMap::new();
         for (listed, found) in found {
             if let Found::Whole(segment) | Found::Salvaged(segment, _) = found {
                 segments.push(segment.clone());
@@ -109,7 +110,8 @@ impl<'a> Plan<'a> {
             self.choose(index, &histories, ids).map(restoring::chain).unwrap_or_default();
 
         // The transactions that are open at the end of the previous link, if this one needs them.
-        let (mut open, mut end) = (Vec::new(), 0);
+        let mut open = Vec::new();
+        let mut end = 0;
         for at in 0..chain.len() {
             let following = chain.get(at + 1).map(|it| (it.source.id, it.source.start_offset));
             let link = &mut chain[at];
@@ -191,7 +193,8 @@ impl<'a> Plan<'a> {
     pub(super) fn preview(&self, name: &str, partition_count: i32) -> Vec<String> {
         let mut lines = Vec::new();
         if let Some(first) = self.chains.values().flatten().next() {
-            let (old, id) = (&first.source.topic, encode_uuid(first.source.partition.topic_id));
+            let old = &first.source.topic;
+            let id = encode_uuid(first.source.partition.topic_id);
             let partitions = counted(partition_count.try_into().unwrap_or(0), "partition");
             lines.push(format!(
                 "The topic {old} with the id {id} is restored as {name}, with {partitions}."
@@ -206,7 +209,8 @@ impl<'a> Plan<'a> {
             let gaps = restoring::gaps(chain);
             lines.extend(gaps.map(|gap| format!("GAP {name}-{index}: the bucket lacks the {}, and consumers will pass over them", offsets(&gap))));
             lines.extend(chain.iter().filter(|it| !it.open.is_empty()).map(|it| {
-                let (open, at) = (counted(it.open.len(), "open transaction"), it.next_offset);
+                let open = counted(it.open.len(), "open transaction");
+                let at = it.next_offset;
                 format!("ABORT {name}-{index}: {open} at offset {at}, because the bucket does not have the outcome")
             }));
         }
@@ -269,7 +273,8 @@ async fn open_transactions(
     link: &Link,
 ) -> Result<Vec<OpenTransaction>, bucket::Error> {
     link.open_transactions(&bucket.index_files(&link.source).await?).map_err(|why| {
-        let (index, offset) = (link.source.partition.index, link.source.start_offset);
+        let index = link.source.partition.index;
+        let offset = link.source.start_offset;
         bucket::Error::Damaged(format!(
             "the producer snapshot of partition {index} at offset {offset} is damaged: {why}"
         ))

@@ -41,11 +41,15 @@ impl Facts<'_> {
     /// A group that trails is judged by its lag, and any other by the records in the logs.
     pub(super) fn hot_partition(&self) -> Option<Finding> {
         let is_behind = self.is_trailing() && self.stuck().is_none();
-        let weight = |it: &Partition| match is_behind {
-            true => it.waiting(),
-            false => it.log.map_or(0, |log| log.high_watermark.saturating_sub(log.start_offset)),
+        let weight = |it: &Partition| {
+            if is_behind {
+                it.waiting()
+            } else {
+                it.log.map_or(0, |log| log.high_watermark.saturating_sub(log.start_offset))
+            }
         };
-        let (mut by_member, mut total) = (vec![0_i64; self.members.len()], 0_i64);
+        let mut by_member = vec![0_i64; self.members.len()];
+        let mut total = 0_i64;
         for partition in self.partitions.iter().filter(|it| it.owner.is_some()) {
             // A partition whose leader has not reported may have any share.
             partition.log?;

@@ -65,7 +65,8 @@ impl Facts<'_> {
         };
         let beyond: Vec<_> = self.partitions.iter().filter(is_beyond).collect();
         let first = beyond.first()?;
-        let (offset, end) = (first.commit.position.offset, first.log?.high_watermark);
+        let offset = first.commit.position.offset;
+        let end = first.log?.high_watermark;
         let sentence = html! {
             "The group has committed offset " (offset) " in " (first.link()) ", whose log ends at " (end)
             @if 1 < beyond.len() { ", and is beyond the end in " (beyond.len() - 1) " more" } ". "
@@ -94,7 +95,8 @@ impl Facts<'_> {
 
     /// The group's rates are shared out among its partitions by their lag.
     fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
-        let (log, lag) = (partition.log?, partition.lag()?);
+        let log = partition.log?;
+        let lag = partition.lag()?;
         let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
         let is_standing =
             self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;

@@ -88,7 +88,8 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
 
 /// A further partition of `t` without a commit. `count` is its records, if its leader has reported.
 fn other(partition: i32, owner: Option<usize>, count: Option<i64>) -> Partition {
-    let (topic, offset) = ("t".to_owned(), -1);
+    let topic = "t".to_owned();
+    let offset = -1;
     Partition {
         commit: Commit { position: Position { topic, partition, offset }, ..Commit::default() },
         log: count.map(|high_watermark| Log { high_watermark, ..Log::default() }),
@@ -137,8 +138,11 @@ fn a_commit_beyond_the_end_is_not_taken_for_no_lag() {
 #[test]
 fn a_group_whose_member_exceeds_the_poll_interval_is_in_trouble_also_between_two_joins() {
     let text = verdict(|it| {
-        (it.commit.time_ms, it.commit.trailing_ms) = (NOW, 60_000);
-        (it.members, it.state, it.rates) = (Vec::new(), "Empty", rates(10.0, 0.1));
+        it.commit.time_ms = NOW;
+        it.commit.trailing_ms = 60_000;
+        it.members = Vec::new();
+        it.state = "Empty";
+        it.rates = rates(10.0, 0.1);
         it.rebalances.push(Rebalance {
             time_ms: NOW,
             count: DROPOUTS_MIN,
@@ -164,7 +168,8 @@ fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
 fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
     let open_for = |ms: i64| {
         verdict(|it| {
-            (it.log.last_stable_offset, it.commit.standing_ms) = (40, ms / 2);
+            it.log.last_stable_offset = 40;
+            it.commit.standing_ms = ms / 2;
             let hold = Hold { topic: "t".to_owned(), start_offset: 40, ..Hold::default() };
             let transaction = Transaction {
                 id: "pay".to_owned(),
@@ -189,7 +194,8 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
 /// The group has no offset. Its member has joined so long ago, if that is known.
 fn uncommitted_since(ago_ms: Option<i64>) -> String {
     verdict(|it| {
-        (it.commit.position.offset, it.log.start_offset) = (-1, 40);
+        it.commit.position.offset = -1;
+        it.log.start_offset = 40;
         it.rebalances.extend(ago_ms.map(|ms| Rebalance {
             time_ms: NOW - ms,
             count: 1,
@@ -236,8 +242,8 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
 
     let uncommitted = |ago_ms: i64| {
         verdict(|it| {
-            (it.commit.position.offset, it.log.next) =
-                (-1, Next::Record { offset: 0, timestamp: 0 });
+            it.commit.position.offset = -1;
+            it.log.next = Next::Record { offset: 0, timestamp: 0 };
             let position = it.commit.position.clone();
             it.restart = Some(Restart { position, count: 3, since_ms: NOW - ago_ms, last_ms: NOW });
         })
@@ -254,7 +260,8 @@ fn other_causes_are_named() {
     });
     check("a quota delays the fetches of app at host", |it| it.members[0].is_throttled = true);
     check("because of new at host (a member joins).", |it| {
-        (it.state, it.members[0].facts.is_awaited) = ("PreparingRebalance", true);
+        it.state = "PreparingRebalance";
+        it.members[0].facts.is_awaited = true;
         let (member, cause) = ("new at host".to_owned(), "a member joins".to_owned());
         it.rebalances.push(Rebalance {
             time_ms: NOW,
@@ -270,7 +277,8 @@ fn other_causes_are_named() {
 #[test]
 fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
     let trailing = |it: &mut Scene, produced, consumed| {
-        (it.commit.trailing_ms, it.rates) = (20_000, rates(produced, consumed));
+        it.commit.trailing_ms = 20_000;
+        it.rates = rates(produced, consumed);
     };
     check("has a member, and its lag of 60 records", |it| it.rates = rates(20.0, 20.0));
     check("is gone in about 30 s.", |it| trailing(it, 1.0, 3.0));
@@ -282,7 +290,8 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
     });
     check("of t-0 in about 40 s.", |it| {
         trailing(it, 2.0, 1.0);
-        (it.log.retention_ms, it.log.retention_records) = (Some(300_000), Some(100));
+        it.log.retention_ms = Some(300_000);
+        it.log.retention_records = Some(100);
     });
     check("up to 5 records that the group has not committed", |it| it.log.start_offset = 45);
 }
@@ -303,7 +312,8 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
         });
         text.contains("Members keep dropping out of the group: app at host has done so 3 times")
     };
-    let (expired, closed) = (Some(Departure::TimedOut), Some(Departure::Left));
+    let expired = Some(Departure::TimedOut);
+    let closed = Some(Departure::Left);
     assert!(is_named(expired, 3, 0, true));
     assert!(!is_named(expired, 2, 0, true) && !is_named(expired, 3, DROPOUTS_MS, true));
     // librdkafka gives no reason.
@@ -358,7 +368,8 @@ fn a_skipped_range_is_critical_for_an_hour_and_then_stays_on_the_page() {
             });
         })
     };
-    let (fresh, old) = (after(0), after(3_600_000));
+    let fresh = after(0);
+    let old = after(3_600_000);
     assert!(fresh.starts_with("Critical: The group has skipped up to 5,000 records"), "{fresh}");
     assert!(old.starts_with("Good") && old.contains("offsets 40 to 5039 of t-0"), "{old}");
 }
@@ -367,8 +378,10 @@ fn a_skipped_range_is_critical_for_an_hour_and_then_stays_on_the_page() {
 fn a_hot_partition_is_named_with_the_members_that_it_leaves_idle() {
     let beside_five = |count, trailing_ms| {
         verdict(|it| {
-            (it.log.high_watermark, it.log.last_stable_offset) = (9000, 9000);
-            (it.commit.trailing_ms, it.rates) = (trailing_ms, rates(2.0, 1.0));
+            it.log.high_watermark = 9000;
+            it.log.last_stable_offset = 9000;
+            it.commit.trailing_ms = trailing_ms;
+            it.rates = rates(2.0, 1.0);
             for index in 1..6 {
                 it.others.push(other(index, Some(it.members.len()), Some(count)));
                 it.members.push(Member::default());

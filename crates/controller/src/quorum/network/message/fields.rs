@@ -193,7 +193,8 @@ pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, Malform
     if !flag(body)? {
         return Ok(None);
     }
-    let (term, index) = (body.try_get_u64()?, body.try_get_u64()?);
+    let term = body.try_get_u64()?;
+    let index = body.try_get_u64()?;
     Ok(Some(log_id(term, index)))
 }
 
@@ -276,8 +277,5 @@ pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
 }
 
 pub(super) fn end(body: &Bytes) -> Result<(), Malformed> {
-    match body.is_empty() {
-        true => Ok(()),
-        false => Err(Malformed::new("it has trailing bytes")),
-    }
+    if body.is_empty() { Ok(()) } else { Err(Malformed::new("it has trailing bytes")) }
 }

@@ -271,7 +271,8 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
         }
         Ok(Response::List(groups)) => {
             let groups = groups.iter().map(|group| {
-                let (kind, state) = (&group.group_type, &group.group_state);
+                let kind = &group.group_type;
+                let state = &group.group_state;
                 let protocol = &group.protocol_type;
                 format!("{} {} {} {}", &*group.group_id.0, &**kind, &**state, &**protocol)
             });
@@ -290,8 +291,10 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
                 )
             });
             let members: String = members.collect();
-            let (kind, protocol) = (&group.protocol_type, &group.protocol_data);
-            let (error, state) = (code(group.error_code), &group.group_state);
+            let kind = &group.protocol_type;
+            let protocol = &group.protocol_data;
+            let error = code(group.error_code);
+            let state = &group.group_state;
             let message = group.error_message.as_deref().unwrap_or_default();
             format!("{error} {message}{} {} {}{members}", &**state, &**kind, &**protocol)
         }

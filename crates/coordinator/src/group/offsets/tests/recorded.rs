@@ -192,7 +192,9 @@ fn shown(batches: &[Batch]) -> String {
     for (group_id, topics) in machine.offsets.committed.groups() {
         for (topic, partitions) in topics {
             shown.extend(partitions.iter().map(|it| {
-                let (index, offset, epoch) = (it.partition, it.offset, it.leader_epoch);
+                let index = it.partition;
+                let offset = it.offset;
+                let epoch = it.leader_epoch;
                 format!("{group_id} {topic}-{index}={offset}@{epoch}:{}", it.metadata())
             }));
         }

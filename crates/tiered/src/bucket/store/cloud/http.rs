@@ -82,11 +82,12 @@ impl HttpService for Limited {
                 // No store needs this header in the signature.
                 request.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             }
-            let response = match request.method() == Method::PUT
+            let response = if request.method() == Method::PUT
                 && request.body().content_length() > PIECE_SIZE
             {
-                true => self.sender.send(request).await?,
-                false => self.client.execute(request).await?,
+                self.sender.send(request).await?
+            } else {
+                self.client.execute(request).await?
             };
             let is_success = response.status().is_success();
             report(computed_checksum(response.headers()));
@@ -135,11 +136,10 @@ fn computed_checksum(headers: &HeaderMap) -> Option<Checksum> {
 fn completion(body: &str) -> String {
     let crc = element(body, "ChecksumCRC64NVME").and_then(decoded);
     report(crc.map(|crc| Checksum::Crc64(u64::from_be_bytes(crc))));
-    match body.contains("<Error") {
-        true => body.to_owned(),
-        false => {
-            body.replace("SlowDown", "Slow&#68;own").replace("InternalError", "Internal&#69;rror")
-        }
+    if body.contains("<Error") {
+        body.to_owned()
+    } else {
+        body.replace("SlowDown", "Slow&#68;own").replace("InternalError", "Internal&#69;rror")
     }
 }
 

@@ -54,7 +54,8 @@ impl Sender {
     }
 
     pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (client, timeout) = (self.client().map_err(failed)?, self.options.attempt_timeout);
+        let client = self.client().map_err(failed)?;
+        let timeout = self.options.attempt_timeout;
         let (head, mut body) = request.into_parts();
         let size = body.content_length() as u64;
         let mut pieces: Vec<Bytes> = Vec::new();
@@ -62,10 +63,12 @@ impl Sender {
             let data = frame?.into_data().unwrap_or_default();
             pieces.extend(data.chunks(PIECE_SIZE).map(|it| data.slice_ref(it)));
         }
-        let (start, call) = (Instant::now(), Progress::current());
+        let start = Instant::now();
+        let call = Progress::current();
         let taken = Arc::new(Mutex::new(Taken { size: 0, at: start }));
         let pieces = stream::iter(pieces).map({
-            let (taken, call) = (Arc::clone(&taken), call.clone());
+            let taken = Arc::clone(&taken);
+            let call = call.clone();
             move |piece| {
                 let mut taken = lock(&taken);
                 taken.size += piece.len() as u64;
@@ -136,10 +139,7 @@ impl Sender {
 
 /// The library retries an interrupted request if it is idempotent, as every upload is. The URL may hold a secret.
 fn failed(err: reqwest::Error) -> HttpError {
-    let kind = match err.is_builder() {
-        true => HttpErrorKind::Unknown,
-        false => HttpErrorKind::Interrupted,
-    };
+    let kind = if err.is_builder() { HttpErrorKind::Unknown } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, err.without_url())
 }
 
