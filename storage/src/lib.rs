@@ -22,6 +22,8 @@ pub mod error;
 mod files;
 pub mod index;
 pub mod journal;
+#[doc(hidden)]
+pub mod lock_order;
 pub mod log;
 mod mutex;
 pub mod producers;
