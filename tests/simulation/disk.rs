@@ -92,7 +92,13 @@ impl Volume {
         self.state.lock().unwrap()
     }
 
-    /// Loses what was not synced. The node must not run.
+    /// Loses all recent writes that were not synced, so that a story does not depend on chance. The node must not run.
+    pub(crate) fn remount_without_recent_writes(&self) {
+        self.state().content.discard_dirty_pages();
+        self.remount();
+    }
+
+    /// Loses a random part of what was not synced. The node must not run.
     pub(crate) fn remount(&self) {
         let mut state = self.state();
         state.content.lose_cache();

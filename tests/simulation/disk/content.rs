@@ -113,6 +113,13 @@ impl Content {
         links.for_each(|(_, changes)| apply_all(&changes, &mut self.durable));
     }
 
+    /// Discards every write that Linux need not have written back yet. The names of files survive.
+    pub(crate) fn discard_dirty_pages(&mut self) {
+        self.sync(None, now().saturating_sub(Duration::from_millis(DIRTY_TIME_MAX_MS)));
+        self.writes.clear();
+        self.sync(None, now());
+    }
+
     /// Empties the page cache. Recent writes survive by sectors and in any order. A file system's journal keeps the order of names.
     pub(crate) fn lose_cache(&mut self) {
         let dirty_time = random::millis(100..DIRTY_TIME_MAX_MS);

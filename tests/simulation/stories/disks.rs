@@ -46,7 +46,7 @@ fn synced_records_are_served_from_a_full_disk_after_an_early_power_cut() {
             }
             let node = cluster.nodes.get_mut(&1).unwrap();
             node.power_off();
-            node.disks.0[0].remount();
+            node.disks.0[0].remount_without_recent_writes();
             node.disks.0[0].state().free_bytes = 0;
             node.start();
             until_equal(

@@ -143,7 +143,7 @@ fn a_snapshot_takes_no_writes_before_the_other_replica_has_returned() {
         (0..60).for_each(|_| producer.write());
         (1..=3).for_each(|id| cut_power(&cluster, id));
         volume.state().content = snapshot;
-        volume.remount();
+        volume.remount_without_recent_writes();
 
         restart(&mut cluster, &[1, 3]);
         connect(1).produce("t", 0, batch(&["early"]));
@@ -202,7 +202,7 @@ fn kill(cluster: &Cluster, id: i32) {
 
 fn cut_power(cluster: &Cluster, id: i32) {
     cluster.nodes[&id].power_off();
-    cluster.nodes[&id].disks.0.iter().for_each(Volume::remount);
+    cluster.nodes[&id].disks.0.iter().for_each(Volume::remount_without_recent_writes);
 }
 
 fn restart(cluster: &mut Cluster, ids: &[i32]) {

@@ -51,7 +51,7 @@ fn pruning_deletes_no_snapshot_whose_successor_is_only_in_memory() {
             initialize(topic_id, epoch);
             pause(Duration::from_secs(2));
             node.power_off();
-            node.disks.0[0].remount();
+            node.disks.0[0].remount_without_recent_writes();
             node.start();
             until_equal(|| start_offset(topic_id), START_OFFSET);
         }
