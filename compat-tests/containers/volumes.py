@@ -37,6 +37,18 @@ def of_apache_kafka() -> None:
     docker("run", *mount, IMAGE, "sordini", "migrate", "revert", "/opt/kafka/config/server.properties")
 
 
+def of_zookeeper() -> None:
+    """A new container inherits the anonymous volume of a broker with ZooKeeper, as after `up -d`. It names the ways out, and erases nothing."""
+    meta = "/var/lib/kafka/data/meta.properties"
+    old = Container(command=("sh", "-c", f"printf 'version=0\\nbroker.id=1\\ncluster.id=5L6g3nShT-eMCtK--X86sw\\n' >{meta}"))
+    same(old.exit_code(), 0)
+    broker = Container("--volumes-from", old.id, "-eKAFKA_BROKER_ID=1", "-eKAFKA_ZOOKEEPER_CONNECT=zookeeper:2181")
+    same(broker.exit_code(), 4)
+    for text in ("To keep the records", "loses all old records", "--renew-anon-volumes"):
+        holds(broker.log(), text)
+    holds(docker("run", "--volumes-from", old.id, IMAGE, "cat", meta), "version=0")
+
+
 def at_default() -> None:
     """A volume at another image's default directory outlives the container, with and without other variables."""
     for path, variables in (("/tmp/kafka-logs", ("-e", "KAFKA_NODE_ID=1")), ("/tmp/kraft-combined-logs", ()), ("/kafka/data", ())):

@@ -5,7 +5,7 @@ use std::{
     fs,
     io::{BufRead, BufReader, Lines},
     net::TcpListener,
-    os::unix::{ffi::OsStrExt, net::UnixDatagram},
+    os::unix::{ffi::OsStrExt, fs::symlink, net::UnixDatagram},
     path::Path,
     process::{Child, ChildStdout, Command, Output, Stdio},
     time::Duration,
@@ -355,6 +355,21 @@ fn systemd_is_notified_at_an_abstract_socket() {
     send(&broker, Signal::SIGTERM);
     broker.wait().unwrap();
     assert!(is_ready);
+}
+
+/// GitHub's program is replaced by one that prints its arguments.
+#[test]
+fn only_a_release_candidate_is_published_as_a_prerelease() {
+    let dir = tempfile::tempdir().unwrap();
+    symlink("/bin/echo", dir.path().join("gh")).unwrap();
+    for (version, is_candidate) in [("9.0.0-rc.1", true), ("9.0.0", false)] {
+        let mut publish = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/publish"));
+        publish.env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()));
+        publish.env("SORDINI_VERSION", version).args([&format!("v{version}"), "packages"]);
+        let arguments = text(&publish.output().unwrap().stdout).to_string();
+        assert!(arguments.starts_with("release create"), "{arguments}");
+        assert_eq!(arguments.contains("--prerelease"), is_candidate, "{arguments}");
+    }
 }
 
 #[test]

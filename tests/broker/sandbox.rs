@@ -24,6 +24,7 @@ use crate::common::{
     Client,
     ports::free_address,
     roaming::{Bootstrap, Producer, Reader, are_in_sync},
+    small_disk::SmallDisk,
     wait::until,
 };
 
@@ -160,6 +161,17 @@ fn producers_are_refused_only_below_four_mebibytes_of_free_space() {
         run(&["--", "sh", "-c", script, PROGRAM]),
         (0, "reserve.bytes=4194304\n".to_owned())
     );
+}
+
+#[test]
+fn a_sandbox_takes_writes_with_800_megabytes_of_free_space() {
+    let Some(disk) = SmallDisk::new(2 << 30) else { return };
+    disk.fill_until(800_000_000);
+    let script = r#"echo first | "$0" produce -b "$KAFKA_BOOTSTRAP_SERVERS" --topic a &&
+                    "$0" get-offsets -b "$KAFKA_BOOTSTRAP_SERVERS" --topic a"#;
+    let words = ["--topic", "a", "--", "sh", "-c", script, PROGRAM];
+    let output = command(&words, disk.path()).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "a:0:1\n", "{output:?}");
 }
 
 #[test]

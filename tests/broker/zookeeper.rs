@@ -2,8 +2,10 @@
 
 use std::{
     fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    io::{self, Write},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     process::{Child, Command, Stdio},
+    time::Duration,
 };
 
 use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
@@ -356,6 +358,17 @@ fn the_other_brokers_join_the_first_although_zookeeper_is_later_than_their_timeo
 }
 
 #[test]
+fn brokers_form_one_cluster_although_zookeeper_is_read_only_at_first() {
+    let Some(mut site) = Site::new() else { return };
+    site.zookeeper.start_read_only();
+    site.start(&ALL, &[SHORT_TIMEOUT, UNREPLICATED]);
+    site.until_all_log(&[2, 3], "waits for ZooKeeper");
+    site.until_all_log(&[2, 3], "read-only");
+    site.zookeeper.start_empty();
+    site.until_cluster(&ALL);
+}
+
+#[test]
 fn brokers_authenticate_at_a_zookeeper_that_requires_sasl_or_does_not_know_them() {
     let Some(mut site) = Site::new() else { return };
     site.start(&[1], &["zookeeper.user=kafka", "zookeeper.password=unused"]);
@@ -521,14 +534,43 @@ impl ZooKeeper {
         Some(zookeeper)
     }
 
-    fn start(&mut self) {
+    fn command(&self) -> Command {
         let mut command = Command::new(SCRIPT);
         command.arg("run").arg(self.dir.path()).arg(self.address.port().to_string());
+        command.stderr(Stdio::null());
+        command
+    }
+
+    fn start(&mut self) {
+        let mut command = self.command();
         if self.dir.path().join("jaas.conf").exists() {
             command.env("JAVA_TOOL_OPTIONS", self.jaas_option());
         }
-        self.process = Some(command.stderr(Stdio::null()).spawn().expect("it runs"));
+        self.process = Some(command.spawn().expect("it runs"));
         self.call(async |_| Ok(()));
+    }
+
+    /// Restarts it as one of two servers. The other never starts, so this one serves only reads.
+    fn start_read_only(&mut self) {
+        self.stop();
+        self.dir = tempfile::tempdir().expect("a directory");
+        let mut settings = "initLimit=5\nsyncLimit=2\n4lw.commands.whitelist=isro\n".to_owned();
+        for id in [1, 2] {
+            let [quorum, election] = [(); 2].map(|()| free_address(Ipv4Addr::LOCALHOST));
+            settings += &format!("server.{id}={quorum}:{}\n", election.port());
+        }
+        fs::write(self.dir.path().join("extra.cfg"), settings).expect("a file");
+        fs::write(self.dir.path().join("myid"), "1").expect("a file");
+        let mut command = self.command();
+        command.env("JAVA_TOOL_OPTIONS", "-Dreadonlymode.enabled=true");
+        self.process = Some(command.spawn().expect("it runs"));
+        let mode = || {
+            let mut stream = TcpStream::connect(self.address)?;
+            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+            stream.write_all(b"isro")?;
+            io::read_to_string(stream)
+        };
+        until(|| mode().is_ok_and(|mode| mode == "ro"));
     }
 
     /// Restarts it with one account, whose password the file of [`Self::jaas_option`] has.
