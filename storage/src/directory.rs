@@ -32,7 +32,7 @@
 //! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync; `group_commit` is
 //! their journal; `calls` shows a hang.
 
-mod calls;
+mod call_counters;
 mod deleted;
 mod flusher;
 mod group_commit;
@@ -66,7 +66,7 @@ pub use self::deleted::Returning;
 #[doc(hidden)]
 pub use self::unopened::{has_blank_meta, has_journal, node_id};
 pub use self::{
-    calls::Progress,
+    call_counters::Progress,
     flusher::Flushed,
     names::{Found, State},
     registration::Registration,

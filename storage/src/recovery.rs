@@ -17,7 +17,7 @@
 //! again on the way. Producer state is not: [`load_producers`] reads it when first asked for.
 
 pub(crate) mod copies;
-mod names;
+mod log_files;
 mod producers;
 mod scan;
 
@@ -30,7 +30,7 @@ use std::{
 
 pub(crate) use self::producers::load_producers;
 use self::{
-    names::Names,
+    log_files::Names,
     scan::{Indexes, Scan},
 };
 use crate::{

@@ -5,7 +5,7 @@
 
 mod aborted;
 mod active;
-mod unchecked;
+mod unchecked_ranges;
 mod writeback;
 
 use std::{
@@ -19,7 +19,7 @@ use std::{
 use protocol::batch::{Batch, Header};
 
 pub(crate) use self::active::Active;
-use self::unchecked::Unchecked;
+use self::unchecked_ranges::Unchecked;
 use crate::{
     error::Error,
     files::{Handle, Kind, Open, Place, Stage},

@@ -22,7 +22,7 @@ use crate::{error::Error, log::Log, mutex::lock, segment::Segment};
 /// check, 1 GiB by default.
 const UNFLUSHED_MAX: u64 = 2 << 30;
 
-/// A disk that works syncs this much in a moment, so such a flush shows whether it [hangs](super::calls).
+/// A disk that works syncs this much in a moment, so such a flush shows whether it [hangs](super::call_counters).
 const SMALL_FLUSH: u64 = 16 << 20;
 
 /// A disk serves so many syncs at once in little more time than one.

@@ -18,7 +18,7 @@
 //! `measure` and the methods of the ballast make system calls.
 
 mod ballast;
-mod disk;
+mod metered_disk;
 
 use std::{
     fmt, io,
@@ -30,7 +30,7 @@ use std::{
 };
 
 use self::ballast::Ballast;
-pub use self::disk::Spaces;
+pub use self::metered_disk::Spaces;
 use super::Volume;
 use crate::{
     disk::{Disk, Space},

@@ -14,7 +14,7 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    META, calls::Calls, flusher::Flusher, group_commit::Journal, names::is_live,
+    META, call_counters::Calls, flusher::Flusher, group_commit::Journal, names::is_live,
     positions::Positions, space::FileSystem,
 };
 use crate::{
@@ -165,7 +165,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Runs an append's calls to the disk. An append that makes none, such as a duplicate, says nothing about a [hang](super::calls).
+    /// Runs an append's calls to the disk. An append that makes none, such as a duplicate, says nothing about a [hang](super::call_counters).
     pub(crate) fn watched<T>(&self, calls: impl FnOnce() -> T) -> T {
         self.calls.appends.count(calls)
     }
