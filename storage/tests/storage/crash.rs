@@ -154,7 +154,7 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
     assert!((50..250).contains(&end), "{end}");
     assert_eq!(common::offsets(&log, 0), (0..end).collect::<Vec<_>>());
     drop((log, directory));
-    // Nobody has said that all was looked at.
+    // `recovered` was not called, so the logs still count as unchecked.
     assert_eq!(open().shutdown(), Shutdown::PowerLost);
     let directory = open();
     directory.recovered().unwrap();
@@ -164,7 +164,7 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
 
 /// A log that could not be opened is such a one.
 #[test]
-fn a_clean_stop_does_not_vouch_for_logs_that_nobody_has_looked_at() {
+fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
     let root = Path::new(ROOT);
     let disk = FaultyDisk::new(1, root);
     let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();

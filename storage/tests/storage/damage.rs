@@ -132,7 +132,7 @@ fn a_reader_gets_what_is_whole_and_is_told_of_damage_where_it_begins() {
     }
 }
 
-/// What is large leaves by `sendfile`, and nobody has its bytes in hand.
+/// Large reads are sent by `sendfile`, so their bytes never pass through the broker's memory.
 #[test]
 fn damaged_headers_are_not_sent_from_the_file() {
     // Large batches are always looked at, small ones once after a start.
@@ -288,7 +288,7 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     assert_eq!(copies(root.path()).len(), 0);
 }
 
-/// Whoever loses power may lose what was not flushed, whole records behind a hole among it.
+/// A power cut may lose any unflushed data, including complete records behind a hole.
 #[test]
 fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     let root = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! What a log asks of a disk, and how it does without: files of their full length from the start, and a sync of the
-//! whole file system that tells of failed writes.
+//! Two optional features of a disk, and how a log works without them: files that have their full length from the start, and a sync of the
+//! whole file system that reports failed writes.
 
 use std::{
     collections::BTreeSet,
@@ -176,7 +176,7 @@ fn a_write_that_failed_on_an_old_kernel_makes_a_stop_unclean() {
 
 /// A file system that discards freed blocks waits for the disk then.
 #[test]
-fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
+fn appends_leave_the_removal_of_old_snapshots_to_the_background_task() {
     let root = tempfile::tempdir().unwrap();
     let is_appending = Arc::new(AtomicBool::new(false));
     let watching = is_appending.clone();

@@ -8,24 +8,24 @@ use crate::common::{NOW, batch, directory, small};
 
 #[test]
 fn a_deleted_log_goes_with_its_subfolders_but_not_with_what_a_link_in_it_names() {
-    let [root, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [root, link_target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let folder = root.path().join("t-0");
     fs::create_dir_all(folder.join("old/older")).unwrap();
     fs::write(folder.join("old/older/file"), "").unwrap();
-    fs::write(elsewhere.path().join("precious"), "").unwrap();
-    symlink(elsewhere.path(), folder.join("link")).unwrap();
+    fs::write(link_target.path().join("precious"), "").unwrap();
+    symlink(link_target.path(), folder.join("link")).unwrap();
     delete(&directory(root.path()));
-    assert_eq!(names(elsewhere.path()), ["precious"]);
+    assert_eq!(names(link_target.path()), ["precious"]);
 }
 
 #[test]
 fn a_log_behind_a_symbolic_link_is_found_and_deleted() {
-    let [root, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    symlink(elsewhere.path(), root.path().join("t-0")).unwrap();
+    let [root, link_target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    symlink(link_target.path(), root.path().join("t-0")).unwrap();
     let directory = directory(root.path());
     assert_eq!(directory.logs().unwrap()[0].name, "t-0");
     delete(&directory);
-    assert_eq!(names(elsewhere.path()), [""; 0]);
+    assert_eq!(names(link_target.path()), [""; 0]);
     assert!(names(root.path()).iter().all(|it| !it.starts_with("t-0")));
 }
 

@@ -1,5 +1,5 @@
-//! A log and its directory from the outside, on a real disk: what was appended is read, before and
-//! after reopening, and what retention, truncation and time ask for is what Kafka would do.
+//! A log and its directory through their public API, on a real disk. Appended records can be read before and after reopening, and
+//! retention, truncation and lookups by time behave as in Kafka.
 
 use std::{
     path::Path,
@@ -34,7 +34,7 @@ fn what_was_appended_is_read_before_and_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     {
         let directory = directory(dir.path());
-        assert_eq!(directory.shutdown(), Shutdown::PowerLost, "nobody knows");
+        assert_eq!(directory.shutdown(), Shutdown::PowerLost, "the last shutdown is unknown");
         let log = directory.open_log("orders-0", small(), NOW).unwrap();
         for at in 0..100 {
             let appended = log.append(&batch(3, NOW + at), 5, NOW).unwrap();
@@ -172,7 +172,7 @@ fn zeros_at_the_end_of_kafkas_indexes_are_no_entries() {
 }
 
 #[test]
-fn duplicates_are_answered_and_gaps_refused_across_a_restart() {
+fn duplicates_are_acknowledged_and_gaps_refused_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for start in ["fresh", "killed", "closed"] {
         let directory = directory(dir.path());
@@ -229,7 +229,7 @@ fn an_open_transaction_holds_back_the_last_stable_offset() {
     assert!(log.aborted(8, 9, NOW).unwrap().is_empty());
 }
 
-/// All of them up to the last stable offset make the answer larger than its records, and reading a log quadratic.
+/// Listing all of them up to the last stable offset would make the response larger than its records, and reading a log quadratic.
 #[test]
 fn a_read_names_the_aborted_transactions_within_it() {
     const COUNT: i64 = 600;
@@ -274,7 +274,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
     assert!(none.is_empty());
 }
 
-/// A log that nobody reads is not asked for its last stable offset either.
+/// A log without readers never computes its last stable offset either.
 #[test]
 fn ended_transactions_are_forgotten_with_each_round_of_retention() {
     let dir = tempfile::tempdir().unwrap();
@@ -387,8 +387,8 @@ fn whatever_is_deleted_is_said() {
         assert!(count > 0, "{wanted:?} in {lines:?}");
         count
     };
-    // While a process has one subscriber, `tracing` asks only the thread that first reaches an event whether it is enabled,
-    // and caches the result. Another test would disable events for this one. With two subscribers it asks both.
+    // While a process has one subscriber, `tracing` checks whether an event is enabled only on the thread that first reaches it, and caches
+    // the result. Another test would disable events for this one. With two subscribers, it checks both.
     let _second = tracing::Dispatch::new(Lines::default());
     let _here = tracing::subscriber::set_default(Arc::clone(&lines));
     {
@@ -473,7 +473,7 @@ fn an_abort_does_not_read_those_before_it() {
 
 /// A consumer's first question must not wait until a gigabyte of cold batches has been looked at.
 #[test]
-fn who_asks_for_transactions_first_waits_for_little_of_the_log() {
+fn the_first_lookup_of_transactions_reads_little_of_the_log() {
     let reads = Arc::new(AtomicUsize::new(0));
     let disk = {
         let reads = Arc::clone(&reads);

@@ -882,7 +882,7 @@ impl Life {
                 self.check_marker(left, entry, records);
                 continue;
             }
-            // What is below the start matters to nobody.
+            // Records below the start offset do not matter.
             let from = records.partition_point(|it| it.offset < self.start);
             let (below, records) = records.split_at(from);
             assert!(below.iter().all(|it| entry.records.contains(it)));

@@ -34,7 +34,7 @@ fn config() -> Config {
         index_interval_bytes: 300,
         min_cleanable_dirty_ratio: 0.0,
         retention_ms: -1,
-        // Nobody waits here: who reads a file for long may still have it.
+        // Deleted files are never removed here, because a slow reader may still use them.
         file_delete_delay_ms: i64::MAX / 2,
         ..Config::default()
     }

@@ -182,8 +182,8 @@ fn who_flushes_a_log_does_not_wait_while_a_checkpoint_is_written() {
     log.delete_records(5).unwrap();
     thread::scope(|scope| {
         let writing = scope.spawn(|| directory.checkpoint_start_offsets());
-        let patience = Duration::from_secs(60);
-        at_the_sync.recv_timeout(patience).expect("it is written");
+        let timeout = Duration::from_secs(60);
+        at_the_sync.recv_timeout(timeout).expect("it is written");
         assert_eq!(log.flush().unwrap(), 20);
         let _ = flushed.send(());
         writing.join().unwrap().unwrap();
@@ -233,8 +233,8 @@ fn a_log_may_be_deleted_while_a_flush_writes_its_leader_epochs() {
             if call == Call::Sync && path.ends_with("leader-epoch-checkpoint.tmp") {
                 let _ = arrived.send(());
                 // Either the rename comes in between, or it waits for us.
-                let patience = Duration::from_millis(300);
-                let _ = go_on.lock().unwrap().recv_timeout(patience);
+                let timeout = Duration::from_millis(300);
+                let _ = go_on.lock().unwrap().recv_timeout(timeout);
             }
             Ok(())
         });
@@ -335,7 +335,7 @@ fn removed_but_open(root: &Path) -> BTreeSet<String> {
 /// A file that is removed gives its space back when it is closed. The log of a deleted topic is often given up
 /// before its files are removed.
 #[test]
-fn the_files_of_a_removed_log_are_closed_whoever_still_has_a_part_of_it() {
+fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     for kept in ["nothing", "a slice", "the log"] {
@@ -397,14 +397,14 @@ fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
 }
 
 #[test]
-fn a_log_that_nobody_has_any_more_has_no_open_files() {
+fn a_dropped_log_has_no_open_files() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     let log = directory.open_log(NAME, small(), NOW).unwrap();
     fill(&log, 40);
     let name = directory.rename(&log, NAME, State::Stray).unwrap();
     drop(log);
-    // By somebody who has seen in it that it is not needed.
+    // A caller has inspected the log, and removes it because it is not needed.
     std::fs::remove_dir_all(root.path().join(name)).unwrap();
     assert_eq!(removed_but_open(root.path()), BTreeSet::new());
 }
@@ -459,11 +459,11 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
         free: BTreeSet<String>,
         stalled: BTreeSet<String>,
     }
-    let (ask, asked) = mpsc::channel::<mpsc::SyncSender<()>>();
-    let ask = Arc::new(Mutex::new(Some(ask)));
+    let (request_append, append_requests) = mpsc::channel::<mpsc::SyncSender<()>>();
+    let request_append = Arc::new(Mutex::new(Some(request_append)));
     let seen = Arc::new(Mutex::new(Seen::default()));
     let disk = {
-        let (ask, seen) = (Arc::clone(&ask), Arc::clone(&seen));
+        let (request_append, seen) = (Arc::clone(&request_append), Arc::clone(&seen));
         watched(move |call, path| {
             let slow = [Call::Open, Call::Stat, Call::Remove, Call::SyncDir, Call::Sync];
             if !RETAINS.get() || !slow.contains(&call) {
@@ -476,8 +476,8 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
                 return Ok(());
             }
             let (done, appended) = mpsc::sync_channel(1);
-            if let Some(ask) = &*ask.lock().unwrap() {
-                ask.send(done).unwrap();
+            if let Some(request_append) = &*request_append.lock().unwrap() {
+                request_append.send(done).unwrap();
             }
             match appended.recv_timeout(Duration::from_secs(5)) {
                 Ok(()) => seen.free.insert(what),
@@ -492,7 +492,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
     fill(&log, 1);
     thread::scope(|scope| {
         let appending = scope.spawn(|| {
-            for done in asked {
+            for done in append_requests {
                 log.append(&batch(1, NOW + 9000), 0, NOW + 9000).unwrap();
                 let _ = done.send(());
             }
@@ -501,7 +501,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
         let deleted = log.retain(400, NOW + 5000);
         let removed = log.retain(400, NOW + 5000);
         RETAINS.set(false);
-        ask.lock().unwrap().take();
+        request_append.lock().unwrap().take();
         appending.join().unwrap();
         assert!(deleted.unwrap() > 2);
         removed.unwrap();
@@ -516,7 +516,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
 
 #[test]
 fn retention_does_not_wait_for_a_flush_and_the_flush_passes_over_what_it_has_deleted() {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let root = tempfile::tempdir().unwrap();
     let (tell, syncing) = mpsc::channel();
     let (go_on, held) = mpsc::channel::<()>();
@@ -525,7 +525,7 @@ fn retention_does_not_wait_for_a_flush_and_the_flush_passes_over_what_it_has_del
         if call == Call::Sync && path.extension().is_some_and(|it| it == "log") {
             tell.send(()).unwrap();
             // It goes on when the sender is dropped.
-            let _ = held.lock().unwrap().recv_timeout(PATIENCE);
+            let _ = held.lock().unwrap().recv_timeout(TIMEOUT);
         }
         Ok(())
     });

@@ -1,5 +1,4 @@
-//! The machine's disk with somebody who watches: told of each call before it is made, and able to hold it up
-//! or have it fail.
+//! The machine's disk with a callback that runs before each call, and that can delay the call or make it fail.
 
 use std::{
     fmt,
