@@ -19,23 +19,23 @@
 
 mod ballast;
 mod metered_disk;
+pub mod preallocation;
 
 use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed},
     },
 };
 
-use self::ballast::Ballast;
 pub use self::metered_disk::Spaces;
+use self::{ballast::Ballast, preallocation::PreallocatedCount};
 use super::Volume;
 use crate::{
     disk::{Disk, Space},
     error::Error,
-    mutex::lock,
 };
 
 /// The default reserve is 5 % of the file system, and at most this.
@@ -104,7 +104,7 @@ pub struct FileSystem {
     /// See [`TICKS_AFTER_FAILURE`].
     ticks_to_wait: AtomicU8,
     /// [`Disk::preallocated_bytes`] of all roots. It is costly, so it is kept until the next [tick](Self::tick).
-    preallocated: Mutex<Option<u64>>,
+    preallocated: PreallocatedCount,
     ballast: Ballast,
     on_low: OnceLock<Wake>,
 }
@@ -137,7 +137,7 @@ impl FileSystem {
             is_exhausted: AtomicBool::new(false),
             has_postponed: AtomicBool::new(false),
             ticks_to_wait: AtomicU8::new(0),
-            preallocated: Mutex::default(),
+            preallocated: PreallocatedCount::default(),
             on_low: OnceLock::new(),
         };
         // A directory that cannot be measured fails when it is opened.
@@ -233,7 +233,7 @@ impl FileSystem {
 
     /// Counts a period of the owner, which may measure several times in one.
     pub fn tick(&self) {
-        *lock(&self.preallocated) = None;
+        self.preallocated.expire();
         let waits = &self.ticks_to_wait;
         let _ = waits.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
     }
@@ -364,21 +364,12 @@ impl FileSystem {
     /// XFS gives and takes it back at any moment, so the count and the reported space only bound the free space. Between these bounds
     /// `expected` holds, which is the last measurement less the writes since.
     fn read_space(&self, expected: u64) -> io::Result<Space> {
-        let Space { total, usable } = self.reported_space()?;
-        let low = Marks::of(total, self.configured_reserve).low();
-        let (least, most) = match &mut *lock(&self.preallocated) {
-            _ if 2 * low <= signed(usable) => (usable, usable),
-            // An old count is good enough to show that the space is still low.
-            Some(count) if signed(usable + *count) < low => (usable, usable + *count),
-            count => {
-                let counts = self.roots.iter().map(|it| self.disk.preallocated_bytes(it));
-                let count = *count.insert(counts.sum());
-                let after = self.reported_space()?.usable;
-                (after.max(usable.min(after) + count), usable.max(after).saturating_add(count))
-            }
-        };
-        let usable = expected.clamp(least, most);
-        Ok(Space { total, usable })
+        let reported = self.reported_space()?;
+        let low = Marks::of(reported.total, self.configured_reserve).low();
+        let roots = self.roots.iter().map(PathBuf::as_path);
+        let report_again = || self.reported_space();
+        let free = self.preallocated.free_bytes(&*self.disk, roots, reported, low, report_again)?;
+        Ok(Space { total: reported.total, usable: expected.clamp(*free.start(), *free.end()) })
     }
 
     fn reported_space(&self) -> io::Result<Space> {

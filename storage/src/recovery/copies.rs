@@ -13,7 +13,10 @@ use std::{
 };
 
 use crate::{
-    directory::{Volume, space::is_out_of_space},
+    directory::{
+        Volume,
+        space::{is_out_of_space, preallocation},
+    },
     disk::{File, Mode, write_all},
     error::Error,
     files::file_name,
@@ -111,8 +114,8 @@ fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
     let place = &segment.place;
     // If the copy filled the disk, the next append to any log would take the directory offline.
     let needed = 2 * (segment.size() - position);
-    let missing = needed.saturating_sub(place.disk().space(&place.dir())?.usable);
-    if 0 < missing && place.disk().preallocated_bytes(&place.volume.root) < missing {
+    let reported = place.disk().space(&place.dir())?;
+    if !preallocation::has_room(place.disk(), [place.volume.root.as_path()], reported, needed) {
         return Err(io::ErrorKind::StorageFull.into());
     }
     let from = place.volume.open(&segment.log.path(place), Mode::Open)?;

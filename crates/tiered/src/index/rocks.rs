@@ -18,7 +18,7 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, Env, IteratorMode,
     LogLevel, Options, PrefixRange, ReadOptions, WriteBatch,
 };
-use storage::disk;
+use storage::{directory::space::preallocation, disk};
 
 use super::{
     Error,
@@ -93,11 +93,10 @@ pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
 fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
     let disk = disk::real();
     let needed = FREE_BYTES_MIN + size_bytes;
-    let preallocated = || dir.parent().map_or(0, |it| disk.preallocated_bytes(it));
-    let is_short = |usable| usable < needed && preallocated() < needed - usable;
+    let has_room = |space| preallocation::has_room(&*disk, dir.parent(), space, needed);
     match disk.space(dir) {
         // Some network file systems report no size.
-        Ok(space) if 0 < space.total && is_short(space.usable) => Err(Error(format!(
+        Ok(space) if 0 < space.total && !has_room(space) => Err(Error(format!(
             "the disk with {} has only {} free bytes",
             dir.display(),
             space.usable
