@@ -1,12 +1,13 @@
-//! Aborted transactions, as a `read_committed` consumer must skip them: the `.txnindex` format.
+//! The `.txnindex` format, which lists the aborted transactions that a `read_committed` consumer must skip.
 //!
 //! ```text
 //! version i16 0 | producer id i64 | first offset i64 | last offset i64 | last stable offset i64
 //! ```
 //!
-//! Entries ascend by last offset (their markers' order); the file exists only if there are some.
+//! Entries ascend by last offset, which is the order of their markers. A segment without aborted transactions has no such file.
 //!
-//! Kafka's format has no checksum, so a `.txncrc` file has a big-endian CRC-32C for each entry. Zero or none means that it is not known.
+//! Kafka's format has no checksum, so a `.txncrc` file holds a big-endian CRC-32C for each entry. A zero or a missing value means that the
+//! checksum is unknown.
 
 use std::io;
 
@@ -20,12 +21,13 @@ use crate::{
 
 /// One aborted transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: AbortedTxn released
 pub struct Aborted {
     pub producer_id: i64,
     pub first_offset: i64,
-    /// Of the abort marker.
+    /// The offset of the abort marker.
     pub last_offset: i64,
-    /// Where the oldest transaction still open then began: no later entry begins before it.
+    /// The last stable offset after the marker. No later entry begins before it.
     pub last_stable_offset: i64,
 }
 
@@ -40,7 +42,8 @@ impl From<Completed> for Aborted {
     }
 }
 
-/// Derives the entries from a log's batches.
+/// Derives the index entries from the batches of a log.
+// RENAME: AbortedTxnCollector
 pub(crate) struct Aborts {
     pub(crate) producers: Producers,
     found: Vec<Aborted>,
@@ -51,7 +54,7 @@ impl Aborts {
         Self { producers, found: Vec::new() }
     }
 
-    /// Calls `bytes` for the whole batch if it is a marker.
+    /// Applies the next batch. Calls `bytes` for the whole batch only if it is a marker.
     pub(crate) fn add<'a>(
         &mut self,
         header: &Header,
@@ -61,12 +64,12 @@ impl Aborts {
             return Ok(());
         }
         let marker = if header.is_control() {
-            Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |it| Marker::of(&it))?
+            Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |batch| Marker::of(&batch))?
         } else {
             None
         };
         let completed = self.producers.apply(header, header.base_offset, marker.as_ref(), 0);
-        self.found.extend(completed.filter(|it| !it.commit).map(Aborted::from));
+        self.found.extend(completed.filter(|txn| !txn.commit).map(Aborted::from));
         Ok(())
     }
 
@@ -78,8 +81,8 @@ impl Aborts {
 pub const ENTRY_SIZE: usize = 34;
 pub(crate) const CHECKSUM_SIZE: usize = 4;
 const VERSION: i16 = 0;
-/// Entries that are read at a time: a page.
-const CHUNK: usize = 120;
+/// The number of entries that one read takes from the file. They fill a page.
+const CHUNK_ENTRIES: usize = 120;
 
 impl Aborted {
     pub fn encode(&self) -> [u8; ENTRY_SIZE] {
@@ -108,12 +111,12 @@ impl Aborted {
     }
 }
 
-/// The entries in a whole file; what a crash cut off or left unwritten at the end is left out.
+/// Decodes the entries of a whole file. An end that a crash has cut off or left unwritten is ignored.
 pub fn decode_all(bytes: &[u8]) -> Vec<Aborted> {
     let (chunks, _) = bytes.as_chunks();
     let mut entries: Vec<Aborted> = Vec::new();
     for entry in chunks.iter().map_while(Aborted::decode) {
-        // A marker comes after what it ends: not so in zeros.
+        // A marker follows the first record of its transaction. An entry of zeros fails this check.
         let ascends = entries.last().is_none_or(|last| last.last_offset < entry.last_offset);
         if entry.first_offset >= entry.last_offset || !ascends {
             break;
@@ -127,40 +130,41 @@ pub(crate) fn checksum(entry: &[u8]) -> [u8; CHECKSUM_SIZE] {
     crc32c::crc32c(entry).max(1).to_be_bytes()
 }
 
-/// The place of the first entry that fails its checksum, or that is missing although it has one.
+/// Returns the index of the first entry that fails its checksum, or that is missing although it has a checksum.
 pub(crate) fn first_damaged(entries: &[u8], checksums: &[u8]) -> Option<usize> {
     let mut entries = entries.chunks_exact(ENTRY_SIZE);
     let (checksums, _) = checksums.as_chunks();
-    checksums
-        .iter()
-        .position(|it| entries.next().map(checksum) != Some(*it) && *it != [0; CHECKSUM_SIZE])
+    checksums.iter().position(|stored| {
+        entries.next().map(checksum) != Some(*stored) && *stored != [0; CHECKSUM_SIZE]
+    })
 }
 
-/// Adds to `found` what has records in `from..to`, without reading more of the file than that. True if no later entry
-/// begins before `to`. `None` if an entry is damaged.
-pub(crate) fn within(
+/// Adds the transactions with records in `from..to` to `found`, and reads only that part of the file.
+///
+/// Returns `true` if no later entry begins before `to`, and `None` if an entry is damaged.
+pub(crate) fn collect_within(
     file: &dyn File,
     checksums: Option<&dyn File>,
     from: i64,
     to: i64,
     found: &mut Vec<Aborted>,
 ) -> io::Result<Option<bool>> {
-    // The bisection was right if the entries on both sides of its result are intact.
+    // The binary search was right if the entries on both sides of its result are intact.
     let mut at = first_ending_at(file, from)?.saturating_sub(1);
-    let mut bytes = [0; CHUNK * ENTRY_SIZE];
-    let mut sums = [0; CHUNK * CHECKSUM_SIZE];
+    let mut bytes = [0; CHUNK_ENTRIES * ENTRY_SIZE];
+    let mut sums = [0; CHUNK_ENTRIES * CHECKSUM_SIZE];
     loop {
-        // The checksums first, because they are written last.
+        // The checksums are read first, because they are written last.
         let known =
-            checksums.map_or(Ok(0), |it| it.read_at(&mut sums, at * CHECKSUM_SIZE as u64))?;
+            checksums.map_or(Ok(0), |file| file.read_at(&mut sums, at * CHECKSUM_SIZE as u64))?;
         let read = file.read_at(&mut bytes, at * ENTRY_SIZE as u64)?;
         if first_damaged(&bytes[..read], &sums[..known]).is_some() {
             return Ok(None);
         }
         let entries = decode_all(&bytes[..read]);
         at += entries.len() as u64;
-        let is_last = entries.len() < CHUNK;
-        for entry in entries.into_iter().filter(|it| from <= it.last_offset) {
+        let is_last = entries.len() < CHUNK_ENTRIES;
+        for entry in entries.into_iter().filter(|entry| from <= entry.last_offset) {
             if entry.first_offset < to {
                 found.push(entry);
             }
@@ -174,8 +178,7 @@ pub(crate) fn within(
     }
 }
 
-/// The place of the first entry whose marker is at or after `offset`, by bisection: the number of entries if there is
-/// none.
+/// Returns the index of the first entry whose marker is at or after `offset`, or the number of entries if there is none.
 fn first_ending_at(file: &dyn File, offset: i64) -> io::Result<u64> {
     let mut bytes = [0; ENTRY_SIZE];
     let mut low = 0;
@@ -185,7 +188,7 @@ fn first_ending_at(file: &dyn File, offset: i64) -> io::Result<u64> {
         let read = file.read_at(&mut bytes, middle * ENTRY_SIZE as u64)?;
         match decode_all(&bytes[..read]).first() {
             Some(entry) if entry.last_offset < offset => low = middle + 1,
-            // It ends there, or a crash has left nothing in its place: those before it are whole.
+            // The entry ends at or after the offset, or a crash has left it unwritten. In that case the entries before it are complete.
             _ => high = middle,
         }
     }

@@ -1,4 +1,4 @@
-//! Small files replaced atomically, in Kafka's text formats.
+//! Checkpoints: small files in Kafka's text formats, which are replaced atomically.
 //!
 //! ```text
 //! recovery-point-offset-checkpoint          leader-epoch-checkpoint
@@ -20,15 +20,15 @@ use crate::{
     files::read_small,
 };
 
-/// Replaces the file at `path`: whoever reads it after a crash sees the old content or the new one.
+/// Replaces the file at `path` atomically. After a crash, it has either the old content or the new one.
 pub fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
-    let tmp = tmp(path);
+    let tmp = temporary_path(path);
     let file = disk.open(&tmp, Mode::Replace)?;
     write_all(&*file, &mut [IoSlice::new(content)], 0)?;
     file.sync()?;
     drop(file);
-    // Synced before it is renamed, or the new name could show an empty file; and the directory
-    // after, or a crash could bring the old file back.
+    // The file is synced before the rename, or the new name could show an empty file. The directory is synced after it, or a crash could
+    // bring the old file back.
     disk.rename(&tmp, path)?;
     match path.parent() {
         Some(dir) => disk.sync_dir(dir),
@@ -36,31 +36,32 @@ pub fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The content that [`replace`] has written. `None` if there is no such file.
+/// Returns the content that [`replace`] has written, or `None` if there is no such file.
 #[doc(hidden)]
 pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     read_small(disk, path)
 }
 
-/// As [`replace`], for what survives the process but need not survive the machine.
+/// Replaces the file like [`replace`], but syncs nothing. The content survives a crash of the process, but perhaps not a power cut.
 pub(crate) fn replace_unsynced(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
-    let tmp = tmp(path);
+    let tmp = temporary_path(path);
     let file = disk.open(&tmp, Mode::Replace)?;
     write_all(&*file, &mut [IoSlice::new(content)], 0)?;
     disk.rename(&tmp, path)
 }
 
-fn tmp(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let mut tmp = path.as_os_str().to_owned();
     tmp.push(".tmp");
     PathBuf::from(tmp)
 }
 
 /// Offsets by partition directory name (`topic-partition`).
+// RENAME: OffsetsByLog released
 pub type Offsets = BTreeMap<String, i64>;
 
-/// Reads a checkpoint of offsets. A file that is absent has none, and so has an empty one: Apache Kafka creates the file before
-/// it has anything to write.
+/// Reads a checkpoint of offsets. A missing file has no offsets, and neither has an empty one: Apache Kafka creates the file before it has
+/// anything to write.
 pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
     let Some(content) = read_small(disk, path)?.filter(|content| !content.is_empty()) else {
         return Ok(Offsets::new());
@@ -76,7 +77,7 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
 
 pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> io::Result<()> {
     let lines = offsets.iter().filter_map(|(name, offset)| {
-        // A directory that is being deleted or moved has a suffix and no place in the file.
+        // A folder that is being deleted or moved has a suffix, and gets no line in the file.
         let (topic, partition) = name.rsplit_once('-')?;
         let partition: u32 = partition.parse().ok()?;
         Some(format!("{topic} {partition} {offset}"))
@@ -84,7 +85,7 @@ pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> io::Res
     replace(disk, path, &render(lines))
 }
 
-/// Reads `epoch first-offset` lines; absent is empty.
+/// Reads `epoch first-offset` lines. A missing file has no epochs.
 pub(crate) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<(i32, i64)>> {
     let Some(content) = read_small(disk, path)? else {
         return Ok(Vec::new());
@@ -94,7 +95,7 @@ pub(crate) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<(i32, 
 
 #[doc(hidden)]
 pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
-    // Not synced each time it is replaced: a power cut may leave the first digits of a last offset.
+    // The file is not always synced when it is replaced, so a power cut may leave only the first digits of the last offset.
     if !content.ends_with(b"\n") {
         return Err(malformed());
     }

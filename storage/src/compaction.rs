@@ -1,26 +1,26 @@
-//! Compaction: of each key the newest record stays. [`crate::log::Log::compact`] is the door.
+//! Log compaction, which keeps the newest record of each key. The entry point is [`crate::log::Log::compact`].
 //!
 //! ```text
-//! plan          where to begin and to end; which segments become one     pure
+//! plan          the range to compact, and the segments to merge             pure
 //! offsets       the newest offset of each key, in bounded memory
-//! transactions  what was aborted, and which markers are needed           pure
-//! filter        what is left of a batch                                  pure
+//! transactions  the aborted batches, and the markers that are still needed  pure
+//! filter        the records that stay in a batch                            pure
 //! source        a segment's batches, read in chunks
 //! ```
 //!
-//! Two passes: the first reads what has come since the last compaction and notes the newest offset of each
-//! key; the second copies the log up to there without what is outdated. A copy is called `.cleaned` while
-//! it is written and `.swap` when it is whole and on the disk; from then on it counts, whatever happens.
-//! Readers go on: those that have found an old segment keep it.
+//! A compaction makes two passes. The first reads the records since the last compaction, and notes the newest offset of each key. The
+//! second copies the log up to the same offset, without the outdated records. A copy has the suffix `.cleaned` while it is written, and
+//! `.swap` once it is complete and synced. From then on it replaces the old segments, even after a crash. A reader that has already found
+//! an old segment keeps reading it.
 //!
-//! What is kept beyond the newest records:
+//! Besides the newest records, a compaction keeps the following:
 //!
-//! - offsets: a batch keeps its first and last, whatever is left in it;
-//! - tombstones, for `delete.retention.ms` after the compaction that found them newest. The batch
-//!   says until when, in Kafka's own way: attribute bit 6, and the time in place of the base timestamp;
-//! - transaction markers, until no record of the transaction is left and as long again;
-//! - the last batch of each producer, if need be without records: its sequence would be forgotten;
-//! - the batch that ends where the compaction ends, for the same reason of offsets.
+//! - A batch keeps its first and last offset, however few records are left in it.
+//! - A tombstone stays for `delete.retention.ms` after the compaction that found it to be the newest record of its key. The batch stores
+//!   that time as in Kafka: attribute bit 6 is set, and the delete horizon replaces the base timestamp.
+//! - A transaction marker stays until no record of its transaction is left, and then for `delete.retention.ms`.
+//! - The last batch of each producer stays, without records if necessary, so that the producer's sequence is not forgotten.
+//! - The last batch of the compacted range stays, so that its last offset is not forgotten.
 
 pub(crate) mod filter;
 pub(crate) mod offsets;
@@ -30,40 +30,44 @@ pub(crate) mod transactions;
 
 pub use plan::Dirty;
 
-/// What a compaction may use.
+/// The memory limits of a compaction.
 #[derive(Debug, Clone, Copy)]
+// RENAME: CompactionSettings released
 pub struct Settings {
-    /// For the newest offset of each key.
+    /// The size of the table that holds the newest offset of each key.
     pub map_bytes: u64,
     pub map_load_factor: f64,
-    /// For reading, and as much for writing. A batch that is larger takes what it needs.
+    /// The size of the read buffer, and also of the write buffer. A larger batch takes the memory that it needs.
     pub buffer_bytes: usize,
-    /// A batch whose records decompress to more bytes is not held in memory, but decompressed again for each reading.
+    /// A batch whose records decompress to more bytes is not held in memory, but decompressed again each time it is read.
     pub decompressed_max: usize,
 }
 
-/// Whether to go on. Called with the bytes read or written since the last call, at least once for
-/// each buffer: the place to wait, if they were too many, and to stop.
+/// Throttles a compaction, and decides whether it continues. It is called at least once for each buffer, with the number of bytes read or
+/// written since the last call, and it may sleep.
+// RENAME: PaceCallback released
 pub type Pace<'a> = &'a mut dyn FnMut(usize) -> Flow;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: PaceDecision released
 pub enum Flow {
     Continue,
     Stop,
 }
 
-/// What a compaction has done.
+/// The result of a compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
+// RENAME: CompactionStats released
 pub struct Compacted {
-    /// Where the next one begins. `None` if it was stopped, or the log has changed under it.
+    /// The offset at which the next compaction begins. `None` if this one was stopped, or if the log has changed meanwhile.
     pub cleaned: Option<i64>,
     pub map_bytes_read: u64,
-    /// Of the memory for keys, the share that was used.
+    /// The share of the key table that was used.
     pub map_utilization: f64,
     pub bytes_read: u64,
     pub bytes_written: u64,
     pub records_read: u64,
     pub records_written: u64,
-    /// Records without a key, which do not belong into a compacted log.
+    /// The number of records without a key, which a compacted log must not have.
     pub records_without_key: u64,
 }

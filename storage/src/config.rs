@@ -1,29 +1,29 @@
-//! What a topic's configuration says about its logs, with Kafka's defaults.
+//! The configuration of a log, with Kafka's defaults.
 
-/// The topic settings that reach the log. Names are Kafka's keys with dots as underscores.
+/// The topic settings that apply to a log. The names are Kafka's keys, with underscores for dots.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Roll before the segment would grow past this.
+    /// The log rolls before its active segment would grow beyond this size.
     pub segment_bytes: u32,
-    /// Roll when a batch is this much younger than the segment's first.
+    /// The log rolls when a batch is this much newer than the first batch of the active segment.
     pub segment_ms: i64,
-    /// Spread the rolls of many partitions over this much time.
+    /// The rolls of many partitions are spread over this much time.
     pub segment_jitter_ms: i64,
-    /// One index entry for about this many bytes of log.
+    /// The index gets one entry for about this many bytes of the log.
     pub index_interval_bytes: u32,
-    /// The most an index file may grow to: a full index rolls the segment.
+    /// The largest size of an index file. The log rolls when an index is full.
     pub segment_index_bytes: u32,
-    /// Delete segments whose newest record is older; negative keeps them.
+    /// A segment is deleted when its newest record is older than this. A negative value sets no limit.
     pub retention_ms: i64,
-    /// Delete the oldest segments while the log is larger; negative keeps them.
+    /// The oldest segments are deleted while the log is larger than this. A negative value sets no limit.
     pub retention_bytes: i64,
-    /// A flush is due after this many records (1: before every acknowledgement).
+    /// A flush is due after this many records. With 1, the log is flushed before every acknowledgement.
     pub flush_messages: i64,
     /// A flush is due when the oldest unflushed record has waited this long.
     pub flush_ms: i64,
-    /// Time between renaming a file to `.deleted` and removing it: readers may still be at it.
+    /// The time between the rename of a file to `.deleted` and its removal, in which readers can finish.
     pub file_delete_delay_ms: i64,
-    /// Give a segment's file its full length, `segment_bytes`, when it is created. It takes no space for that.
+    /// A new segment's file gets its full length, `segment_bytes`, at once. The file is sparse, so this takes no space.
     pub preallocate: bool,
     /// `cleanup.policy` contains `delete`.
     pub delete: bool,
@@ -33,7 +33,7 @@ pub struct Config {
     pub min_compaction_lag_ms: i64,
     pub max_compaction_lag_ms: i64,
     pub min_cleanable_dirty_ratio: f64,
-    /// Forget a producer that has been silent for this long.
+    /// A producer's state expires when the producer has written nothing for this long.
     pub producer_id_expiration_ms: i64,
     /// `Some` if the older part of the log may be in remote storage.
     pub tiering: Option<Tiering>,
@@ -42,13 +42,13 @@ pub struct Config {
 /// The settings of a tiered log. Values that stand for another setting (-2, and -1 for a lag) are resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tiering {
-    /// Delete copied segments from the disk when their newest record is older; negative keeps them.
+    /// A copied segment is deleted from the disk when its newest record is older than this. A negative value sets no limit.
     pub local_retention_ms: i64,
-    /// Delete the oldest copied segments from the disk while it has more; negative keeps them.
+    /// The oldest copied segments are deleted from the disk while the local log is larger than this. A negative value sets no limit.
     pub local_retention_bytes: i64,
-    /// Copy a segment when its newest record is this old. 0 copies at once, and negative sets no such limit.
+    /// A segment is copied when its newest record is this old. 0 copies it at once, and a negative value sets no such limit.
     pub copy_lag_ms: i64,
-    /// Copy a segment when this many bytes follow it. 0 copies at once, and negative sets no such limit.
+    /// A segment is copied when this many bytes follow it. 0 copies it at once, and a negative value sets no such limit.
     pub copy_lag_bytes: i64,
     /// `remote.log.copy.disable`: nothing more is copied, and local segments follow `retention.*`.
     pub copy_disable: bool,
@@ -56,11 +56,12 @@ pub struct Tiering {
 
 impl Config {
     /// Whether `flush.messages` or `flush.ms` is set.
+    // RENAME: has_flush_policy
     pub(crate) fn flushes(&self) -> bool {
         self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
     }
 
-    /// The retention of the copied segments on the disk; `None` if no segments are copied.
+    /// Returns the retention settings for the copied segments on the disk, or `None` if no segments are copied.
     pub(crate) fn local_retention(&self) -> Option<Config> {
         let tiering = self.tiering.filter(|tiering| !tiering.copy_disable)?;
         Some(Config {
@@ -72,7 +73,7 @@ impl Config {
         })
     }
 
-    /// When the active segment is rolled by its age. It is not compacted, so it may not outlive
+    /// Returns the age at which the active segment is rolled. That segment is never compacted, so its age must stay within
     /// `max.compaction.lag.ms`.
     pub(crate) fn roll_ms(&self) -> i64 {
         if self.compact && self.max_compaction_lag_ms > 0 {

@@ -1,36 +1,36 @@
 //! A log directory: one entry of `log.dirs`, with the logs in it.
 //!
 //! ```text
-//! .lock                                 held while we run; names the boot of the machine and the mount whose
-//!                                       page cache has all that was written
-//! meta.properties                       whose it is
-//! .sordini_given_id                     the directory's id was given, not drawn, and no broker has served from it yet
-//! .kafka_cleanshutdown                  there from a clean stop to the next start
-//! .sordini_starting                     the same file, from then until all logs are open
-//! .sordini_registration                 the broker's epoch, and what a power cut cannot take from it
-//! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean stop
-//! .sordini_journal_0.kept-TIME          a journal that could not be replayed whole, for the operator
-//! .sordini_ballast                      holds space for the time when another program has filled the disk
+//! .lock                                 locked while the broker runs; names the boot and the mount whose
+//!                                       page cache has all writes
+//! meta.properties                       the ids of the cluster, the node and the directory
+//! .sordini_given_id                     the directory's id was given, not random, and no broker has served from it yet
+//! .kafka_cleanshutdown                  exists from a clean shutdown to the next start
+//! .sordini_starting                     the same file, from that start until all logs are open
+//! .sordini_registration                 the broker epoch, and the topics that lose nothing in a power cut
+//! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean shutdown
+//! .sordini_journal_0.kept-TIME          a journal that could not be replayed completely, for the operator
+//! .sordini_ballast                      reserves space for the time when another program has filled the disk
 //! .sordini_zookeeper                    the cluster that the node has found by ZooKeeper
-//! recovery-point-offset-checkpoint      below, a log is on the disk
-//! log-start-offset-checkpoint           below, records were deleted by request
-//! replication-offset-checkpoint         high watermarks, for their owner to write and read
-//! .sordini_new_logs                     logs that have begun since many high watermarks were written
-//! cleaner-offset-checkpoint             below, a log is compacted
-//! .sordini_note_KEY                     what the owner of renamed logs needs to bring them back
-//! orders-0/                             a log
-//! orders-0.0123...-delete/              one on its way out; likewise -future and -stray
+//! recovery-point-offset-checkpoint      the offset below which each log is flushed
+//! log-start-offset-checkpoint           the offset below which records were deleted by request
+//! replication-offset-checkpoint         the high watermarks, which the broker writes and reads
+//! .sordini_new_logs                     the logs created since then, if that checkpoint is large
+//! cleaner-offset-checkpoint             the offset below which each log is compacted
+//! .sordini_note_KEY                     the data that the broker needs to restore renamed logs
+//! orders-0/                             the folder of a log
+//! orders-0.0123...-delete/              a log that awaits its removal; other suffixes are -future and -stray
 //! ```
 //!
-//! A failed write or sync takes the whole directory offline until a restart: nobody can tell any
-//! more what is on the disk. A sync is never tried again, because the kernel reports a page it could
-//! not write only once. For the same reason the next start does not believe what it finds in the page
-//! cache, as it otherwise does under the same boot and mount: the note in `.lock` is gone. It
-//! comes back when all logs have been looked at. A file that was deleted on purpose is not a failure.
-//! Neither is an append that finds no room: see `space`.
+//! A failed write or sync takes the whole directory offline until the broker restarts, because the content of the disk is then unknown. A
+//! sync is never retried, because the kernel reports a page that it could not write only once. For the same reason, the failure erases the
+//! note in `.lock`. The next start then does not trust the page cache, as it otherwise does under the same boot and mount. The note is
+//! written again when all logs have been recovered.
 //!
-//! `volume` is what its logs have of it; `positions` keeps the checkpoints; `flusher` has the threads that sync; `group_commit` is
-//! their journal; `calls` shows a hang.
+//! Two errors are not failures: a missing file that was deleted on purpose, and an append that finds no room (see `space`).
+//!
+//! `volume` has the state that the logs share, and `positions` has the checkpoints. `flusher` has the threads that sync, and `group_commit`
+//! has their journal. `call_counters` shows whether the disk hangs.
 
 mod call_counters;
 mod deleted;
@@ -73,10 +73,10 @@ pub use self::{
     unopened::{cluster_id, create, format, id, is_in_use},
 };
 use self::{
-    flusher::Request,
-    names::found,
+    flusher::FlushRequest,
+    names::parse_folder_name,
     removal::{is_refusal, remove_folder},
-    volume::{Known, NO_NOTE},
+    volume::{NO_NOTE, OpenedLog},
 };
 pub(crate) use self::{
     group_commit::{ENTRY_MAX, Frame},
@@ -107,20 +107,20 @@ pub struct Directory {
     may_be_replacement: bool,
     ignores_case: bool,
     shutdown: Shutdown,
-    /// No log is left that an unclean stop may have damaged and nobody has looked at since.
-    is_sound: AtomicBool,
+    /// Every log that an unclean shutdown may have damaged has been recovered since.
+    is_recovered: AtomicBool,
     previous_broker_epoch: Option<i64>,
-    /// Identifies the page cache. Empty if the system cannot.
-    note: String,
+    /// The note for `.lock`, which identifies the page cache. It is empty if the system has no boot id.
+    page_cache_id: String,
     /// The folders of stray logs, with their sizes once those are measured.
     strays: Mutex<BTreeMap<String, Option<u64>>>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
-    /// Last, so that it is released when all else is done.
+    /// This field is the last, so that the lock is released after all others are dropped.
     lock: Arc<dyn Lock>,
 }
 
 impl Directory {
-    /// Locks the directory, which must exist, and reads what is known of the logs in it.
+    /// Locks the directory, which must exist, and reads its checkpoints.
     ///
     /// At most `files_max` of its files are kept open.
     pub fn open(
@@ -141,20 +141,22 @@ impl Directory {
         };
         let lock: Arc<dyn Lock> = Arc::from(lock);
         volume.set_lock(&lock);
-        let id = volume.identify(identity, now)?;
+        let id = volume.read_or_create_id(identity, now)?;
 
         let given_path = path.join(GIVEN_ID);
         let given = volume.done("read", &given_path, read_small(disk, &given_path))?;
 
         let clean_path = path.join(CLEAN_SHUTDOWN);
         let clean = volume.done("read", &clean_path, read_small(disk, &clean_path))?;
-        let note = |boot_id| format!("{boot_id} {}", disk.incarnation(&path.join(LOCK)));
-        let note = disk.boot_id().map(note).unwrap_or_default();
-        // If we are killed before the logs have been looked at, the next one must do it.
+        let page_cache_id = disk
+            .boot_id()
+            .map(|boot_id| format!("{boot_id} {}", disk.incarnation(&path.join(LOCK))))
+            .unwrap_or_default();
+        // If this process is killed before it has recovered the logs, the next one must recover them.
         let last_note = volume.done("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
         let shutdown = if clean.is_some() {
             Shutdown::Clean
-        } else if !note.is_empty() && note == last_note {
+        } else if !page_cache_id.is_empty() && page_cache_id == last_note {
             Shutdown::Killed
         } else {
             Shutdown::PowerLost
@@ -164,7 +166,7 @@ impl Directory {
         if clean.is_some() {
             let renamed = disk.rename(&clean_path, &starting_path);
             volume.done("rename", &clean_path, renamed)?;
-            // Or a power cut could bring it back, over logs that are not clean any more.
+            // Without this sync, a power cut could bring the marker back although the logs are no longer clean.
             volume.done("fsync", path, disk.sync_dir(path))?;
         }
         let last_clean = volume.done("read", &starting_path, read_small(disk, &starting_path))?;
@@ -187,8 +189,8 @@ impl Directory {
             may_be_replacement: given.is_some(),
             ignores_case: volume.disk.size(&path.join(META.to_uppercase())).is_ok(),
             shutdown,
-            is_sound: AtomicBool::new(shutdown == Shutdown::Clean),
-            note,
+            is_recovered: AtomicBool::new(shutdown == Shutdown::Clean),
+            page_cache_id,
             previous_broker_epoch: last_clean.as_deref().and_then(properties::broker_epoch),
             strays: Mutex::default(),
             threads: Mutex::new(threads),
@@ -196,12 +198,12 @@ impl Directory {
             lock,
         };
         let logs = directory.logs()?;
-        for stray in logs.iter().filter(|it| it.state == State::Stray) {
+        for stray in logs.iter().filter(|folder| folder.state == State::Stray) {
             directory.note_stray(&stray.name);
         }
-        // With a registration it may have had logs, and a power cut has taken them.
+        // A directory with a registration may have had logs that a power cut has removed.
         if logs.is_empty() && directory.registration().is_none() {
-            directory.is_sound.store(true, Ordering::Relaxed);
+            directory.is_recovered.store(true, Ordering::Relaxed);
             directory.leave_note()?;
         } else if shutdown != Shutdown::PowerLost {
             directory.leave_note()?;
@@ -209,10 +211,10 @@ impl Directory {
         Ok(directory)
     }
 
-    /// All logs that were there at the start have been opened: whatever a power cut has left of them has
-    /// been seen. A start after us need not look again, unless the machine is restarted.
+    /// Notes that all logs of the directory have been opened, and so recovered from any power cut. The next start need not check them
+    /// again, unless the machine restarts.
     pub fn recovered(&self) -> Result<(), Error> {
-        self.is_sound.store(true, Ordering::Relaxed);
+        self.is_recovered.store(true, Ordering::Relaxed);
         if self.previous_broker_epoch.is_some() {
             // The file does no harm if it stays: see `previous_broker_epoch`.
             let _ = self.volume.disk.remove_file(&self.path().join(STARTING));
@@ -225,11 +227,11 @@ impl Directory {
 
     fn leave_note(&self) -> Result<(), Error> {
         self.volume.check()?;
-        let left = self.lock.leave_note(&self.note);
+        let left = self.lock.leave_note(&self.page_cache_id);
         self.volume.done("write", &self.path().join(LOCK), left)?;
         if self.is_offline() {
-            // Since we asked.
-            self.volume.disown_page_cache();
+            // The directory has failed since the check above, so the note must be erased again.
+            self.volume.distrust_page_cache();
         }
         Ok(())
     }
@@ -238,24 +240,25 @@ impl Directory {
         &self.volume.root
     }
 
-    /// `directory.id` of `meta.properties`.
+    /// Returns the `directory.id` of `meta.properties`.
     pub fn id(&self) -> Uuid {
         self.id
     }
 
-    /// Could a lost disk have had this directory's id? True if [`format`] gave the id, and no broker had served from the directory
-    /// when it was opened. Logs that the cluster expects here are then lost, although no checkpoint [remembers](Self::remembers) them.
+    /// Whether a lost disk may have had this directory's id. That is so if [`format`] gave the id, and no broker had served from the
+    /// directory when it was opened. Logs that the cluster expects here are then lost, although no checkpoint [remembers](Self::remembers)
+    /// them.
     pub fn may_be_replacement(&self) -> bool {
         self.may_be_replacement
     }
 
-    /// Does the file system take names that differ only in case for the same, as those of macOS and Windows do?
+    /// Whether the file system ignores the case of names, as those of macOS and Windows do.
     #[doc(hidden)]
     pub fn ignores_case(&self) -> bool {
         self.ignores_case
     }
 
-    /// The broker serves, so the cluster knows which logs this directory lacks.
+    /// Notes that the broker serves, so that the cluster knows which logs this directory lacks.
     pub fn note_serving(&self) -> Result<(), Error> {
         if !self.may_be_replacement {
             return Ok(());
@@ -265,31 +268,31 @@ impl Directory {
         self.volume.done("remove", &path, removed)
     }
 
-    /// How the directory was left before this start.
+    /// Returns how the previous process left the directory.
     pub fn shutdown(&self) -> Shutdown {
         self.shutdown
     }
 
-    /// The broker epoch of the last clean stop, unless a start has [opened all logs](Self::recovered) since.
+    /// Returns the broker epoch of the last clean shutdown, unless a start has [opened all logs](Self::recovered) since.
     ///
-    /// A start that ends while it waits for the controllers has changed no partition, so the stop before it still counts as clean. A
-    /// broker that has changed one had a newer epoch by then, and the controller does not accept this one any more.
+    /// A process that exits while it still waits for the controllers has changed no partition, so the shutdown before it still counts as
+    /// clean. A broker that has changed a partition had a newer epoch by then, and the controller no longer accepts this one.
     pub fn previous_broker_epoch(&self) -> Option<i64> {
         self.previous_broker_epoch
     }
 
-    /// Whether a failure has taken it offline.
+    /// Whether a failure has taken the directory offline.
     pub fn is_offline(&self) -> bool {
         self.volume.check().is_err()
     }
 
-    /// Has `wake` called when a failure takes the directory offline; at once if one has already. Only the
-    /// first to ask is served.
+    /// Registers `wake`, which is called when a failure takes the directory offline, or at once if it is offline already. Only the first
+    /// callback is kept.
     pub fn when_offline(&self, wake: impl Fn() + Send + Sync + 'static) {
         self.volume.when_offline(wake);
     }
 
-    /// The longest time that an append to a log has taken since the last call. It includes rolls and waiting for the log's lock.
+    /// Returns the duration of the slowest append since the last call, including rolls and the wait for the log's lock.
     pub fn take_longest_append(&self) -> Duration {
         self.volume.take_longest_append()
     }
@@ -299,44 +302,44 @@ impl Directory {
         self.volume.done("stat", &self.volume.root, space)
     }
 
-    /// The account of its free space, which answers without a system call. A running node's directories have one.
+    /// Returns the account of the free space, which can be read without a system call. The directories of a running node have one.
     #[doc(hidden)]
     pub fn file_system(&self) -> Option<&Arc<space::FileSystem>> {
         self.volume.file_system.as_ref()
     }
 
-    /// As [`Self::space`], from the last measurement and the writes since. Never waits for the disk.
+    /// Estimates [`Self::space`] from the last measurement and the writes since. Never waits for the disk.
     #[doc(hidden)]
     pub fn known_space(&self) -> Option<Space> {
         self.file_system()?.space()
     }
 
-    /// Is there room for `size` more bytes? Never waits for the disk.
+    /// Whether there is room for `size` more bytes. Never waits for the disk.
     #[doc(hidden)]
     pub fn fits(&self, purpose: space::Purpose, size: u64) -> bool {
-        self.file_system().is_none_or(|it| it.fits(purpose, size))
+        self.file_system().is_none_or(|file_system| file_system.fits(purpose, size))
     }
 
-    /// The logs in it, by their directories.
+    /// Lists the folders of the logs in the directory.
     pub fn logs(&self) -> Result<Vec<Found>, Error> {
         let root = &self.volume.root;
         let entries = self.volume.done("list", root, self.volume.disk.list(root))?;
         let logs = entries.into_iter().filter(|entry| entry.is_dir);
-        Ok(logs.filter_map(|entry| found(entry.name)).collect())
+        Ok(logs.filter_map(|entry| parse_folder_name(entry.name)).collect())
     }
 
-    /// How many [live](State::Live) logs were opened, other than the one called `name`. Takes constant time.
+    /// Returns the number of opened [live](FolderState::Live) logs, other than the one called `name`. Takes constant time.
     pub fn open_logs_except(&self, name: &str) -> usize {
         self.volume.logs().live_count_except(name)
     }
 
-    /// Opens the log called `name`, or begins it.
+    /// Opens the log called `name`, and creates it if it does not exist.
     pub fn open_log(&self, name: &str, config: Config, now: i64) -> Result<Arc<Log>, Error> {
-        self.volume.release(name)?;
+        self.volume.leave_journal(name)?;
         let dir = self.volume.root.join(name);
         let start = match self.volume.disk.size(&dir) {
-            Ok(_) => self.volume.start_of(name, self.shutdown),
-            // A log of the same name was deleted, perhaps.
+            Ok(_) => self.volume.recovery_input(name, self.shutdown),
+            // The checkpoints may still name a deleted log of the same name.
             Err(err) if err.kind() == io::ErrorKind::NotFound => {
                 self.volume.admit_log(name)?;
                 self.volume.forget_on_disk(name)?;
@@ -346,22 +349,21 @@ impl Directory {
             }
             Err(err) => self.volume.done("stat", &dir, Err(err))?,
         };
-        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?;
-        let log = log.shared();
-        let known = Known { log: Arc::downgrade(&log), place: Arc::downgrade(log.place()) };
-        self.volume.logs().insert(name, known);
+        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.shared();
+        let opened = OpenedLog { log: Arc::downgrade(&log), folder: Arc::downgrade(log.place()) };
+        self.volume.logs().insert(name, opened);
         Ok(log)
     }
 
-    /// The logs for which [`Log::flush_due`] may become true, or [`Log::remove_deleted`] may have work, without a further append.
-    /// Other logs cost this call nothing.
+    /// Returns the logs for which [`Log::flush_due`] may become true, or [`Log::remove_deleted`] may have work, without a further append.
+    /// Other logs add nothing to the cost of this call.
     pub fn pending_logs(&self) -> Vec<Arc<Log>> {
         let listed = std::mem::take(&mut *self.volume.pending());
         let logs = listed.iter().filter_map(|log| log.upgrade());
         logs.filter(|log| log.stays_pending()).collect()
     }
 
-    /// The topic id in the log's `partition.metadata`.
+    /// Reads the topic id in the log's `partition.metadata`.
     pub fn topic_id(&self, name: &str) -> Result<Option<Uuid>, Error> {
         let path = self.volume.root.join(name).join(PARTITION_METADATA);
         let read = read_small(&*self.volume.disk, &path);
@@ -369,7 +371,7 @@ impl Directory {
             return Ok(None);
         };
         if properties::is_blank(&bytes) {
-            // The power went before `sync` had it on the disk.
+            // The power failed before `sync` had made the content durable.
             return Ok(None);
         }
         let id = properties::topic_id(&bytes).ok_or(Error::Corrupt {
@@ -380,7 +382,7 @@ impl Directory {
         Ok(Some(id))
     }
 
-    /// As [`Self::topic_id`], and fails with [`Error::NotOurs`] if the folder has another id than `own`.
+    /// Reads the topic id like [`Self::topic_id`], but fails with [`Error::NotOurs`] if the folder has another id than `own`.
     #[doc(hidden)]
     pub fn own_topic_id(&self, name: &str, own: Uuid) -> Result<Option<Uuid>, Error> {
         match self.topic_id(name)? {
@@ -400,7 +402,7 @@ impl Directory {
         self.volume.replace(&path, content.as_bytes())
     }
 
-    /// As [`Self::set_topic_id`], but only [`Self::sync`] makes it durable: for many logs at a time.
+    /// Writes the topic id like [`Self::set_topic_id`], but leaves it to [`Self::sync`] to make the ids of many logs durable at once.
     pub fn set_topic_id_unsynced(&self, name: &str, topic_id: Uuid) -> Result<(), Error> {
         if !self.lock.reports_failed_writes() {
             return self.set_topic_id(name, topic_id);
@@ -413,12 +415,12 @@ impl Directory {
         self.volume.done("write", &path, done)
     }
 
-    /// Makes the directory's logs durable, with all that was written to them.
+    /// Makes all writes to the directory's logs durable.
     pub fn sync(&self) -> Result<(), Error> {
         self.sync_logs(self.opened_logs(), |log| log.flush().map(drop))
     }
 
-    /// One call does it on most file systems. Elsewhere that call is a hint, and `sync_one` does the work.
+    /// Syncs the whole file system. If that call is only a hint on this file system, `sync_one` then syncs each log.
     fn sync_logs(
         &self,
         logs: Vec<Arc<Log>>,
@@ -435,24 +437,24 @@ impl Directory {
 
     fn opened_logs(&self) -> Vec<Arc<Log>> {
         let logs = self.volume.logs();
-        logs.values().filter_map(|it| it.log.upgrade()).collect()
+        logs.values().filter_map(|opened| opened.log.upgrade()).collect()
     }
 
-    /// Renames a log's directory: `name.<uuid>-delete`, `name.<uuid>-future`,
-    /// `name.<uuid>-stray`, or back to `name`. Reading from it goes on.
+    /// Renames a log's folder to `name.<uuid>-delete`, `name.<uuid>-future` or `name.<uuid>-stray`, or back to `name`. The log stays
+    /// readable.
     pub fn rename(&self, log: &Log, name: &str, state: State) -> Result<String, Error> {
         self.rename_to(log, state.name_of(name), state)
     }
 
-    /// As [`Self::rename`], with a name from [`State::name_of`].
+    /// Renames a log's folder like [`Self::rename`], to a name from [`FolderState::name_of`].
     #[doc(hidden)]
     pub fn rename_to(&self, log: &Log, new_name: String, state: State) -> Result<String, Error> {
         let old_name = log.name();
         if state == State::Live {
             self.volume.forget_on_disk(&new_name)?;
-            // Under its other name the log has no place in the checkpoints. Recovery needs them as soon as it finds this name.
+            // The checkpoints omit a log whose name has a suffix. Recovery needs its entries as soon as the folder has the new name.
             let flushed = log.flush()?;
-            self.volume.set_returning(&new_name, log.start_offset(), flushed);
+            self.volume.set_restored_positions(&new_name, log.start_offset(), flushed);
             self.volume.write_positions()?;
         }
         log.rename(self.volume.root.join(&new_name))?;
@@ -472,13 +474,13 @@ impl Directory {
         Ok(new_name)
     }
 
-    /// Forgets a log that is not open. If its directory is there, it is renamed to a stray one, and the new name is returned.
+    /// Forgets a log that is not open. If its folder exists, renames it to a stray log and returns the new name.
     pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
         self.volume.check()?;
-        self.volume.release(name)?;
+        self.volume.leave_journal(name)?;
         self.volume.forget(name);
         // The name may lead to the folder of another topic.
-        if self.ignores_case && self.logs()?.iter().all(|it| it.name != name) {
+        if self.ignores_case && self.logs()?.iter().all(|folder| folder.name != name) {
             return Ok(None);
         }
         let dir = self.path().join(name);
@@ -493,20 +495,20 @@ impl Directory {
         }
     }
 
-    /// Makes earlier renames of logs' directories durable.
+    /// Makes earlier renames of log folders durable.
     pub fn sync_names(&self) -> Result<(), Error> {
         self.volume.check()?;
         let root = &self.volume.root;
         self.volume.done("fsync", root, self.volume.disk.sync_dir(root))
     }
 
-    /// Removes a log's directory with all its files, for good.
+    /// Removes a log's folder with all its files, permanently.
     ///
-    /// If it was renamed, call [`Self::sync_names`] first. A power cut could otherwise bring the old name back, with only some files.
-    /// Files that this user may not remove are an error, and no failure of the directory.
+    /// If the folder was renamed, call [`Self::sync_names`] first. A power cut could otherwise bring the old name back, with only some
+    /// files. A file that this user may not remove is an error, but does not take the directory offline.
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let dir = self.volume.root.join(name);
-        self.volume.release(name)?;
+        self.volume.leave_journal(name)?;
         self.abandon(name);
         match remove_folder(&*self.volume.disk, &dir) {
             Err(source) if is_refusal(&source) => {
@@ -516,9 +518,9 @@ impl Directory {
         }
     }
 
-    /// Takes logs out of the checkpoints, on the disk too. [`Self::remembers`] is false for them then, also after a crash.
+    /// Removes logs from the checkpoints, durably. [`Self::remembers`] is then false for them, also after a crash.
     pub fn forget(&self, names: &[String]) -> Result<(), Error> {
-        // All of them first, so that each file is written once.
+        // All names are removed from memory first, so that each file is written only once.
         names.iter().for_each(|name| self.volume.forget(name));
         names.iter().try_for_each(|name| self.volume.forget_on_disk(name))
     }
@@ -526,18 +528,18 @@ impl Directory {
     /// Makes [`Self::remembers`] true for new logs, also after a crash. The next [`Self::write_committed`] must name them, and
     /// must not run during this call.
     pub fn remember(&self, names: &[String]) -> Result<(), Error> {
-        self.volume.note_begun(names)
+        self.volume.note_new_logs(names)
     }
 
-    /// Does a checkpoint say that a log called `name` was here?
+    /// Whether a checkpoint says that this directory has had a log called `name`.
     pub fn remembers(&self, name: &str) -> bool {
-        self.volume.known_end(name).is_some()
+        self.volume.checkpointed_end(name).is_some()
     }
 
-    /// Is the directory of the log called `name` without segments, though a checkpoint says that the log had records?
+    /// Whether the folder of the log called `name` has no segments, although a checkpoint says that the log had records.
     pub fn has_lost_segments(&self, name: &str) -> bool {
-        let start = self.volume.start_of(name, self.shutdown).log_start_offset;
-        if self.volume.known_end(name).is_none_or(|end| end <= start) {
+        let start = self.volume.recovery_input(name, self.shutdown).log_start_offset;
+        if self.volume.checkpointed_end(name).is_none_or(|end| end <= start) {
             return false;
         }
         let is_segment = |file: &str| file.trim_end_matches(SWAP).ends_with(".log");
@@ -546,7 +548,7 @@ impl Directory {
         files.is_ok_and(|files| !files.iter().any(|file| is_segment(&file.name)))
     }
 
-    /// The high watermark of the log called `name` when the high watermarks were last written.
+    /// Returns the checkpointed high watermark of the log called `name`.
     pub fn committed_offset(&self, name: &str) -> Option<i64> {
         self.volume.committed_offset(name)
     }
@@ -556,52 +558,53 @@ impl Directory {
         self.volume.write_committed(current)
     }
 
-    /// How far the log called `name` is compacted.
+    /// Returns the offset below which the log called `name` is compacted.
     pub fn cleaned_offset(&self, name: &str) -> Option<i64> {
         self.volume.cleaned_offset(name)
     }
 
-    /// The log called `name` is compacted below `offset`: it is a copy of one that was.
-    /// [`Log::compact`] sees to it by itself.
+    /// Records that the log called `name` is compacted below `offset`, because it is a copy of a compacted log. [`Log::compact`] records
+    /// its own progress.
     pub fn set_cleaned_offset(&self, name: &str, offset: i64) -> Result<(), Error> {
         self.volume.set_cleaned_offset(name, offset)
     }
 
-    /// Writes how far logs are flushed and compacted and where they start, if that has changed.
+    /// Writes the checkpoints of start offsets, recovery points and cleaned offsets, if they have changed.
     pub fn checkpoint(&self) -> Result<(), Error> {
         self.checkpoint_start_offsets()?;
         self.volume.write_positions()
     }
 
-    /// Writes how far logs are flushed, if that has changed. To be called once in a while.
+    /// Writes the checkpoint of recovery points, if they have changed. Call it periodically.
     pub fn checkpoint_recovery_points(&self) -> Result<(), Error> {
         self.volume.write_recovery_points()
     }
 
-    /// Writes where logs start, if that has changed. To be called before a client is told that its
-    /// records are deleted, and once in a while. A log that starts beyond its flushed records is synced first.
+    /// Writes the checkpoint of log start offsets, if they have changed. Call it periodically, and before a client is told that its records
+    /// are deleted. A log that starts beyond its flushed offset is synced first.
     pub fn checkpoint_start_offsets(&self) -> Result<(), Error> {
         flusher::sync_each(self.volume.logs_with_unflushed_starts(), Log::sync_start)?;
         self.volume.write_start_offsets()
     }
 
-    /// Has the log flushed up to `upto` and then calls `done`, from the thread that has synced.
+    /// Requests a flush of the log up to the offset `upto`. The thread that syncs then calls `done`.
     pub fn flush_then(&self, log: &Arc<Log>, upto: i64, done: Flushed) {
         self.flush_all_then([(Arc::clone(log), upto, done)]);
     }
 
-    /// As [`Self::flush_then`], for logs that can share one sync.
+    /// Requests several flushes like [`Self::flush_then`], so that they can share one sync.
     #[doc(hidden)]
     pub fn flush_all_then(&self, flushes: impl IntoIterator<Item = (Arc<Log>, i64, Flushed)>) {
-        let requests = flushes.into_iter().map(|(log, upto, done)| Request { log, upto, done });
-        self.volume.ask(requests);
+        let requests =
+            flushes.into_iter().map(|(log, upto, done)| FlushRequest { log, upto, done });
+        self.volume.request_flushes(requests);
     }
 
-    /// Has the log flushed up to `upto` and waits for it.
+    /// Flushes the log up to the offset `upto`, and waits for the result.
     pub fn flush(&self, log: &Arc<Log>, upto: i64) -> Result<i64, Error> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         let done = Box::new(move |result| {
-            // Nobody else has the receiver, and it waits.
+            // The send cannot fail, because the caller waits on the receiver.
             let _ = sender.send(result);
         });
         self.flush_then(log, upto, done);
@@ -611,9 +614,10 @@ impl Directory {
         })
     }
 
-    /// Closes all logs and leaves the marker of a clean stop. A directory that is offline, or a log
-    /// that cannot be closed, leaves none. Neither does a directory that was not [recovered](Self::recovered)
-    /// after an unclean stop: the next start must look at its logs.
+    /// Closes all logs, and writes the marker of a clean shutdown.
+    ///
+    /// No marker is written if the directory is offline, or if a log cannot be closed. Nor is it written if the directory was not
+    /// [recovered](Self::recovered) after an unclean shutdown, because the next start must then check the logs.
     pub fn close(&self, broker_epoch: i64) -> Result<(), Error> {
         let logs = self.opened_logs();
         self.stop_threads();
@@ -622,7 +626,7 @@ impl Directory {
             match log.complete() {
                 Ok(false) => (),
                 Ok(true) => changed.push(Arc::clone(log)),
-                // Removed since we asked which there are.
+                // The log was removed after the list was made.
                 Err(Error::Gone { .. }) => (),
                 Err(err) => return Err(err),
             }
@@ -633,7 +637,7 @@ impl Directory {
         self.volume.remove_journal()?;
         logs.iter().for_each(|log| log.closed());
         self.volume.write_positions()?;
-        if !self.is_sound.load(Ordering::Relaxed) {
+        if !self.is_recovered.load(Ordering::Relaxed) {
             return Ok(());
         }
         let path = self.volume.root.join(CLEAN_SHUTDOWN);
@@ -645,7 +649,7 @@ impl Directory {
         self.volume.stop_flushing();
         let mut threads = lock(&self.threads);
         for thread in threads.drain(..) {
-            // It has no result, and a panic of it has been printed.
+            // The thread returns nothing, and the panic hook has already printed any panic.
             let _ = thread.join();
         }
         self.volume.close_journal();

@@ -1,8 +1,7 @@
-//! The IO edge: the dozen system calls a log needs, and nothing else in this crate makes one.
+//! The IO boundary: the system calls that a log needs. No other file of this crate makes one.
 //!
-//! [`Disk`] is a trait because crash tests put a disk behind it that loses what was not synced. The
-//! calls are the kernel's, with its sharp edges: writes may be short, a rename is durable only after
-//! the directory is synced, and a failed sync means that the data may be gone even if a later sync
+//! [`Disk`] is a trait so that crash tests can substitute a disk that loses unsynced data. The calls behave as the kernel's do: a write may
+//! be short, a rename is durable only after its directory is synced, and a failed sync means that the data may be lost even if a later sync
 //! succeeds.
 
 use std::{
@@ -27,19 +26,21 @@ use crate::{
     mutex::lock,
 };
 
-/// How a file is opened.
+/// The way in which a file is opened. Every mode allows reading and writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: OpenMode released
 pub enum Mode {
-    /// To read and write; it must exist.
+    /// The file must exist.
     Open,
-    /// To read and write; created when absent, kept as it is when present.
+    /// A missing file is created, and an existing one keeps its content.
     Create,
-    /// To read and write; created when absent, emptied when present.
+    /// A missing file is created, and an existing one is emptied.
     Replace,
 }
 
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: DirEntry released
 pub struct Entry {
     pub name: String,
     pub is_dir: bool,
@@ -47,6 +48,7 @@ pub struct Entry {
 
 /// Space on the file system of a path, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: DiskSpace released
 pub struct Space {
     pub total: u64,
     pub usable: u64,
@@ -54,27 +56,28 @@ pub struct Space {
 
 impl Space {
     fn of_blocks(total: u64, usable: u64, block_size: u64) -> Self {
-        // The count of a full XFS is negative at times.
+        // A full XFS sometimes reports a negative count.
         let usable = usable.cast_signed().max(0).unsigned_abs();
         Self {
-            // File systems in a cloud report sizes near the limit.
+            // Cloud file systems report sizes near the largest value.
             total: total.saturating_mul(block_size),
             usable: usable.saturating_mul(block_size),
         }
     }
 }
 
-/// Held as long as the process may write to a directory; released on drop.
+/// The lock that a process holds while it may write to a directory. It is released on drop.
+// RENAME: DirectoryLock released
 pub trait Lock: Send + Sync + fmt::Debug {
-    /// Leaves a note in the lock file for the next holder; returns the last holder's.
+    /// Leaves a note in the lock file for the next holder, and returns the previous note.
     fn leave_note(&self, note: &str) -> io::Result<String>;
 
-    /// Makes everything on the file system of the lock durable: when a thousand files are to be
-    /// synced, one call does it. The lock file is open as long as the directory is in use, so that
-    /// the kernel reports here any write that failed since.
+    /// Makes everything on the lock's file system durable, so that one call replaces the syncs of a thousand files. The lock file stays
+    /// open while the directory is in use, so the kernel reports here any write that has failed since it was opened.
     fn sync_filesystem(&self) -> io::Result<()>;
 
-    /// Whether it does both. If not, it may do nothing, and only a sync of the file itself tells that it is on the disk.
+    /// Whether [`Self::sync_filesystem`] really syncs everything and reports failed writes. If not, it may do nothing, and only a sync of
+    /// the file itself shows that a file is durable.
     fn reports_failed_writes(&self) -> bool {
         true
     }
@@ -87,50 +90,52 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
         self.open(path, Mode::Open)
     }
-    /// As [`File::read_at`], but from the device and without filling the page cache, where the file system allows that.
+    /// Reads like [`File::read_at`], but from the device and without filling the page cache, where the file system allows that.
     #[doc(hidden)]
     fn read_past_cache(&self, path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.open_to_read(path)?.read_at(buffer, position)
     }
-    /// Every entry, in no order. Names that are not UTF-8 are none of ours and left out.
+    /// Lists a directory in no particular order. Names that are not UTF-8 are omitted, because no log has one.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     fn size(&self, path: &Path) -> io::Result<u64>;
-    /// Time of the last change, in milliseconds since the epoch.
+    /// Returns the time of the last change, in milliseconds since the epoch.
     fn modified(&self, path: &Path) -> io::Result<i64>;
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// Make creations, renames and removals in this directory durable.
+    /// Makes the creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// An exclusive lock on a file, created when absent. `WouldBlock` when another holds it.
+    /// Locks a file exclusively, and creates it if it is missing. Fails with `WouldBlock` if the lock is taken.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// The bytes that the file system has given to the segments of a log directory beyond their ends, and that it takes back before it
-    /// refuses a write. [`Self::space`] counts them as used. It may cost a system call for each segment.
+    /// Counts the bytes that the file system has given to the segments of a log directory beyond their ends, and that it takes back before
+    /// it refuses a write. [`Self::space`] counts them as used. This may cost a system call for each segment, so use it only through
+    /// [`preallocation`](crate::directory::space::preallocation).
     #[doc(hidden)]
     fn preallocated_bytes(&self, _root: &Path) -> u64 {
         0
     }
-    /// Differs after each start of the machine: what was written under the same value is still in
-    /// the page cache, even if the process that wrote it was killed.
+    /// Returns an id that changes with each boot of the machine. Data that was written under the same id is still in the page cache, even
+    /// if the process that wrote it was killed.
     fn boot_id(&self) -> Option<String>;
-    /// Changes when the file is replaced by a copy, or when its file system is mounted again, as far as the system tells.
+    /// Returns a value that changes when the file is replaced by a copy or its file system is mounted again, as far as the system shows
+    /// that.
     #[doc(hidden)]
     fn incarnation(&self, _path: &Path) -> String {
         String::new()
     }
-    /// Equal for two paths if they are on the same file system. `None` if that is not known.
+    /// Returns a number that is equal for two paths on the same file system, or `None` if it is unknown.
     #[doc(hidden)]
     fn device(&self, _path: &Path) -> Option<u64> {
         None
     }
-    /// The account of the path's free space. Without one, no write is refused before it fails.
+    /// Returns the account of the path's free space. Without one, no write is refused before it fails.
     #[doc(hidden)]
     fn file_system(&self, _path: &Path) -> Option<Arc<FileSystem>> {
         None
     }
-    /// The class of the log with this name, for [`Self::file_system`].
+    /// Returns the class of the log with this name, for [`Self::file_system`].
     #[doc(hidden)]
     fn class_of(&self, _log: &str) -> Class {
         Class::Records
@@ -138,47 +143,47 @@ pub trait Disk: Send + Sync + fmt::Debug {
 }
 
 pub trait File: Send + Sync + fmt::Debug {
-    /// Fewer bytes than asked only at the end of the file.
+    /// Fills the buffer, and returns fewer bytes only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-    /// As `pwritev`: may write less than given.
+    /// Writes like `pwritev`, and so may write only a part.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
-    /// Cuts the file, or lengthens it with zeros that take no space.
+    /// Truncates the file, or extends it with zeros that take no space.
     fn set_size(&self, size: u64) -> io::Result<()>;
-    /// Gives the first `size` bytes their blocks without writing them, and lengthens the file if it is shorter.
+    /// Allocates the blocks of the first `size` bytes without writing them, and extends the file if it is shorter.
     #[doc(hidden)]
     fn allocate(&self, _size: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
     fn size(&self) -> io::Result<u64>;
-    /// The first position from this one on where something may have been written; `None` if nothing was up to the end. What
-    /// is reserved or left out reads as zeros.
+    /// Returns the first position from this one on that may hold data, or `None` if only holes follow. Holes and reserved ranges read as
+    /// zeros.
     fn next_data(&self, position: u64) -> io::Result<Option<u64>> {
         Ok((position < self.size()?).then_some(position))
     }
-    /// Make the data, and the size needed to read it back, durable.
+    /// Makes the data durable, with the size that is needed to read it back.
     fn sync(&self) -> io::Result<()>;
-    /// Start writing out dirty data without waiting for it.
+    /// Starts writing dirty pages to the disk, without waiting for them.
     fn start_writeback(&self) -> io::Result<()>;
-    /// The same for the first `size` bytes only.
+    /// Starts writing the dirty pages among the first `size` bytes to the disk.
     fn start_writeback_below(&self, _size: NonZero<u64>) -> io::Result<()> {
         Ok(())
     }
-    /// Takes the first `size` bytes out of the page cache. Those that are not on the disk stay, and begin to be written.
+    /// Evicts the first `size` bytes from the page cache. Dirty pages stay, and their write-back starts.
     fn release(&self, _size: NonZero<u64>) -> io::Result<()> {
         Ok(())
     }
-    /// Whether reading the range now would not wait for the disk.
+    /// Whether the range is in the page cache, so that reading it would not wait for the disk.
     fn resident(&self, position: u64, size: usize) -> bool;
-    /// Fills the buffer if that does not wait for the disk. `false` if it would, or if the file ends before.
+    /// Fills the buffer if that needs no wait for the disk. Returns `false` if it would wait, or if the file ends too early.
     fn read_now_at(&self, buffer: &mut [u8], position: u64) -> io::Result<bool> {
         let now = self.resident(position, buffer.len());
         Ok(now && self.read_at(buffer, position)? == buffer.len())
     }
-    /// From the page cache to a socket, as `sendfile`.
+    /// Sends bytes from the page cache to a socket, like `sendfile`.
     fn send(&self, socket: BorrowedFd<'_>, position: u64, size: usize) -> io::Result<usize>;
 }
 
-/// Writes all of `parts`, whose buffers are consumed in doing so.
+/// Writes all of `parts`, and consumes their buffers in doing so.
 pub fn write_all(
     file: &dyn File,
     mut parts: &mut [IoSlice<'_>],
@@ -201,7 +206,7 @@ pub fn write_all(
     Ok(())
 }
 
-/// The machine's own file systems.
+/// Returns the machine's own file systems.
 pub fn real() -> Arc<dyn Disk> {
     Arc::new(RealDisk)
 }
@@ -416,8 +421,8 @@ impl File for RealFile {
     }
 }
 
-/// The lock Kafka takes (Java's `FileChannel.tryLock` is `fcntl(F_SETLK)`), so that we refuse each
-/// other. Such a lock belongs to the process: a second taker inside of it is told by [`HELD`].
+/// The lock that Kafka takes (Java's `FileChannel.tryLock` is `fcntl(F_SETLK)`), so that the two brokers exclude each other. Such a lock
+/// belongs to the process, so [`HELD_LOCKS`] refuses a second holder within the process.
 #[derive(Debug)]
 struct RealLock {
     path: PathBuf,
@@ -425,13 +430,12 @@ struct RealLock {
     reports_failed_writes: bool,
 }
 
-static HELD: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static HELD_LOCKS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 impl RealLock {
     fn take(path: &Path) -> io::Result<RealLock> {
-        let mut held = lock(&HELD);
-        // Looked up before opening: closing any descriptor of a file drops all of the process's
-        // locks on it.
+        let mut held = lock(&HELD_LOCKS);
+        // This check precedes the open, because closing any descriptor of a file drops all of the process's locks on it.
         if let Ok(known) = path.canonicalize()
             && held.contains(&known)
         {
@@ -498,9 +502,9 @@ impl Lock for RealLock {
 
 impl Drop for RealLock {
     fn drop(&mut self) {
-        let mut held = lock(&HELD);
-        // Closed before the name is free again: the other way round, our closing could drop the
-        // lock of the next holder in this process.
+        let mut held = lock(&HELD_LOCKS);
+        // The file is closed before its name is released. In the other order, closing it could drop the lock of the next holder in this
+        // process.
         self.file = None;
         held.remove(&self.path);
     }

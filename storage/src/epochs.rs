@@ -1,29 +1,30 @@
-//! Which leader wrote what: leader epoch to the first offset written in it. Pure.
+//! The leader epoch cache, which maps each leader epoch to its first offset. Pure.
 //!
-//! Followers and consumers find with it where their log parts from a new leader's. The rules are those of Apache
-//! Kafka's `LeaderEpochFileCache`:
+//! Followers and consumers use it to find where their log diverges from a new leader's. The rules are those of Apache Kafka's
+//! `LeaderEpochFileCache`:
 //!
-//! - A leader notes where its epoch begins before it writes anything. So the end of the epoch before is known, and
-//!   a reader that waits at the end of the log is not told that the log was cut.
+//! - A leader notes where its epoch begins before it writes anything. The end of the previous epoch is therefore known, and a reader that
+//!   waits at the end of the log is not told that the log was truncated.
 //! - An epoch in which nothing was written is replaced by the next one.
-//! - When the log is emptied, its last epoch stays, and begins where the log now does.
+//! - When the log is emptied, its last epoch stays, and begins at the new start offset.
 //!
-//! An epoch's first batch takes it into `leader-epoch-checkpoint`. Before that there is nothing to keep: when a log is
-//! opened, epochs that begin at its end are forgotten, and its leader notes the new one.
+//! An epoch is written to `leader-epoch-checkpoint` with its first batch. Until then it need not be durable: opening a log drops the epochs
+//! that begin at its end, and the leader notes the new one.
 
 use std::{ops::Range, sync::Arc};
 
 use protocol::batch::Header;
 
-/// Epochs and their first offsets, both ascending.
+/// The leader epochs of a log with their first offsets, both ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME: LeaderEpochCache released
 pub struct Epochs {
-    /// Shared, because each read takes them along.
+    /// The entries are shared, because each read clones the cache.
     entries: Arc<Vec<(i32, i64)>>,
 }
 
 impl Epochs {
-    /// From a checkpoint. Entries that do not ascend are what Kafka drops too.
+    /// Creates the cache from a checkpoint's entries. Like Kafka, it drops entries that do not ascend.
     pub fn new(entries: Vec<(i32, i64)>) -> Epochs {
         let mut epochs = Epochs::default();
         for (epoch, start) in entries {
@@ -40,14 +41,14 @@ impl Epochs {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
 
-    /// This epoch begins at `start`, or a batch of it does. True if that is news.
+    /// Notes that this epoch, or one of its batches, begins at `start`. Returns whether the cache has changed.
     pub fn assign(&mut self, epoch: i32, start: i64) -> bool {
-        // Known already, which is so for all batches of an epoch but the first.
+        // The epoch is already known for all its batches but the first.
         let is_known = |(latest, first): &(i32, i64)| *latest == epoch && *first <= start;
         if epoch < 0 || self.entries.last().is_some_and(is_known) {
             return false;
         }
-        // What contradicts the newcomer is a leftover: the log is the truth.
+        // Entries that contradict the new one are stale, because the log is the source of truth.
         let kept = self.entries.partition_point(|(known, first)| *known < epoch && *first < start);
         Arc::make_mut(&mut self.entries).truncate(kept);
         Arc::make_mut(&mut self.entries).push((epoch, start));
@@ -55,24 +56,27 @@ impl Epochs {
         true
     }
 
-    /// The epoch in which the record at `offset` was (or will be) written.
+    /// Returns the epoch in which the record at `offset` was or will be written.
     pub fn at(&self, offset: i64) -> Option<i32> {
         let count = self.entries.partition_point(|(_, first)| *first <= offset);
         count.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// The epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
+    /// Returns the epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
+    // RENAME: epoch_of
     pub(crate) fn of(&self, batch: &Header) -> Option<i32> {
         self.at(batch.base_offset).or_else(|| self.at(batch.last_offset()))
     }
 
-    /// Whether the batch names another epoch than its offset has here. -1 names none.
+    /// Whether the batch has another epoch than the cache has for its offset. A batch with the epoch -1 contradicts nothing.
+    // RENAME: contradicts
     pub(crate) fn contradict(&self, batch: &Header) -> bool {
-        batch.leader_epoch != -1 && self.of(batch).is_some_and(|it| it != batch.leader_epoch)
+        batch.leader_epoch != -1 && self.of(batch).is_some_and(|epoch| epoch != batch.leader_epoch)
     }
 
-    /// Whether the batch can be of this log's history. A follower learns of an epoch only by the first batch that compaction has left of
-    /// it, so the next epoch may have begun earlier.
+    /// Whether the batch can belong to this log's history. A follower learns of an epoch only from the first batch that compaction has left
+    /// of it, so the next epoch may have begun earlier than the cache says.
+    // RENAME: allows
     pub(crate) fn allow(&self, batch: &Header) -> bool {
         let next = self.entries.partition_point(|(_, first)| *first <= batch.base_offset);
         let is_between = |(next, _): &(i32, i64)| {
@@ -81,7 +85,7 @@ impl Epochs {
         !self.contradict(batch) || self.entries.get(next).is_some_and(is_between)
     }
 
-    /// The same epochs, but with `found` for these offsets.
+    /// Returns a copy in which `found` replaces the entries for these offsets.
     pub(crate) fn corrected(
         &self,
         offsets: &Range<i64>,
@@ -89,16 +93,16 @@ impl Epochs {
         log_end: i64,
     ) -> Epochs {
         let before = self.entries.iter().filter(|(_, first)| *first < offsets.start);
-        let goes_on = self.at(offsets.end).map(|it| (it, offsets.end));
-        let goes_on = goes_on.filter(|(it, _)| {
-            offsets.end < log_end && found.last().is_none_or(|(last, _)| last < it)
-        });
+        let continued =
+            self.at(offsets.end).map(|epoch| (epoch, offsets.end)).filter(|(epoch, _)| {
+                offsets.end < log_end && found.last().is_none_or(|(last, _)| last < epoch)
+            });
         let after = self.entries.iter().filter(|(_, first)| offsets.end <= *first);
-        Epochs::new(before.chain(found).chain(&goes_on).chain(after).copied().collect())
+        Epochs::new(before.chain(found).chain(&continued).chain(after).copied().collect())
     }
 
-    /// The largest epoch known that is not above `epoch`, and where it ends: the answer to
-    /// OffsetsForLeaderEpoch. `None` for an epoch we have not come to.
+    /// Returns the largest known epoch that is not above `epoch`, and its end offset, as OffsetsForLeaderEpoch reports them. `None` for an
+    /// epoch that this log has not reached.
     pub fn end_of(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         if epoch < 0 {
             return None;
@@ -110,13 +114,13 @@ impl Epochs {
         let end = self.entries.get(above)?.1;
         let floor = match above.checked_sub(1) {
             Some(at) => self.entries[at].0,
-            // Older than anything here: what it wrote ended where our oldest begins.
+            // The epoch is older than every entry, so it ended where the oldest entry begins.
             None => epoch,
         };
         Some((floor, end))
     }
 
-    /// Forgets what is at or after `end`. True if that changed anything.
+    /// Drops the epochs that begin at or after `end`. Returns whether the cache has changed.
     pub fn truncate_from_end(&mut self, end: i64) -> bool {
         let kept = self.entries.partition_point(|(_, first)| *first < end);
         let changed = kept < self.entries.len();
@@ -124,7 +128,8 @@ impl Epochs {
         changed
     }
 
-    /// Forgets epochs that ended before `start`; the one it lies in now begins there.
+    /// Drops the epochs that ended before `start`, and lets the epoch that contains `start` begin there. Returns whether the cache has
+    /// changed.
     pub fn truncate_from_start(&mut self, start: i64) -> bool {
         let passed = self.entries.partition_point(|(_, first)| *first <= start);
         let Some(holds_start) = passed.checked_sub(1) else {
@@ -141,7 +146,7 @@ impl Epochs {
         Arc::make_mut(&mut self.entries).clear();
     }
 
-    /// Entries change only at the two ends.
+    /// Checks only the two ends, because entries change nowhere else.
     #[track_caller]
     fn assert_ends_ascend(&self) {
         if !cfg!(debug_assertions) {
@@ -166,7 +171,7 @@ mod tests {
     fn an_epoch_ends_where_the_next_begins_and_the_newest_at_the_log_end() {
         let epochs = epochs();
         assert_eq!(epochs.end_of(1, 40), Some((1, 10)));
-        assert_eq!(epochs.end_of(2, 40), Some((1, 10)), "the one below answers");
+        assert_eq!(epochs.end_of(2, 40), Some((1, 10)), "the epoch below is reported");
         assert_eq!(epochs.end_of(3, 40), Some((3, 25)));
         assert_eq!(epochs.end_of(4, 40), Some((4, 40)));
         assert_eq!(epochs.end_of(5, 40), None, "not here yet");

@@ -1,11 +1,11 @@
-//! What can go wrong with a log, by what the caller can do about it.
+//! The errors of a log, divided by what the caller can do about them.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-/// Reasons of an [`Error::Corrupt`] that has cost no record.
+/// This reason and the next belong to an [`Error::Corrupt`] that has lost no record.
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
 pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksum";
 
@@ -14,11 +14,11 @@ pub(crate) const HOLE: &str = "the records between here and the next segment are
 
 /// Why a log operation failed.
 ///
-/// There is one variant for each thing a caller can *do* about it, not one for each place that can
-/// fail: answer the client, cut the tail during recovery, or treat the directory as gone.
+/// There is one variant for each thing that a caller can *do* about it, not one for each place that can fail: respond to the client,
+/// truncate the log during recovery, or treat the directory as offline.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The offset is outside `start..=end`. Ordinary: a consumer fell behind retention.
+    /// The offset is outside `start..=end`. This is ordinary, for example when a consumer has fallen behind retention.
     #[error("offset {offset} is outside of the log, {start} to {end}")]
     OffsetOutOfRange { offset: i64, start: i64, end: i64 },
 
@@ -26,8 +26,8 @@ pub enum Error {
     #[error("offset {offset} is in remote storage; the local log begins at {local_start}")]
     NotLocal { offset: i64, local_start: i64 },
 
-    /// A batch that carries its offset (from a leader, from the metadata log) does not follow what
-    /// is here. The follower must truncate or fetch again.
+    /// A batch that already has its offset (from a leader or from the metadata log) does not continue this log. The follower must truncate
+    /// or fetch again.
     #[error("a batch at offset {found} does not follow the log end {expected}")]
     UnexpectedOffset { expected: i64, found: i64 },
 
@@ -35,44 +35,41 @@ pub enum Error {
     #[error("a batch of {size} bytes does not fit a segment of {max}")]
     BatchTooLarge { size: usize, max: u32 },
 
-    /// The sequence is not the one after the producer's last. A record is missing in between, or
-    /// this is a retry from before the last five batches.
+    /// The sequence does not follow the producer's last one. Either a record is missing in between, or this is the retry of a batch older
+    /// than the last five.
     #[error(
         "sequence {found} of producer {producer_id} epoch {producer_epoch} does not follow {last}"
     )]
     OutOfOrderSequence { producer_id: i64, producer_epoch: i16, last: i32, found: i32 },
 
-    /// A producer with a newer epoch has written here: this one is a zombie.
+    /// A producer with a newer epoch has written to this log, so this one is fenced.
     #[error("epoch {found} of producer {producer_id} is older than {current}")]
     InvalidProducerEpoch { producer_id: i64, found: i16, current: i16 },
 
-    /// A record outside of a transaction from a producer that has one open here.
+    /// A producer that has an open transaction in this log has written outside of it.
     #[error("producer {producer_id} wrote outside of its open transaction")]
     InvalidTxnState { producer_id: i64 },
 
-    /// A transaction marker from a coordinator that is no longer the one.
+    /// A transaction marker comes from a coordinator that has been replaced.
     #[error(
         "a marker for producer {producer_id} comes from coordinator epoch {found}, older than {current}"
     )]
     CoordinatorFenced { producer_id: i64, found: i32, current: i32 },
 
-    /// The batch is well formed but not something a log can hold.
+    /// The batch is well formed, but a log cannot hold it.
     #[error("{reason}")]
     InvalidRecord { reason: &'static str },
 
-    /// Bytes read back do not pass their check. Recovery truncates here; anywhere else it is fatal
-    /// for the segment.
+    /// Bytes that were read back fail their check. Recovery truncates the log here, and anywhere else the error is fatal for the segment.
     #[error("{path} is damaged at {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: &'static str },
 
-    /// The segment was deleted while it was being read: by now the offset is out of range, or compaction has put
-    /// another in its place. Or the whole log was.
+    /// The segment or its whole log was deleted during a read. The offset is now out of range, or compaction has replaced the segment.
     #[error("{path} has been deleted")]
     Gone { path: PathBuf },
 
-    /// A system call failed, and with it the log directory: after a failed *fsync* the page cache
-    /// can no longer be trusted, and Kafka draws the same line at any other IO error. The exceptions are
-    /// [`Kind::NoRoom`] and [`Kind::Hung`].
+    /// A system call has failed, which takes the log directory offline. After a failed *fsync* the page cache can no longer be trusted, and
+    /// Kafka treats any other IO error the same way. The exceptions are [`ErrorClass::NoRoom`] and [`ErrorClass::Hung`].
     #[error("cannot {op} {path}")]
     Io { op: &'static str, path: PathBuf, source: io::Error },
 
@@ -80,11 +77,11 @@ pub enum Error {
     #[error("log directory {dir} is offline after an earlier failure")]
     Offline { dir: PathBuf },
 
-    /// Another process (ours or Kafka's) holds the directory's `.lock`.
+    /// Another process, of sordini or of Apache Kafka, holds the directory's `.lock`.
     #[error("log directory {dir} is locked by another process")]
     InUse { dir: PathBuf },
 
-    /// The directory is laid out in a way that is not known here.
+    /// The directory has a format version that this broker cannot read.
     #[error("{path} is of version {version}, {}", why_unreadable(.version))]
     Format { path: PathBuf, version: String },
 
@@ -93,15 +90,16 @@ pub enum Error {
     NotOurs { path: PathBuf, key: &'static str, expected: String, found: String },
 }
 
-/// The classes of errors that callers treat apart. Unlike [`Error`], this enum can grow.
+/// The classes of errors that callers treat differently. Unlike [`Error`], this enum can grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
+// RENAME: ErrorClass released
 pub enum Kind {
     /// A write was refused for lack of space. Nothing of it is in the log, and the directory stays online.
     NoRoom,
     /// The log directory hangs. It has not failed.
     Hung,
-    /// [`Error::Corrupt`]
+    /// The error is an [`Error::Corrupt`].
     Corrupt,
     Other,
 }
@@ -109,14 +107,15 @@ pub enum Kind {
 /// The source of an [`Error::Io`] that no system call has returned.
 #[derive(Debug, thiserror::Error)]
 #[error("{1}")]
-struct Cause(Kind, &'static str);
+struct SyntheticCause(Kind, &'static str);
 
 impl Error {
     pub fn kind(&self) -> Kind {
         match self {
             Self::Io { source, .. } => {
-                let cause = source.get_ref().and_then(|it| it.downcast_ref::<Cause>());
-                cause.map_or(Kind::Other, |it| it.0)
+                let cause =
+                    source.get_ref().and_then(|inner| inner.downcast_ref::<SyntheticCause>());
+                cause.map_or(Kind::Other, |cause| cause.0)
             }
             Self::Corrupt { .. } => Kind::Corrupt,
             _ => Kind::Other,
@@ -126,13 +125,13 @@ impl Error {
 
 #[doc(hidden)]
 impl Error {
-    /// Whether this damage may end without another replica.
+    /// Whether this damage may be resolved without another replica.
     pub fn is_derivable(&self) -> bool {
         matches!(self, Self::Corrupt { reason: WRONG_EPOCH | WRONG_ABORTED | HOLE, .. })
     }
 
     pub fn no_room(dir: &Path) -> Self {
-        let cause = Cause(Kind::NoRoom, "the disk is full");
+        let cause = SyntheticCause(Kind::NoRoom, "the disk is full");
         Self::Io {
             op: "find room in",
             path: dir.to_owned(),
@@ -142,7 +141,7 @@ impl Error {
 
     #[cold]
     pub fn hung(dir: &Path) -> Self {
-        let cause = Cause(Kind::Hung, "the log directory hangs");
+        let cause = SyntheticCause(Kind::Hung, "the log directory hangs");
         Self::Io {
             op: "use the hung log directory",
             path: dir.to_owned(),

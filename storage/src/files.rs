@@ -1,8 +1,7 @@
-//! A bounded number of open files.
+//! The files of logs, and a cache that limits how many of them are open.
 //!
-//! A partition has four files per segment and a broker has ten thousand partitions, most of them
-//! idle: files are opened when used and closed when others need the descriptor more. A [`Handle`]
-//! names a file and remembers the descriptor as long as the cache keeps it.
+//! A partition has four files for each segment, and a broker has ten thousand partitions, most of them idle. Files are therefore opened on
+//! use, and closed when the cache is full. A [`FileHandle`] names a file, and remembers its descriptor as long as the cache keeps it.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -24,26 +23,27 @@ use crate::{
     mutex::{lock, read_lock, write_lock},
 };
 
-/// How often the rename of a log's folder is tried again, and the pause in between: ten seconds in all.
+/// The rename of a log's folder is retried this many times with this pause in between, which makes ten seconds in all.
 const RENAME_RETRIES: u32 = 1000;
 const RENAME_PAUSE: Duration = Duration::from_millis(10);
 
-/// The open files of a directory, at most `limit` of them besides those in use at this moment.
+/// The open files of a directory. At most `limit` are open, besides those that a call is using.
 #[derive(Debug)]
-pub(crate) struct Files {
+pub(crate) struct FileCache {
     limit: usize,
     open: Mutex<VecDeque<Arc<Open>>>,
 }
 
-/// An open file. Closed when the cache has let go of it and nobody uses it any more.
+/// An open file. It is closed when the cache has evicted it and no call uses it any more.
 #[derive(Debug)]
+// RENAME: OpenFile
 pub(crate) struct Open {
     file: Box<dyn File>,
-    /// The log it is of is removed, or about to be: see [`Place::abandon`].
+    /// The file's log is removed, or about to be: see [`LogFolder::abandon`].
     abandoned: Arc<AtomicBool>,
-    /// Set by each use, cleared when the cache passes by: a file gets a second chance before it is
-    /// closed. Cheaper than the exact order of use, which would need a lock shared by all appends.
-    used: AtomicBool,
+    /// Each use sets this flag and each eviction attempt clears it, so a file gets a second chance before it is closed. An exact LRU order
+    /// would need a lock that all appends share.
+    was_used: AtomicBool,
 }
 
 impl Deref for Open {
@@ -54,14 +54,14 @@ impl Deref for Open {
     }
 }
 
-impl Files {
-    pub(crate) fn new(limit: usize) -> Files {
-        Files { limit: limit.max(1), open: Mutex::default() }
+impl FileCache {
+    pub(crate) fn new(limit: usize) -> FileCache {
+        FileCache { limit: limit.max(1), open: Mutex::default() }
     }
 
-    fn keep(&self, file: Arc<Open>) {
+    fn insert(&self, file: Arc<Open>) {
         let mut open = lock(&self.open);
-        // Asked under the lock: either this sees it, or `close_abandoned` finds the file.
+        // The flag is read under the lock, so either this call sees it or `close_abandoned` finds the file.
         if file.abandoned.load(Ordering::Acquire) {
             return;
         }
@@ -70,14 +70,14 @@ impl Files {
             let Some(oldest) = open.pop_front() else {
                 break;
             };
-            if oldest.used.swap(false, Ordering::Relaxed) {
+            if oldest.was_used.swap(false, Ordering::Relaxed) {
                 open.push_back(oldest);
             }
         }
     }
 
-    /// Lets go of half of them. The system has no descriptor left.
-    pub(crate) fn relieve(&self) {
+    /// Evicts half of the files, because the system has no descriptor left.
+    pub(crate) fn evict_half(&self) {
         let mut open = lock(&self.open);
         let half = open.len().div_ceil(2);
         open.drain(..half);
@@ -89,27 +89,28 @@ impl Files {
     }
 
     /// Closes the files of one log, each as soon as no call uses it.
-    fn close_all_of(&self, place: &Place) {
+    fn close_all_of(&self, folder: &Place) {
         let mut open = lock(&self.open);
-        open.retain(|file| !Arc::ptr_eq(&file.abandoned, &place.abandoned));
+        open.retain(|file| !Arc::ptr_eq(&file.abandoned, &folder.abandoned));
     }
 
-    /// Closes the files of removed logs, so that they give their space back. A reader who has found a
-    /// segment before does not keep its files open: it opens them for each call.
+    /// Closes the files of removed logs, so that their space is freed. A reader that still holds a segment does not keep its files open,
+    /// because it opens them for each call.
     pub(crate) fn close_abandoned(&self) {
         let mut open = lock(&self.open);
         open.retain(|file| !file.abandoned.load(Ordering::Acquire));
     }
 }
 
-/// Where a log lives: its directory, which may be renamed under it, on a volume.
+/// The folder of a log on its volume. The folder may be renamed while the log is open.
 #[derive(Debug)]
+// RENAME: LogFolder
 pub(crate) struct Place {
     pub(crate) volume: Arc<Volume>,
     dir: RwLock<PathBuf>,
-    /// Its files are removed, or about to be.
+    /// The log's files are removed, or about to be.
     abandoned: Arc<AtomicBool>,
-    /// The base offsets of the segments in which a reader has met damage.
+    /// The base offsets of the segments in which a reader has found damage.
     pub(crate) suspects: Mutex<BTreeSet<i64>>,
 }
 
@@ -124,6 +125,7 @@ impl Place {
     }
 
     #[cold]
+    // RENAME: mark_suspect
     pub(crate) fn suspect(&self, base_offset: i64) {
         lock(&self.suspects).insert(base_offset);
         if let Some(wake) = self.volume.on_suspect.get() {
@@ -131,7 +133,7 @@ impl Place {
         }
     }
 
-    /// From now on a file that is not there any more is no failure of the disk.
+    /// Marks the log as removed. From now on, a missing file is not a failure of the disk.
     pub(crate) fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
     }
@@ -152,9 +154,10 @@ impl Place {
         &*self.volume.disk
     }
 
-    /// Renames the directory; files opened from now on are looked for there.
+    /// Renames the folder. Files that are opened afterwards are looked up under the new name.
     ///
-    /// SMB and Windows refuse that while a file in it is open. The files are then closed, and calls that use one get time to end.
+    /// SMB and Windows refuse the rename while a file in the folder is open. The files are then closed, and calls that use one get time to
+    /// finish.
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
         let mut retries = 0..RENAME_RETRIES;
         loop {
@@ -179,8 +182,9 @@ impl Place {
         self.at("fsync", "", |dir| self.disk().sync_dir(dir))
     }
 
-    /// Makes a call on a path in it. Under the lock, so that the directory is not renamed before the call:
-    /// nothing would be found at the path, or what belongs to another log that has the name now.
+    /// Makes a call on the path of a file in the folder. It holds the lock, so that the folder is not renamed before the call. Otherwise
+    /// the call would find nothing, or a file of another log that now has the name.
+    // RENAME: with_path
     pub(crate) fn at<T>(
         &self,
         op: &'static str,
@@ -195,7 +199,7 @@ impl Place {
         }
     }
 
-    /// Renames a file in it, if there is one of that name.
+    /// Renames a file in the folder, if it exists.
     pub(crate) fn rename_file(&self, from: &str, to: &str) -> Result<(), Error> {
         self.at("rename", from, |path| match self.disk().rename(path, &path.with_file_name(to)) {
             Err(err) if is_missing(&err) => Ok(()),
@@ -220,8 +224,9 @@ fn is_missing(err: &io::Error) -> bool {
     err.kind() == io::ErrorKind::NotFound
 }
 
-/// Which of a segment's files.
+/// The kinds of files that a segment has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: FileKind
 pub(crate) enum Kind {
     Log,
     OffsetIndex,
@@ -249,16 +254,16 @@ pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
     format!("{base_offset:020}.{suffix}")
 }
 
-/// What a segment's files are called, by Kafka's rules for who finds them after a crash.
+/// The stage in the life of a segment's file. Its suffix tells recovery, by Kafka's rules, what to do with the file after a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: FileStage
 pub(crate) enum Stage {
     Live,
-    /// Being written by compaction: of no use to who finds it.
+    /// Compaction is still writing the file, so recovery discards it.
     Cleaned,
-    /// Complete, and about to take the place of the segments it was made from.
+    /// The file is complete, and about to replace the segments that it was made from.
     Swap,
-    /// Deleted: called so until the delay is over, because a reader that found the segment just
-    /// before may still come for its bytes.
+    /// The file is deleted, but exists until a delay has passed, because a reader that has just found the segment may still read it.
     Deleted,
 }
 
@@ -275,14 +280,15 @@ impl Stage {
     }
 }
 
-/// A file of a segment, open or not.
+/// A file of a segment, which may be open or closed.
+// RENAME: FileHandle
 pub(crate) struct Handle {
     base_offset: i64,
     kind: Kind,
-    /// A [`Stage`], by its place in [`Stage::ALL`].
+    /// A [`FileStage`], as its index in [`FileStage::ALL`].
     stage: AtomicU8,
-    /// Removed for good. Another may be called the same since: what was made of the segment by one compaction
-    /// and replaced by the next.
+    /// The file was removed permanently. Another file may have its name by now, because one compaction replaces the result of the previous
+    /// one.
     removed: AtomicBool,
     open: Mutex<Weak<Open>>,
 }
@@ -305,7 +311,7 @@ impl Handle {
     }
 
     fn stage(&self) -> Stage {
-        // Only stages are ever stored.
+        // Only valid stages are stored, so the index is in range.
         Stage::ALL[usize::from(self.stage.load(Ordering::Acquire))]
     }
 
@@ -315,94 +321,97 @@ impl Handle {
         name
     }
 
-    /// Says what the file is called, of one that is not there yet.
-    pub(crate) fn begin_at(&self, stage: Stage) {
+    /// Sets the stage of a file that does not exist yet.
+    pub(crate) fn set_initial_stage(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
 
-    pub(crate) fn path(&self, place: &Place) -> PathBuf {
-        place.path(&self.name())
+    pub(crate) fn path(&self, folder: &Place) -> PathBuf {
+        folder.path(&self.name())
     }
 
-    /// As [`Volume::done`], of a call on this file. Its path is put together only if the call has failed.
+    /// Checks the result of a call on this file, like [`Volume::check_io`]. The path is built only if the call has failed.
+    // RENAME: check_io
     pub(crate) fn done<T>(
         &self,
-        place: &Place,
+        folder: &Place,
         op: &'static str,
         result: io::Result<T>,
     ) -> Result<T, Error> {
-        result.or_else(|err| place.volume.done(op, &self.path(place), Err(err)))
+        result.or_else(|err| folder.volume.done(op, &self.path(folder), Err(err)))
     }
 
-    /// The open file; opened now if it is not.
-    pub(crate) fn get(&self, place: &Place) -> Result<Arc<Open>, Error> {
-        self.open_as(place, Mode::Open)
+    /// Returns the open file, and opens it first if necessary.
+    // RENAME: open
+    pub(crate) fn get(&self, folder: &Place) -> Result<Arc<Open>, Error> {
+        self.open_as(folder, Mode::Open)
     }
 
-    pub(crate) fn create(&self, place: &Place) -> Result<Arc<Open>, Error> {
-        self.open_as(place, Mode::Create)
+    pub(crate) fn create(&self, folder: &Place) -> Result<Arc<Open>, Error> {
+        self.open_as(folder, Mode::Create)
     }
 
-    fn open_as(&self, place: &Place, mode: Mode) -> Result<Arc<Open>, Error> {
+    fn open_as(&self, folder: &Place, mode: Mode) -> Result<Arc<Open>, Error> {
         let mut slot = lock(&self.open);
         if let Some(open) = slot.upgrade() {
-            open.used.store(true, Ordering::Relaxed);
+            open.was_used.store(true, Ordering::Relaxed);
             return Ok(open);
         }
         if mode != Mode::Open {
             self.removed.store(false, Ordering::Relaxed);
         }
-        let file = self.ask("open", place, |path| place.volume.open(path, mode))?;
+        let file = self.ask("open", folder, |path| folder.volume.open(path, mode))?;
         let open = Arc::new(Open {
             file,
-            abandoned: Arc::clone(&place.abandoned),
-            used: AtomicBool::new(true),
+            abandoned: Arc::clone(&folder.abandoned),
+            was_used: AtomicBool::new(true),
         });
         *slot = Arc::downgrade(&open);
-        place.volume.files.keep(Arc::clone(&open));
+        folder.volume.files.insert(Arc::clone(&open));
         Ok(open)
     }
 
-    /// Makes a call on the file's path. [`Error::Gone`] if it was removed on purpose: with its log, or by retention
-    /// or compaction.
+    /// Makes a call on the file's path. Fails with [`Error::Gone`] if the file was removed on purpose: with its log, or by retention or
+    /// compaction.
+    // RENAME: with_path
     pub(crate) fn ask<T>(
         &self,
         op: &'static str,
-        place: &Place,
+        folder: &Place,
         call: impl Fn(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
         loop {
             let name = self.name();
-            if self.removed.load(Ordering::Relaxed) || place.is_abandoned() {
-                let path = place.path(&name);
+            if self.removed.load(Ordering::Relaxed) || folder.is_abandoned() {
+                let path = folder.path(&name);
                 return Err(Error::Gone { path });
             }
-            let asked = place.at(op, &name, |path| match call(path) {
-                // Renamed or removed between our asking for the name and the call.
+            let result = folder.at(op, &name, |path| match call(path) {
+                // The file was renamed or removed after its name was read.
                 Err(err) if is_missing(&err) && self.may_be_gone(&name) => Ok(None),
                 done => done.map(Some),
             })?;
-            match asked {
+            match result {
                 Some(done) => return Ok(done),
                 None if self.name() != name => (),
                 None => {
-                    let path = place.path(&name);
+                    let path = folder.path(&name);
                     return Err(Error::Gone { path });
                 }
             }
         }
     }
 
-    /// See [`Disk::read_past_cache`]. `None` if the file is missing or the device cannot read these bytes. No error takes the directory
-    /// offline: a bad sector that only the scrub reads would otherwise stop the node after each start.
+    /// Reads by [`Disk::read_past_cache`]. Returns `None` if the file is missing or the device cannot read these bytes. No error takes the
+    /// directory offline: a bad sector that only the scrub reads would otherwise stop the node after each start.
     pub(crate) fn read_past_cache(
         &self,
-        place: &Place,
+        folder: &Place,
         buffer: &mut [u8],
         position: u64,
     ) -> Result<Option<usize>, Error> {
-        let path = self.path(place);
-        match place.disk().read_past_cache(&path, buffer, position) {
+        let path = self.path(folder);
+        match folder.disk().read_past_cache(&path, buffer, position) {
             Ok(count) => Ok(Some(count)),
             Err(err) if is_missing(&err) || err.raw_os_error() == Some(nix::libc::EIO) => Ok(None),
             Err(source) => Err(Error::Io { op: "read", path, source }),
@@ -413,51 +422,51 @@ impl Handle {
         self.stage() == Stage::Deleted || self.name() != name
     }
 
-    /// Removes the file, which may not be there.
-    pub(crate) fn remove(&self, place: &Place) -> Result<(), Error> {
-        self.close(place);
-        // Under the slot's lock, so that nobody opens it meanwhile.
+    /// Removes the file, if it exists.
+    pub(crate) fn remove(&self, folder: &Place) -> Result<(), Error> {
+        self.close(folder);
+        // The slot stays locked, so that no other thread opens the file meanwhile.
         let _slot = lock(&self.open);
         self.removed.store(true, Ordering::Relaxed);
-        place.remove(&self.name())
+        folder.remove(&self.name())
     }
 
-    /// Lets go of the descriptor, so that a removed file gives its space back.
-    pub(crate) fn close(&self, place: &Place) {
+    /// Drops the cached descriptor, so that the space of a removed file is freed.
+    pub(crate) fn close(&self, folder: &Place) {
         let mut slot = lock(&self.open);
         if let Some(open) = std::mem::take(&mut *slot).upgrade() {
-            place.volume.files.forget(&open);
+            folder.volume.files.forget(&open);
         }
     }
 
-    /// Gives the file a name that is no segment's. For readers it is deleted then. A failure changes nothing.
-    pub(crate) fn give_away(&self, name: &str, place: &Place) -> io::Result<()> {
-        // Under the slot's lock, so that nobody opens the old name meanwhile.
+    /// Renames the file to a name that no segment has. Readers then treat it as deleted. A failure changes nothing.
+    pub(crate) fn rename_aside(&self, name: &str, folder: &Place) -> io::Result<()> {
+        // The slot stays locked, so that no other thread opens the old name meanwhile.
         let _slot = lock(&self.open);
-        let from = self.path(place);
+        let from = self.path(folder);
         let before = self.stage.swap(Stage::Deleted as u8, Ordering::AcqRel);
-        let renamed = place.disk().rename(&from, &from.with_file_name(name));
+        let renamed = folder.disk().rename(&from, &from.with_file_name(name));
         renamed.inspect_err(|_| self.stage.store(before, Ordering::Release))
     }
 
-    /// Renames the file. One that never came to be (a `.txnindex` without aborts) is no failure.
-    pub(crate) fn rename_to(&self, stage: Stage, place: &Place) -> Result<(), Error> {
-        // Under the slot's lock, so that nobody opens the old name meanwhile.
+    /// Renames the file for a new stage. A file that was never created, such as a `.txnindex` without aborts, is skipped.
+    pub(crate) fn rename_to(&self, stage: Stage, folder: &Place) -> Result<(), Error> {
+        // The slot stays locked, so that no other thread opens the old name meanwhile.
         let _slot = lock(&self.open);
         let from = self.name();
         self.stage.store(stage as u8, Ordering::Release);
-        place.rename_file(&from, &self.name())
+        folder.rename_file(&from, &self.name())
     }
 }
 
-/// What Kafka appends to the name of a file that will be removed after `file.delete.delay.ms`.
+/// Kafka's suffix for a file that will be removed after `file.delete.delay.ms`.
 pub(crate) const DELETED: &str = ".deleted";
-/// To that of a compacted copy while it is written.
+/// The suffix of a compacted copy while it is written.
 pub(crate) const CLEANED: &str = ".cleaned";
-/// And when it is whole.
+/// The suffix of a compacted copy that is complete.
 pub(crate) const SWAP: &str = ".swap";
 
-/// Reads a small file whole; `None` when it does not exist.
+/// Reads all of a small file. `None` if it does not exist.
 pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open_to_read(path) {
         Ok(file) => file,

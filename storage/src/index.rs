@@ -1,9 +1,8 @@
-//! The sparse indexes of a segment: offset to position, timestamp to offset.
+//! The two sparse indexes of a segment, from offset to position and from timestamp to offset.
 //!
-//! Entries ascend, so both are searched by bisection. The newest entries of a segment that is being
-//! written are in memory and reach the file in batches; the older ones are read from the file when
-//! somebody asks, never mapped: ten thousand partitions have more index files than a process may
-//! have mappings. What is missing from the file after a crash, recovery writes again.
+//! Entries ascend, so both indexes use a binary search. The newest entries of the active segment are in memory, and reach the file in
+//! batches. Older entries are read from the file on demand. The files are never memory-mapped, because ten thousand partitions have more
+//! index files than a process may have mappings. Recovery rewrites the entries that a crash has lost.
 
 use std::{
     io::IoSlice,
@@ -18,18 +17,19 @@ use crate::{
 };
 
 /// One entry of an index file.
+// RENAME: IndexEntry released
 pub trait Entry: Copy + std::fmt::Debug {
     const SIZE: usize;
     fn encode(self, into: &mut Vec<u8>);
-    /// From exactly [`Entry::SIZE`] bytes.
+    /// Decodes an entry from exactly [`IndexEntry::SIZE`] bytes.
     fn decode(bytes: &[u8]) -> Option<Self>;
-    /// The first of two entries that are in order.
+    /// Whether `next` may follow this entry.
     fn ascends(self, next: Self) -> bool;
-    /// What a file has where nothing was written.
+    /// Whether the entry is all zeros, like the unwritten part of a file.
     fn is_zero(self) -> bool;
 }
 
-/// `.index`: the batch that starts at `position` ends with this offset, relative to the segment's.
+/// An entry of an `.index` file: the batch at `position` ends with this offset, relative to the segment's base offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetEntry {
     pub relative_offset: i32,
@@ -61,7 +61,7 @@ impl Entry for OffsetEntry {
     }
 }
 
-/// `.timeindex`: up to this offset no record is newer than `timestamp`.
+/// An entry of a `.timeindex` file: no record up to this offset is newer than `timestamp`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeEntry {
     pub timestamp: i64,
@@ -93,8 +93,8 @@ impl Entry for TimeEntry {
     }
 }
 
-/// The entries in a whole index file. Kafka's active files end in zeros up to their preallocated
-/// size, and a crash can leave any: only the ascending start is taken.
+/// Decodes the entries of a whole index file, as far as they ascend. Kafka's active files end in zeros up to their preallocated size, and a
+/// crash can leave zeros too.
 pub fn decode_ascending<E: Entry>(bytes: &[u8]) -> Vec<E> {
     let mut entries: Vec<E> = Vec::new();
     for entry in bytes.chunks_exact(E::SIZE).filter_map(E::decode) {
@@ -107,246 +107,246 @@ pub fn decode_ascending<E: Entry>(bytes: &[u8]) -> Vec<E> {
     entries
 }
 
-/// This many entries wait in memory for the next write to the file.
-const RECENT_MAX: usize = 64;
+/// When this many entries are buffered in memory, they are written to the file.
+const BUFFERED_ENTRIES_MAX: usize = 64;
 
 #[derive(Debug)]
-pub(crate) struct Index<E> {
+pub(crate) struct SparseIndex<E> {
     pub(crate) handle: Handle,
-    state: Mutex<State<E>>,
+    state: Mutex<IndexState<E>>,
 }
 
 #[derive(Debug)]
-struct State<E> {
-    /// Entries in the file; unknown until somebody asks.
-    written: Option<usize>,
-    /// Entries after those, oldest first.
-    recent: Vec<E>,
-    /// The newest of all, if there is one. Kept so that an append need not read.
+struct IndexState<E> {
+    /// The number of entries in the file, or `None` until it is first needed.
+    written_count: Option<usize>,
+    /// The entries that follow those in the file, oldest first.
+    buffered: Vec<E>,
+    /// The newest entry. It is cached so that an append need not read the file.
     last: Option<E>,
 }
 
-impl<E: Entry> Index<E> {
-    /// An index whose file is to be created with its first entries.
-    pub(crate) fn empty(base_offset: i64, kind: Kind) -> Index<E> {
-        Index::new(base_offset, kind, Some(0))
+impl<E: Entry> SparseIndex<E> {
+    /// Creates an index whose file will be created with its first entries.
+    pub(crate) fn empty(base_offset: i64, kind: Kind) -> SparseIndex<E> {
+        SparseIndex::new(base_offset, kind, Some(0))
     }
 
-    /// An index whose file is there already.
-    pub(crate) fn existing(base_offset: i64, kind: Kind) -> Index<E> {
-        Index::new(base_offset, kind, None)
+    /// Creates an index for a file that exists.
+    pub(crate) fn existing(base_offset: i64, kind: Kind) -> SparseIndex<E> {
+        SparseIndex::new(base_offset, kind, None)
     }
 
-    fn new(base_offset: i64, kind: Kind, written: Option<usize>) -> Index<E> {
-        Index {
+    fn new(base_offset: i64, kind: Kind, written_count: Option<usize>) -> SparseIndex<E> {
+        SparseIndex {
             handle: Handle::new(base_offset, kind),
-            state: Mutex::new(State { written, recent: Vec::new(), last: None }),
+            state: Mutex::new(IndexState { written_count, buffered: Vec::new(), last: None }),
         }
     }
 
-    /// Notes that the file is missing. It is created with its first entries, as that of a new segment.
+    /// Notes that the file is missing. It will be created with its first entries, like that of a new segment.
     pub(crate) fn note_missing(&self) {
-        self.state().written = Some(0);
+        self.state().written_count = Some(0);
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State<E>> {
+    fn state(&self) -> std::sync::MutexGuard<'_, IndexState<E>> {
         lock(&self.state)
     }
 
-    fn written(&self, place: &Place) -> Result<usize, Error> {
-        if let Some(written) = self.state().written {
-            return Ok(written);
+    fn written_count(&self, folder: &Place) -> Result<usize, Error> {
+        if let Some(written_count) = self.state().written_count {
+            return Ok(written_count);
         }
-        let size = self.handle.ask("stat", place, |path| place.disk().size(path))?;
-        let written = usize::try_from(size).unwrap_or(usize::MAX) / E::SIZE;
-        self.state().written = Some(written);
-        Ok(written)
+        let size = self.handle.ask("stat", folder, |path| folder.disk().size(path))?;
+        let written_count = usize::try_from(size).unwrap_or(usize::MAX) / E::SIZE;
+        self.state().written_count = Some(written_count);
+        Ok(written_count)
     }
 
-    pub(crate) fn count(&self, place: &Place) -> Result<usize, Error> {
-        let (written, recent) = {
+    pub(crate) fn count(&self, folder: &Place) -> Result<usize, Error> {
+        let (written_count, buffered) = {
             let state = self.state();
-            (state.written, state.recent.len())
+            (state.written_count, state.buffered.len())
         };
-        Ok(written.map_or_else(|| self.written(place), Ok)? + recent)
+        Ok(written_count.map_or_else(|| self.written_count(folder), Ok)? + buffered)
     }
 
-    pub(crate) fn last(&self, place: &Place) -> Result<Option<E>, Error> {
+    pub(crate) fn last(&self, folder: &Place) -> Result<Option<E>, Error> {
         if let Some(last) = self.state().last {
             return Ok(Some(last));
         }
-        let written = self.written(place)?;
-        if written == 0 {
+        let written_count = self.written_count(folder)?;
+        if written_count == 0 {
             return Ok(None);
         }
-        let file = self.handle.get(place)?;
-        let last = self.read(place, &file, written - 1, 1)?.pop();
+        let file = self.handle.get(folder)?;
+        let last = self.read(folder, &file, written_count - 1, 1)?.pop();
         self.state().last = last;
         Ok(last)
     }
 
-    /// Adds an entry in memory, and writes out those that have waited when there are many.
-    /// Only the log's writer calls this, and [`Self::spill`], [`Self::resume`], [`Self::truncate`].
-    pub(crate) fn push(&self, place: &Place, entry: E) -> Result<(), Error> {
-        let waiting = {
+    /// Buffers an entry, and writes the buffer to the file when it is full.
+    ///
+    /// Only the log's writer may call this method, [`Self::spill`], [`Self::resume`] and [`Self::truncate`].
+    pub(crate) fn push(&self, folder: &Place, entry: E) -> Result<(), Error> {
+        let buffered_count = {
             let mut state = self.state();
-            state.recent.push(entry);
+            state.buffered.push(entry);
             state.last = Some(entry);
-            state.recent.len()
+            state.buffered.len()
         };
-        if waiting < RECENT_MAX {
+        if buffered_count < BUFFERED_ENTRIES_MAX {
             return Ok(());
         }
-        self.spill(place)
+        self.spill(folder)
     }
 
-    /// Writes what waits in memory to the file. Readers go on meanwhile: they find the entries in
-    /// memory until they are in the file.
-    pub(crate) fn spill(&self, place: &Place) -> Result<(), Error> {
-        let written = self.written(place)?;
+    /// Writes the buffered entries to the file. Readers are not blocked: they find the entries in memory until the file has them.
+    pub(crate) fn spill(&self, folder: &Place) -> Result<(), Error> {
+        let written_count = self.written_count(folder)?;
         let mut bytes = Vec::new();
         let count = {
             let state = self.state();
-            for entry in &state.recent {
+            for entry in &state.buffered {
                 entry.encode(&mut bytes);
             }
-            state.recent.len()
+            state.buffered.len()
         };
         if count == 0 {
             return Ok(());
         }
-        let file = self.handle.create(place)?;
-        let position = (written * E::SIZE) as u64;
+        let file = self.handle.create(folder)?;
+        let position = (written_count * E::SIZE) as u64;
         let done = write_all(&**file, &mut [IoSlice::new(&bytes)], position);
-        self.handle.done(place, "write", done)?;
+        self.handle.done(folder, "write", done)?;
         let mut state = self.state();
-        state.written = Some(written + count);
-        state.recent.drain(..count);
-        state.recent.shrink_to(0);
+        state.written_count = Some(written_count + count);
+        state.buffered.drain(..count);
+        state.buffered.shrink_to(0);
         Ok(())
     }
 
-    /// Keeps these of the entries in the file, from its start, and nothing else.
-    pub(crate) fn resume(&self, place: &Place, kept: &[E]) -> Result<(), Error> {
-        let file = self.handle.create(place)?;
+    /// Truncates the file to `kept`, which must be its first entries, and drops all others.
+    pub(crate) fn resume(&self, folder: &Place, kept: &[E]) -> Result<(), Error> {
+        let file = self.handle.create(folder)?;
         let size = (kept.len() * E::SIZE) as u64;
-        // On the disk before other entries are written there: what a power cut brought back of the
-        // old ones would look like them.
+        // The truncation is synced before new entries are written. Old entries that a power cut brought back would look like new ones.
         let done = file.size().and_then(|found| {
             if found == size { Ok(()) } else { file.set_size(size).and_then(|()| file.sync()) }
         });
-        self.handle.done(place, "truncate", done)?;
+        self.handle.done(folder, "truncate", done)?;
         let mut state = self.state();
-        state.written = Some(kept.len());
-        state.recent = Vec::new();
+        state.written_count = Some(kept.len());
+        state.buffered = Vec::new();
         state.last = kept.last().copied();
         Ok(())
     }
 
-    /// Cuts off the zeros up to the preallocated size at the end of a file that Kafka has written
-    /// to last. They would count as entries, and a full index rolls its segment.
-    pub(crate) fn trim(&self, place: &Place) -> Result<(), Error> {
-        // A single entry of zeros may be one: the first record, and its time the epoch.
-        let zeros = self.last(place)?.is_some_and(Entry::is_zero) && self.written(place)? > 1;
-        if !zeros {
+    /// Removes the zeros up to the preallocated size from the end of a file that Kafka has written last. They would count as entries, and a
+    /// full index rolls its segment.
+    pub(crate) fn trim(&self, folder: &Place) -> Result<(), Error> {
+        // A single entry of zeros can be valid: it names the first record, with the timestamp 0.
+        let ends_in_zeros =
+            self.last(folder)?.is_some_and(Entry::is_zero) && self.written_count(folder)? > 1;
+        if !ends_in_zeros {
             return Ok(());
         }
-        let path = self.handle.path(place);
-        let bytes = place.volume.done("read", &path, read_small(place.disk(), &path))?;
-        self.resume(place, &decode_ascending(&bytes.unwrap_or_default()))
+        let path = self.handle.path(folder);
+        let bytes = folder.volume.done("read", &path, read_small(folder.disk(), &path))?;
+        self.resume(folder, &decode_ascending(&bytes.unwrap_or_default()))
     }
 
-    /// Forgets the entries from the first on for which `holds` is false.
-    pub(crate) fn truncate(&self, place: &Place, holds: impl Fn(&E) -> bool) -> Result<(), Error> {
-        self.spill(place)?;
-        let mut entries = self.entries(place)?;
+    /// Drops the first entry for which `holds` is false, and all later ones.
+    pub(crate) fn truncate(&self, folder: &Place, holds: impl Fn(&E) -> bool) -> Result<(), Error> {
+        self.spill(folder)?;
+        let mut entries = self.entries(folder)?;
         entries.truncate(entries.partition_point(holds));
-        self.resume(place, &entries)
+        self.resume(folder, &entries)
     }
 
-    /// Every entry.
-    fn entries(&self, place: &Place) -> Result<Vec<E>, Error> {
-        let written = self.written(place)?;
+    /// Returns all entries, from the file and from memory.
+    fn entries(&self, folder: &Place) -> Result<Vec<E>, Error> {
+        let written_count = self.written_count(folder)?;
         let mut entries = Vec::new();
-        if written > 0 {
-            let file = self.handle.get(place)?;
-            entries = self.read(place, &file, 0, written)?;
+        if written_count > 0 {
+            let file = self.handle.get(folder)?;
+            entries = self.read(folder, &file, 0, written_count)?;
         }
-        entries.extend_from_slice(&self.state().recent);
+        entries.extend_from_slice(&self.state().buffered);
         Ok(entries)
     }
 
-    /// The last entry for which `holds` is true; it must be true for a prefix of the entries.
+    /// Returns the last entry for which `holds` is true. It must be true for a prefix of the entries.
     pub(crate) fn last_where(
         &self,
-        place: &Place,
+        folder: &Place,
         holds: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         {
             let state = self.state();
-            let count = state.recent.partition_point(&holds);
+            let count = state.buffered.partition_point(&holds);
             if let Some(at) = count.checked_sub(1) {
-                return Ok(Some(state.recent[at]));
+                return Ok(Some(state.buffered[at]));
             }
         }
-        let block = self.block_where(place, &holds)?;
+        let block = self.block_where(folder, &holds)?;
         let count = block.partition_point(&holds);
         Ok(count.checked_sub(1).map(|at| block[at]))
     }
 
-    /// The first entry for which `holds` is false; it must be true for a prefix of the entries.
+    /// Returns the first entry for which `holds` is false. It must be true for a prefix of the entries.
     pub(crate) fn first_where_not(
         &self,
-        place: &Place,
+        folder: &Place,
         holds: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
-        let newest_written_holds = {
+        let first_buffered = {
             let state = self.state();
-            let count = state.recent.partition_point(&holds);
+            let count = state.buffered.partition_point(&holds);
             if count > 0 {
-                return Ok(state.recent.get(count).copied());
+                return Ok(state.buffered.get(count).copied());
             }
-            state.recent.first().copied()
+            state.buffered.first().copied()
         };
-        let block = self.block_where(place, &holds)?;
+        let block = self.block_where(folder, &holds)?;
         let count = block.partition_point(&holds);
-        Ok(block.get(count).copied().or(newest_written_holds))
+        Ok(block.get(count).copied().or(first_buffered))
     }
 
-    /// The block of the file in which `holds` turns false, found by bisection.
-    fn block_where(&self, place: &Place, holds: impl Fn(&E) -> bool) -> Result<Vec<E>, Error> {
-        const BLOCK: usize = 256;
-        let written = self.written(place)?;
-        if written == 0 {
+    /// Reads the block of the file in which `holds` turns false, which a binary search finds.
+    fn block_where(&self, folder: &Place, holds: impl Fn(&E) -> bool) -> Result<Vec<E>, Error> {
+        const BLOCK_ENTRIES: usize = 256;
+        let written_count = self.written_count(folder)?;
+        if written_count == 0 {
             return Ok(Vec::new());
         }
-        let file = self.handle.get(place)?;
+        let file = self.handle.get(folder)?;
         // Invariant: `holds` is true before `low` and false from `high` on.
         let mut low = 0;
-        let mut high = written;
-        while high - low > BLOCK {
+        let mut high = written_count;
+        while high - low > BLOCK_ENTRIES {
             let middle = low + (high - low) / 2;
-            match self.read(place, &file, middle, 1)?.first() {
+            match self.read(folder, &file, middle, 1)?.first() {
                 Some(entry) if holds(entry) => low = middle,
-                // An entry cut off meanwhile is as good as one past what is looked for.
+                // An entry that was truncated meanwhile counts as lying beyond the target.
                 _ => high = middle,
             }
         }
-        // One more than was searched: `first_where_not` wants the entry after the block too.
-        let count = (high - low + 1).min(written - low);
-        self.read(place, &file, low, count)
+        // One more entry is read, because `first_where_not` also needs the entry after the block.
+        let count = (high - low + 1).min(written_count - low);
+        self.read(folder, &file, low, count)
     }
 
     fn read(
         &self,
-        place: &Place,
+        folder: &Place,
         file: &Arc<Open>,
         at: usize,
         count: usize,
     ) -> Result<Vec<E>, Error> {
         let mut bytes = vec![0; count * E::SIZE];
         let done = file.read_at(&mut bytes, (at * E::SIZE) as u64);
-        let read = self.handle.done(place, "read", done)?;
+        let read = self.handle.done(folder, "read", done)?;
         Ok(bytes[..read].chunks_exact(E::SIZE).filter_map(E::decode).collect())
     }
 }

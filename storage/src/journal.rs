@@ -1,4 +1,4 @@
-//! A journal: checked records in one small file, for state that is read whole at a start.
+//! A journal: checksummed records in one small file, for state that is read completely at startup.
 //!
 //! ```text
 //! size     u32   bytes after the checksum
@@ -7,12 +7,9 @@
 //! record
 //! ```
 //!
-//! - Records are appended, and never changed. To drop old ones, their owner makes a new journal in
-//!   the place of the old one, which happens whole or not at all.
-//! - A crash can tear records that were not synced: a journal is cut at the first one that does not
-//!   pass its check.
-//! - Damage to what had been synced is an error, and nothing is cut. The `durable` of other records
-//!   tells the two apart.
+//! - Records are appended, and never changed. To drop old ones, the owner replaces the whole journal atomically.
+//! - A crash can tear records that were not synced, so the journal is truncated at the first record that fails its check.
+//! - Damage to synced records is an error, and nothing is truncated. The `durable` field of the other records tells the two cases apart.
 
 use std::{
     fmt, io,
@@ -26,35 +23,37 @@ use crate::{
     error::Error,
 };
 
-/// `size` and `crc`
-const PREFIX: usize = 8;
-/// `durable`, under the checksum with the record.
-const DURABLE: usize = 8;
+/// The bytes of the fields `size` and `crc`.
+const PREFIX_SIZE: usize = 8;
+/// The bytes of the field `durable`, which the checksum covers together with the record.
+const DURABLE_SIZE: usize = 8;
 
 pub struct Journal {
     path: PathBuf,
     file: Arc<dyn File>,
     end: u64,
     durable: u64,
-    /// A write has failed: what is behind `end` is not known.
-    failed: bool,
+    /// A write has failed, so the content after `end` is unknown.
+    has_failed: bool,
 }
 
-/// Where a record is in its journal.
+/// The position and the size of a record in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: RecordLocation released
 pub struct Place {
     position: u64,
     size: usize,
 }
 
 impl Place {
-    /// Bytes of the record.
+    /// Returns the size of the record in bytes.
     pub fn size(&self) -> usize {
         self.size
     }
 }
 
-/// What has been appended so far, and may not be on disk yet.
+/// A handle that syncs the records which were appended before it was taken.
+// RENAME: PendingSync released
 pub struct Appended {
     path: PathBuf,
     file: Arc<dyn File>,
@@ -62,7 +61,7 @@ pub struct Appended {
 }
 
 impl Journal {
-    /// Reads a journal from its start and hands each record to `visit`. `None` if there is no file.
+    /// Opens a journal, and passes each record to `visit`. `None` if the file does not exist.
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
@@ -75,16 +74,18 @@ impl Journal {
         let size = file.size().map_err(io_error("stat", path))?;
         let mut end = 0;
         let mut durable = 0;
-        while let Some(frame) = Frame::read(&*file, end, size).map_err(io_error("read", path))? {
+        while let Some(frame) =
+            JournalFrame::read(&*file, end, size).map_err(io_error("read", path))?
+        {
             visit(frame.place(end), frame.record().to_vec());
             durable = durable.max(frame.durable());
             end = frame.end(end);
         }
         if end < size {
-            let behind = durable_behind(&*file, end, size).map_err(io_error("read", path))?;
-            durable = durable.max(behind);
+            let later = durable_after(&*file, end, size).map_err(io_error("read", path))?;
+            durable = durable.max(later);
         }
-        // No journal is without the records that it was made with.
+        // A journal is created with synced records, so an empty one is damaged too.
         if end < durable || end == 0 {
             return Err(Error::Corrupt {
                 path: path.to_owned(),
@@ -96,12 +97,12 @@ impl Journal {
             tracing::info!(path = %path.display(), from = size, to = end, "cutting a record that a crash has torn");
             file.set_size(end).map_err(io_error("truncate", path))?;
         }
-        // A process that was killed may not have synced what it wrote, and its owner relies on it now.
+        // A process that was killed may not have synced its last writes, and the caller now relies on them.
         file.sync().map_err(io_error("fsync", path))?;
-        Ok(Some(Journal { path: path.to_owned(), file, end, durable: end, failed: false }))
+        Ok(Some(Journal { path: path.to_owned(), file, end, durable: end, has_failed: false }))
     }
 
-    /// A journal of `records`, in the place of one that may be there: on disk, whole, when this returns.
+    /// Creates a journal of `records`, and replaces any existing one. The whole file is durable when this returns.
     pub fn create(
         disk: &dyn Disk,
         path: &Path,
@@ -110,47 +111,47 @@ impl Journal {
         let new = with_suffix(path, ".new");
         let file: Arc<dyn File> =
             disk.open(&new, Mode::Replace).map_err(io_error("create", &new))?.into();
-        // It gets its name once all of it is on disk.
+        // The file gets its name only after it is synced, so all its frames can claim to be durable.
         let size: usize = records.iter().map(|record| frame_size(record)).sum();
         let mut journal =
-            Journal { path: new.clone(), file, end: 0, durable: size as u64, failed: false };
-        let places = journal.append(records)?;
+            Journal { path: new.clone(), file, end: 0, durable: size as u64, has_failed: false };
+        let locations = journal.append(records)?;
         journal.appended().sync()?;
         disk.rename(&new, path).map_err(io_error("rename", &new))?;
         if let Some(dir) = path.parent() {
             disk.sync_dir(dir).map_err(io_error("fsync", dir))?;
         }
         path.clone_into(&mut journal.path);
-        Ok((journal, places))
+        Ok((journal, locations))
     }
 
-    /// Bytes of the file.
+    /// Returns the size of the file in bytes.
     pub fn size(&self) -> u64 {
         self.end
     }
 
-    /// Appends records, which can be read at once and are on disk after [`Appended::sync`]. After a
-    /// failure the journal takes nothing more.
+    /// Appends records. They can be read at once, and are durable after [`PendingSync::sync`]. After a failure, the journal refuses all
+    /// further appends.
     pub fn append(&mut self, records: &[Vec<u8>]) -> Result<Vec<Place>, Error> {
-        if self.failed {
+        if self.has_failed {
             let dir = self.path.parent().unwrap_or(&self.path).to_owned();
             return Err(Error::Offline { dir });
         }
         let size = records.iter().map(|record| frame_size(record)).sum();
         let mut bytes = Vec::with_capacity(size);
-        let mut places = Vec::with_capacity(records.len());
+        let mut locations = Vec::with_capacity(records.len());
         for record in records {
-            places.push(Place {
-                position: self.end + (bytes.len() + PREFIX + DURABLE) as u64,
+            locations.push(Place {
+                position: self.end + (bytes.len() + PREFIX_SIZE + DURABLE_SIZE) as u64,
                 size: record.len(),
             });
             put_frame(&mut bytes, self.durable, record).map_err(io_error("write", &self.path))?;
         }
         let written = write_all(&*self.file, &mut [IoSlice::new(&bytes)], self.end);
-        self.failed = written.is_err();
+        self.has_failed = written.is_err();
         written.map_err(io_error("write", &self.path))?;
         self.end += bytes.len() as u64;
-        Ok(places)
+        Ok(locations)
     }
 
     pub fn read(&self, place: Place) -> Result<Vec<u8>, Error> {
@@ -167,7 +168,7 @@ impl Journal {
         Ok(record)
     }
 
-    /// To be synced without holding the journal, and noted with [`Journal::note_synced`].
+    /// Returns a handle with which the caller can sync without holding the journal. Pass it to [`Journal::note_synced`] afterwards.
     pub fn appended(&self) -> Appended {
         Appended { path: self.path.clone(), file: self.file.clone(), end: self.end }
     }
@@ -194,21 +195,20 @@ impl fmt::Debug for Journal {
     }
 }
 
-/// A record with what is before it, as it was read.
-struct Frame(Vec<u8>);
+/// A record as it was read, with its `durable` field in front.
+struct JournalFrame(Vec<u8>);
 
-impl Frame {
-    /// The frame at a position; `None` if none is there that passes its check.
-    fn read(file: &dyn File, position: u64, size: u64) -> io::Result<Option<Frame>> {
-        let mut head = [0; PREFIX + DURABLE];
+impl JournalFrame {
+    /// Reads the frame at `position` of a file of `size` bytes. `None` if no frame there passes its check.
+    fn read(file: &dyn File, position: u64, size: u64) -> io::Result<Option<JournalFrame>> {
+        let mut head = [0; PREFIX_SIZE + DURABLE_SIZE];
         if file.read_at(&mut head, position)? < head.len() {
             return Ok(None);
         }
         let [s0, s1, s2, s3, c0, c1, c2, c3, durable @ ..] = head;
         let len = u64::from(u32::from_be_bytes([s0, s1, s2, s3]));
-        // Neither can be wrong in a frame, and looking at them spares most of the reading when frames
-        // are searched for.
-        let is_whole = DURABLE as u64 <= len && len <= size - position - PREFIX as u64;
+        // A valid frame passes both checks. They avoid most of the reading during a search for frames.
+        let is_whole = DURABLE_SIZE as u64 <= len && len <= size - position - PREFIX_SIZE as u64;
         if !is_whole || size < u64::from_be_bytes(durable) {
             return Ok(None);
         }
@@ -216,9 +216,9 @@ impl Frame {
             return Ok(None);
         };
         let mut bytes = vec![0; len];
-        let count = file.read_at(&mut bytes, position + PREFIX as u64)?;
+        let count = file.read_at(&mut bytes, position + PREFIX_SIZE as u64)?;
         let crc = u32::from_be_bytes([c0, c1, c2, c3]);
-        Ok((count == len && crc32c::crc32c(&bytes) == crc).then_some(Frame(bytes)))
+        Ok((count == len && crc32c::crc32c(&bytes) == crc).then_some(JournalFrame(bytes)))
     }
 
     fn durable(&self) -> u64 {
@@ -227,24 +227,27 @@ impl Frame {
     }
 
     fn record(&self) -> &[u8] {
-        &self.0[DURABLE..]
+        &self.0[DURABLE_SIZE..]
     }
 
     fn place(&self, position: u64) -> Place {
-        Place { position: position + (PREFIX + DURABLE) as u64, size: self.record().len() }
+        Place {
+            position: position + (PREFIX_SIZE + DURABLE_SIZE) as u64,
+            size: self.record().len(),
+        }
     }
 
     fn end(&self, position: u64) -> u64 {
-        position + (PREFIX + self.0.len()) as u64
+        position + (PREFIX_SIZE + self.0.len()) as u64
     }
 }
 
-/// The most that any frame behind `position` says had been on disk.
-fn durable_behind(file: &dyn File, position: u64, size: u64) -> io::Result<u64> {
+/// Returns the largest `durable` field of the frames after `position`.
+fn durable_after(file: &dyn File, position: u64, size: u64) -> io::Result<u64> {
     let mut durable = 0;
     let mut at = position + 1;
     while at < size {
-        match Frame::read(file, at, size)? {
+        match JournalFrame::read(file, at, size)? {
             Some(frame) => {
                 durable = durable.max(frame.durable());
                 at = frame.end(at);
@@ -256,11 +259,12 @@ fn durable_behind(file: &dyn File, position: u64, size: u64) -> io::Result<u64> 
 }
 
 fn frame_size(record: &[u8]) -> usize {
-    PREFIX + DURABLE + record.len()
+    PREFIX_SIZE + DURABLE_SIZE + record.len()
 }
 
 fn put_frame(out: &mut Vec<u8>, durable: u64, record: &[u8]) -> io::Result<()> {
-    let size = u32::try_from(DURABLE + record.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let size =
+        u32::try_from(DURABLE_SIZE + record.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
     let crc = crc32c::crc32c_append(crc32c::crc32c(&durable.to_be_bytes()), record);
     out.extend(size.to_be_bytes());
     out.extend(crc.to_be_bytes());
@@ -288,7 +292,7 @@ mod tests {
     fn a_torn_end_is_cut_at_any_byte() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
-        let (mut journal, places) = create(&path, &["one", "two"]);
+        let (mut journal, locations) = create(&path, &["one", "two"]);
         let whole = journal.size();
         journal.append(&[b"three".to_vec()]).unwrap();
         let bytes = std::fs::read(&path).unwrap();
@@ -297,7 +301,7 @@ mod tests {
             let (journal, found) = open(&path).unwrap();
             assert_eq!(found, ["one", "two"], "{end} bytes");
             assert_eq!(journal.size(), whole);
-            assert_eq!(journal.read(places[1]).unwrap(), b"two");
+            assert_eq!(journal.read(locations[1]).unwrap(), b"two");
         }
         std::fs::write(&path, &bytes).unwrap();
         assert_eq!(open(&path).unwrap().1, ["one", "two", "three"]);
@@ -307,7 +311,7 @@ mod tests {
     fn what_had_been_synced_is_never_cut() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
-        let (mut journal, places) = create(&path, &["one", "two"]);
+        let (mut journal, locations) = create(&path, &["one", "two"]);
         let synced = usize::try_from(journal.size()).unwrap();
         journal.append(&[b"three".to_vec()]).unwrap();
         let bytes = std::fs::read(&path).unwrap();
@@ -319,7 +323,7 @@ mod tests {
             assert!(matches!(err, Error::Corrupt { .. }), "byte {at}: {err}");
             assert_eq!(std::fs::read(&path).unwrap(), damaged, "byte {at}");
         }
-        assert_eq!(journal.read(places[0]).unwrap(), b"one");
+        assert_eq!(journal.read(locations[0]).unwrap(), b"one");
     }
 
     #[test]

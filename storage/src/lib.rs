@@ -1,7 +1,8 @@
 //! One log on one disk, in Apache Kafka's own file formats, byte for byte.
 //!
-//! Blocking calls, no runtime, no clock (`now` is an argument, in milliseconds since the epoch; appends are only timed), no
-//! Kafka API, no cluster. A [`directory::Directory`] holds partitions; each is a [`log::Log`].
+//! All calls block, and the crate has no runtime, no Kafka API and no notion of a cluster. The time is an argument, `now`, in milliseconds
+//! since the epoch. A clock is read only to measure durations. A [`directory::Directory`] holds partitions, each of which is a
+//! [`log::Log`].
 //!
 //! ```text
 //! directory   lock, checkpoints, going offline, group commit       one per log.dirs entry

@@ -5,7 +5,7 @@
 //! - A batch with the sequences of one of the producer's last five is a duplicate, and gets the offsets of the original.
 //! - Any other batch must continue the last sequence (0 follows `i32::MAX`). An unknown producer may begin at any sequence, because its
 //!   earlier records may have been deleted.
-//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`Producers::announce`]).
+//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`ProducerTable::announce`]).
 //! - A new epoch begins at sequence 0. An older epoch is fenced.
 //!
 //! Two rules go further:
@@ -14,8 +14,8 @@
 //!   can write more to a new leader before it retries the batches that it has sent to the old one.
 //! - A batch of a transaction is a duplicate only of a batch in the same transaction.
 //!
-//! [`Producers::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`Producers::apply`] records a batch, for
-//! leaders, followers and recovery alike.
+//! [`ProducerTable::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`ProducerTable::apply`] records a batch,
+//! for leaders, followers and recovery alike.
 
 mod snapshot;
 
@@ -32,27 +32,29 @@ pub use crate::released::producers::*;
 
 /// The origin of an append, which decides what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: AppendOrigin released
 pub enum Origin {
-    /// A producer, whose epoch and sequence are checked.
+    /// The batch comes from a producer, whose epoch and sequence are checked.
     Client,
-    /// A producer in a transaction, which must include this partition.
+    /// The batch comes from a producer in a transaction, which must include this partition.
     Transaction {
         standing: VerificationGuard,
         /// Each transaction bumps the producer's epoch (KIP-890), so its first batch has sequence 0.
         bumps: bool,
     },
-    /// A group coordinator that appends a transaction's offset commits, which have no sequences.
+    /// A group coordinator appends a transaction's offset commits, which have no sequences.
     Offsets { standing: VerificationGuard },
-    /// A transaction coordinator writing a marker. From transaction version 2 (KIP-890) on, each
-    /// marker bumps the epoch, so a marker with the current epoch is from the past.
+    /// A transaction coordinator appends a marker. From transaction version 2 (KIP-890) on, each marker bumps the epoch, so a marker with
+    /// the current epoch is stale.
     Coordinator { transaction_version: i16 },
-    /// Replication or recovery. The batch has been accepted before, so nothing is checked.
+    /// The batch comes from replication or recovery. It has been accepted before, so nothing is checked.
     Replication,
 }
 
 /// The checks of an append.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
+// RENAME: AppendChecks
 pub struct Checks {
     pub origin: Origin,
     /// An unknown producer must begin with sequence 0.
@@ -82,6 +84,7 @@ pub enum VerificationGuard {
 
 /// The metadata of an appended batch, by which its retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: BatchMetadata released
 pub struct Remembered {
     pub last_sequence: i32,
     pub last_offset: i64,
@@ -100,12 +103,14 @@ impl Remembered {
     }
 }
 
-/// How many batches of a producer are remembered from one leader epoch, and from all together.
+/// The number of a producer's batches that are remembered from one leader epoch. The oldest is dropped for the next.
 const BATCHES_IN_FLIGHT: usize = 5;
+/// The number of a producer's batches that are remembered from all leader epochs together.
 const BATCHES_MAX: usize = 4 * BATCHES_IN_FLIGHT;
 
 /// The state of one producer in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: ProducerStateEntry released
 pub struct Producer {
     pub epoch: i16,
     /// The coordinator epoch of the producer's last marker, or -1 before the first.
@@ -158,8 +163,9 @@ impl Producer {
 
 const NO_EPOCH: i16 = -1;
 
-/// The end of a transaction, as its control record says.
+/// The end of a transaction, as its control record describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: TransactionMarker released
 pub struct Marker {
     pub commit: bool,
     pub coordinator_epoch: i32,
@@ -167,8 +173,8 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// The marker in a control batch. `None` for other control records (a leader change) and for a
-    /// batch that compaction has emptied.
+    /// Decodes the marker in a control batch. `None` for other control records, such as a leader change, and for a batch that compaction
+    /// has emptied.
     pub fn of(batch: &Batch) -> Result<Option<Marker>, Error> {
         const MALFORMED: Error =
             Error::InvalidRecord { reason: "a control record does not follow the format" };
@@ -198,6 +204,7 @@ impl Marker {
 
 /// Whether a batch is to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: AppendVerdict released
 pub enum Verdict {
     Append,
     /// The log already has the batch.
@@ -206,6 +213,7 @@ pub enum Verdict {
 
 /// A transaction that has just ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: CompletedTxn released
 pub struct Completed {
     pub producer_id: i64,
     pub first_offset: i64,
@@ -218,6 +226,7 @@ pub struct Completed {
 
 /// An open transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: OngoingTxn released
 pub struct Ongoing {
     pub first_offset: i64,
     /// The timestamp of the producer's last batch, in ms.
@@ -226,30 +235,33 @@ pub struct Ongoing {
 
 /// The first batch of an unknown producer, while its verification is pending or after it was refused for lack of space.
 #[derive(Debug, Clone, Copy)]
-struct Announced {
+struct AnnouncedBatch {
     epoch: i16,
     /// The lowest sequence that the producer has sent in this epoch.
     first_sequence: i32,
-    since: i64,
+    announced_at_ms: i64,
 }
 
-/// The limit on producers whose first batch is announced and not yet written. It bounds the memory for invented producer ids.
+/// The limit on producers whose first batch is announced and not yet written. It bounds the memory for invented producer ids. One more
+/// producer clears the table.
 const ANNOUNCED_MAX: usize = 10_000;
 
 /// The state that requests in flight depend on. No snapshot has it and no replay restores it, so a log passes it on whenever its producer
 /// state is replaced.
 #[derive(Debug, Clone, Default)]
+// RENAME: InFlightState
 pub(crate) struct InFlight {
-    announced: HashMap<i64, Announced>,
+    announced: HashMap<i64, AnnouncedBatch>,
     /// The number of each producer's markers, for [`VerificationGuard`]. Only a change of the number has a meaning.
     marker_counts: HashMap<i64, u32>,
 }
 
-/// All producers of a partition.
+/// The state of all producers of a partition, like Kafka's `ProducerStateManager`.
 #[derive(Debug, Clone, Default)]
+// RENAME: ProducerTable released
 pub struct Producers {
-    known: HashMap<i64, Producer>,
-    /// Open transactions: first offset to producer id.
+    by_id: HashMap<i64, Producer>,
+    /// The producer id of each open transaction, by its first offset.
     ongoing: BTreeMap<i64, i64>,
     pub(crate) in_flight: InFlight,
     /// The leader epoch of the last batch, and the offset of the first batch that was applied in it.
@@ -259,33 +271,33 @@ pub struct Producers {
 
 impl Producers {
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.known.iter().map(|(id, producer)| (*id, producer))
+        self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
     pub fn get(&self, producer_id: i64) -> Option<&Producer> {
-        self.known.get(&producer_id)
+        self.by_id.get(&producer_id)
     }
 
     pub fn is_empty(&self) -> bool {
-        self.known.is_empty()
+        self.by_id.is_empty()
     }
 
     pub fn len(&self) -> usize {
-        self.known.len()
+        self.by_id.len()
     }
 
-    /// The open transaction that began first.
+    /// Returns the open transaction that began first.
     pub fn oldest_ongoing(&self) -> Option<Ongoing> {
         let (first_offset, producer_id) = self.ongoing.iter().next()?;
-        let producer = self.known.get(producer_id)?;
+        let producer = self.by_id.get(producer_id)?;
         Some(Ongoing { first_offset: *first_offset, last_timestamp: producer.last_timestamp })
     }
 
-    /// The guard for a transactional append. If it is [`VerificationGuard::Verified`], the caller must verify the partition with the
-    /// coordinator before it appends.
+    /// Returns the guard for a transactional append. If it is [`VerificationGuard::Verified`], the caller must verify the partition with
+    /// the coordinator before it appends.
     pub fn verification_guard(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
-        match self.known.get(&producer_id) {
-            Some(known) if is_open(known, epoch) => VerificationGuard::Open,
+        match self.by_id.get(&producer_id) {
+            Some(by_id) if is_open(by_id, epoch) => VerificationGuard::Open,
             _ => VerificationGuard::Verified {
                 marker_count: self.marker_count(producer_id).unwrap_or_default(),
             },
@@ -299,17 +311,17 @@ impl Producers {
     /// their epoch in each transaction do not need this, because they begin with sequence 0.
     pub fn announce(&mut self, header: &Header, now: i64) {
         let id = header.producer_id;
-        if self.known.contains_key(&id) {
+        if self.by_id.contains_key(&id) {
             return;
         }
         let announced = &mut self.in_flight.announced;
         if ANNOUNCED_MAX <= announced.len() && !announced.contains_key(&id) {
             announced.clear();
         }
-        let announced = announced.entry(id).or_insert(Announced {
+        let announced = announced.entry(id).or_insert(AnnouncedBatch {
             epoch: header.producer_epoch,
             first_sequence: header.base_sequence,
-            since: now,
+            announced_at_ms: now,
         });
         if announced.epoch < header.producer_epoch {
             announced.epoch = header.producer_epoch;
@@ -319,7 +331,7 @@ impl Producers {
         }
     }
 
-    /// Would the batch be written before one that its producer has sent earlier?
+    /// Whether the batch would be written before one that its producer has sent earlier.
     fn overtakes(&self, header: &Header) -> bool {
         self.in_flight.announced.get(&header.producer_id).is_some_and(|announced| {
             announced.epoch == header.producer_epoch
@@ -331,7 +343,7 @@ impl Producers {
         self.in_flight.marker_counts.get(&producer_id).copied()
     }
 
-    /// Does the guard still allow the append? A marker since the verification invalidates it.
+    /// Whether the guard still allows the append. A marker since the verification invalidates it.
     fn is_guard_valid(
         &self,
         guard: VerificationGuard,
@@ -345,12 +357,12 @@ impl Producers {
             VerificationGuard::Verified { marker_count } => {
                 // The count expires with an idle producer, which has had no marker for long.
                 let current = self.marker_count(header.producer_id);
-                current.is_none_or(|it| it == marker_count)
+                current.is_none_or(|count| count == marker_count)
             }
         }
     }
 
-    /// Whether the batch of a producer may be appended.
+    /// Checks whether a producer's batch may be appended, or is a duplicate.
     pub fn check(
         &self,
         header: &Header,
@@ -362,7 +374,7 @@ impl Producers {
             return Ok(Verdict::Append);
         }
         let unknown = Producer::unknown();
-        let producer = self.known.get(&header.producer_id).unwrap_or(&unknown);
+        let producer = self.by_id.get(&header.producer_id).unwrap_or(&unknown);
         if header.is_control() {
             return match marker {
                 Some(marker) => check_marker(producer, header, marker, origin),
@@ -374,10 +386,10 @@ impl Producers {
             Origin::Offsets { standing } => (standing, false),
             _ => (VerificationGuard::Unverified, true),
         };
-        // A marker has passed the batch since it arrived.
+        // A batch is late if a marker has overtaken it since it arrived.
         let is_late = header.is_transactional() && !self.is_guard_valid(guard, header, producer);
         if is_client
-            && let Some(original) = with_same_sequences(producer, header)
+            && let Some(original) = find_same_sequences(producer, header)
             && (is_late || is_retry(producer, header, &original, origin))
         {
             return Ok(Verdict::Duplicate(original));
@@ -392,7 +404,9 @@ impl Producers {
                 current: producer.epoch,
             });
         }
-        if is_client && (!in_sequence(producer, header, begins_at_zero) || self.overtakes(header)) {
+        if is_client
+            && (!is_in_sequence(producer, header, begins_at_zero) || self.overtakes(header))
+        {
             return Err(Error::OutOfOrderSequence {
                 producer_id: header.producer_id,
                 producer_epoch: header.producer_epoch,
@@ -421,7 +435,7 @@ impl Producers {
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
         }
-        let producer = self.known.entry(header.producer_id).or_insert_with(Producer::unknown);
+        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
         producer.set_epoch(header.producer_epoch);
         if self.leader_epoch != header.leader_epoch {
             self.leader_epoch = header.leader_epoch;
@@ -450,7 +464,7 @@ impl Producers {
         marker: &Marker,
         now: i64,
     ) -> Option<Completed> {
-        let producer = self.known.entry(header.producer_id).or_insert_with(Producer::unknown);
+        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
         let marker_counts = &mut self.in_flight.marker_counts;
         let marker_count = marker_counts.entry(header.producer_id).or_default();
         *marker_count = marker_count.wrapping_add(1);
@@ -458,7 +472,7 @@ impl Producers {
         producer.coordinator_epoch = marker.coordinator_epoch;
         producer.last_timestamp = marker.timestamp;
         producer.last_seen = now;
-        // A marker without a transaction (the coordinator retried it) changes nothing to readers.
+        // A marker without an open transaction is a retry of the coordinator, and changes nothing for consumers.
         let first_offset = producer.current_txn_first_offset.take()?;
         self.ongoing.remove(&first_offset);
         Some(Completed {
@@ -475,20 +489,20 @@ impl Producers {
     /// Removes the producers that have been idle for `expiration_ms`. A producer with an open transaction stays, because only a marker may
     /// end that.
     pub fn expire(&mut self, expiration_ms: i64, now: i64) {
-        self.known.retain(|_, producer| {
+        self.by_id.retain(|_, producer| {
             let last = producer.last_timestamp.max(producer.last_seen);
             producer.current_txn_first_offset.is_some() || now.saturating_sub(last) < expiration_ms
         });
         let InFlight { announced, marker_counts } = &mut self.in_flight;
-        marker_counts.retain(|id, _| self.known.contains_key(id));
-        announced.retain(|_, it| now.saturating_sub(it.since) < expiration_ms);
+        marker_counts.retain(|id, _| self.by_id.contains_key(id));
+        announced.retain(|_, batch| now.saturating_sub(batch.announced_at_ms) < expiration_ms);
     }
 
-    /// Forgets all but the open transactions, and the epochs and sequences of their producers.
+    /// Forgets all producers without an open transaction. The others keep their transactions, but lose their epochs and sequences.
     #[doc(hidden)]
     pub fn keep_only_open_transactions(&mut self) {
-        self.known.retain(|_, it| it.current_txn_first_offset.is_some());
-        for producer in self.known.values_mut() {
+        self.by_id.retain(|_, producer| producer.current_txn_first_offset.is_some());
+        for producer in self.by_id.values_mut() {
             producer.epoch = 0;
             producer.coordinator_epoch = -1;
             producer.batches.clear();
@@ -500,17 +514,17 @@ impl Producers {
         let Some(producer) = self.get(header.producer_id) else {
             return false;
         };
-        let is_it = |batch: &Remembered| batch.last_offset == header.last_offset();
+        let is_same_batch = |batch: &Remembered| batch.last_offset == header.last_offset();
         match producer.batches.back() {
             None => header.is_control() && producer.epoch == header.producer_epoch,
             // The transaction has ended, so its batches are not retried.
-            Some(last) if header.is_transactional() => is_it(last),
-            Some(_) => producer.batches.iter().any(is_it),
+            Some(last) if header.is_transactional() => is_same_batch(last),
+            Some(_) => producer.batches.iter().any(is_same_batch),
         }
     }
 
     fn is_open(&self, producer_id: i64) -> bool {
-        self.get(producer_id).is_some_and(|it| it.current_txn_first_offset.is_some())
+        self.get(producer_id).is_some_and(|producer| producer.current_txn_first_offset.is_some())
     }
 
     /// Whether a transaction from before `offset` is open here, and not in `other`, which is the state at that offset.
@@ -518,48 +532,57 @@ impl Producers {
         self.ongoing.range(..offset).any(|(_, id)| !other.is_open(*id))
     }
 
-    /// The epoch, the last sequence and the last offset of each producer that has a batch.
+    /// Returns the epoch, the last sequence and the last offset of each producer that has a batch.
     pub(crate) fn last_batches(&self) -> BTreeMap<i64, (i16, i32, i64)> {
-        let last = |it: &Producer| {
-            it.batches.back().map(|batch| (it.epoch, batch.last_sequence, batch.last_offset))
+        let last = |producer: &Producer| {
+            producer
+                .batches
+                .back()
+                .map(|batch| (producer.epoch, batch.last_sequence, batch.last_offset))
         };
-        BTreeMap::from_iter(self.iter().filter_map(|(id, it)| Some((id, last(it)?))))
+        BTreeMap::from_iter(self.iter().filter_map(|(id, producer)| Some((id, last(producer)?))))
     }
 
     /// Forgets the open transactions of the producers that have none in `other`.
     pub(crate) fn keep_transactions_of(&mut self, other: &Producers) {
         let is_open = |id: &i64| other.is_open(*id);
         self.ongoing.retain(|_, id| is_open(id));
-        for (_, producer) in self.known.iter_mut().filter(|(id, _)| !is_open(id)) {
+        for (_, producer) in self.by_id.iter_mut().filter(|(id, _)| !is_open(id)) {
             producer.current_txn_first_offset = None;
         }
     }
 
-    /// The state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
+    /// Returns the state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
     pub(crate) fn before(mut self, offset: i64) -> Producers {
-        self.known.retain(|_, it| {
-            let has_only_markers = it.batches.is_empty();
-            it.batches.retain(|batch| batch.last_offset < offset);
-            it.current_txn_first_offset.take_if(|first| offset <= *first);
-            has_only_markers || !it.batches.is_empty() || it.current_txn_first_offset.is_some()
+        self.by_id.retain(|_, producer| {
+            let has_only_markers = producer.batches.is_empty();
+            producer.batches.retain(|batch| batch.last_offset < offset);
+            producer.current_txn_first_offset.take_if(|first| offset <= *first);
+            has_only_markers
+                || !producer.batches.is_empty()
+                || producer.current_txn_first_offset.is_some()
         });
         self.ongoing.split_off(&offset);
         self
     }
 }
 
-fn with_same_sequences(producer: &Producer, header: &Header) -> Option<Remembered> {
+fn find_same_sequences(producer: &Producer, header: &Header) -> Option<Remembered> {
     // Sequences wrap, so the next batch can have those of a batch under an earlier leader.
-    if header.producer_epoch != producer.epoch || in_sequence(producer, header, false) {
+    if header.producer_epoch != producer.epoch || is_in_sequence(producer, header, false) {
         return None;
     }
     let first = header.base_sequence;
     let last = header.last_sequence();
-    let mut batches = producer.batches.iter().copied();
-    batches.rfind(|it| it.last_sequence == last && it.first_sequence() == first)
+    producer
+        .batches
+        .iter()
+        .copied()
+        .rfind(|batch| batch.last_sequence == last && batch.first_sequence() == first)
 }
 
-/// In transactions, a new batch can have the sequences of an old one. As a duplicate it would be acknowledged and dropped.
+/// Whether a batch with the sequences of `original` is its retry. In transactions, a new batch can have the sequences of an old one, and
+/// treating it as a duplicate would acknowledge and drop it.
 fn is_retry(producer: &Producer, header: &Header, original: &Remembered, origin: Origin) -> bool {
     let Origin::Transaction { bumps, .. } = origin else {
         return true;
@@ -577,7 +600,7 @@ fn is_open(producer: &Producer, epoch: i16) -> bool {
     producer.current_txn_first_offset.is_some() && producer.epoch == epoch
 }
 
-fn in_sequence(producer: &Producer, header: &Header, begins_at_zero: bool) -> bool {
+fn is_in_sequence(producer: &Producer, header: &Header, begins_at_zero: bool) -> bool {
     let first = header.base_sequence;
     if producer.epoch == NO_EPOCH {
         return first == 0 || !begins_at_zero;
@@ -600,7 +623,7 @@ fn check_marker(
         Origin::Coordinator { transaction_version } if transaction_version >= 2
     );
     let current = producer.epoch;
-    let stale = if bumps {
+    let is_stale = if bumps {
         // A marker has the transaction's epoch plus one. One with the current epoch is valid only as a retry, or at the largest epoch.
         let retry = header.producer_epoch == current
             && (producer.current_txn_first_offset.is_none() || header.producer_epoch == i16::MAX);
@@ -608,7 +631,7 @@ fn check_marker(
     } else {
         header.producer_epoch < current
     };
-    if stale {
+    if is_stale {
         return Err(Error::InvalidProducerEpoch {
             producer_id: header.producer_id,
             found: header.producer_epoch,

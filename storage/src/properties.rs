@@ -1,5 +1,5 @@
-//! Small text files that name things: `meta.properties`, `partition.metadata` and the marker of a
-//! clean stop, written as Kafka writes them and read with the tolerance Kafka has.
+//! The small text files that hold ids: `meta.properties`, `partition.metadata` and the marker of a clean shutdown. They are written as
+//! Kafka writes them, and read as tolerantly as Kafka reads them.
 
 use std::path::Path;
 
@@ -13,8 +13,9 @@ use uuid::Uuid;
 
 use crate::error::Error;
 
-/// Whose directories these are.
+/// The cluster and the node that own a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: NodeIdentity released
 pub struct Identity {
     pub cluster_id: String,
     pub node_id: i32,
@@ -24,7 +25,7 @@ pub struct Identity {
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
-/// Kafka's way to write an id: 16 bytes in URL-safe base64 without padding, 22 characters.
+/// Encodes an id as Kafka does: 16 bytes in URL-safe base64 without padding, which gives 22 characters.
 pub fn encode_uuid(id: Uuid) -> String {
     BASE64.encode(id)
 }
@@ -34,7 +35,7 @@ pub fn decode_uuid(text: &str) -> Option<Uuid> {
     Uuid::from_slice(&BASE64.decode(text).ok()?).ok()
 }
 
-/// A random id that does not begin with `-`, which would look like an option on a command line.
+/// Returns a random id that does not begin with `-`, which would look like an option on a command line.
 #[doc(hidden)]
 pub fn new_directory_id() -> Uuid {
     loop {
@@ -45,10 +46,10 @@ pub fn new_directory_id() -> Uuid {
     }
 }
 
-/// Of `meta.properties`: the only one that a broker without ZooKeeper ever wrote.
+/// The version of `meta.properties`. Brokers without ZooKeeper have never written another.
 const META_VERSION: &str = "1";
 
-/// `meta.properties`.
+/// Renders a `meta.properties`.
 pub(crate) fn meta(identity: &Identity, directory_id: Uuid, now: i64) -> String {
     format!(
         "#\n#{}\nnode.id={}\ndirectory.id={}\nversion={META_VERSION}\ncluster.id={}\n",
@@ -59,22 +60,22 @@ pub(crate) fn meta(identity: &Identity, directory_id: Uuid, now: i64) -> String 
     )
 }
 
-/// Whether a file is empty or has only zeros, as one whose content never reached the disk.
+/// Whether a file is empty or has only zeros, like one whose content never reached the disk.
 pub(crate) fn is_blank(content: &[u8]) -> bool {
     content.iter().all(|it| *it == 0)
 }
 
-/// The cluster in a `meta.properties`.
+/// Parses the cluster id in a `meta.properties`.
 pub(crate) fn cluster_id(content: &[u8]) -> Option<String> {
     property(content, "cluster.id").filter(|id| !id.is_empty())
 }
 
-/// The node in a `meta.properties`.
+/// Parses the node id in a `meta.properties`.
 pub(crate) fn node_id(content: &[u8]) -> Option<i32> {
     property(content, "node.id")?.parse().ok()
 }
 
-/// The directory id in a `meta.properties`, of any node.
+/// Parses the directory id in a `meta.properties`, whichever node it belongs to.
 pub(crate) fn directory_id(content: &[u8]) -> Option<Uuid> {
     decode_uuid(&property(content, "directory.id")?)
 }
@@ -84,12 +85,12 @@ fn property(content: &[u8], key: &str) -> Option<String> {
     let mut lines = text.lines().filter(|line| !line.starts_with(['#', '!']));
     lines.find_map(|line| {
         let (name, value) = line.split_once(['=', ':'])?;
-        // Java's properties escape these two.
+        // Java's properties files escape these two characters.
         (name.trim() == key).then(|| value.trim().replace("\\=", "=").replace("\\:", ":"))
     })
 }
 
-/// The directory id in a `meta.properties`, if it has one and belongs to us.
+/// Checks that a `meta.properties` belongs to this node, and returns its directory id if it has one.
 pub(crate) fn check_meta(
     path: &Path,
     content: &[u8],
@@ -112,7 +113,7 @@ pub(crate) fn check_meta(
                      remove the file, and start the node with CLUSTER_ID set to the cluster.id of any other meta.properties of the cluster",
         });
     }
-    // Before there were versions it was not said.
+    // The oldest files have no version.
     let version = property(content, "version").unwrap_or_else(|| "0".to_owned());
     if version != META_VERSION {
         return Err(Error::Format { path: path.to_owned(), version });
@@ -132,8 +133,8 @@ pub(crate) fn check_meta(
     }
 }
 
-/// A time in milliseconds as Java's `Properties.store` writes it into its comment, in UTC.
-/// A time more than 262,000 years away is written as 1970: nothing reads the comment.
+/// Formats a time in milliseconds as Java's `Properties.store` does in its comment, in UTC. A time more than 262,000 years away is written
+/// as 1970, which is harmless because nothing reads the comment.
 fn java_date(now: i64) -> String {
     let date = DateTime::from_timestamp_millis(now).unwrap_or_default();
     date.format("%a %b %d %T UTC %Y").to_string()
@@ -155,7 +156,7 @@ pub(crate) fn clean_shutdown(broker_epoch: i64) -> String {
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
 }
 
-/// The broker epoch in the marker of a clean stop. Older brokers left the file empty.
+/// Parses the broker epoch in the marker of a clean shutdown. Older brokers left the file empty.
 pub(crate) fn broker_epoch(content: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"brokerEpoch\"")?;

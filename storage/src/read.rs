@@ -1,4 +1,4 @@
-//! Walking the batches of a file by their headers.
+//! Walks through the batches of a segment's file by their headers, and finds the next intact batch after damage.
 
 mod checks;
 
@@ -9,33 +9,38 @@ use protocol::batch::{HEADER_SIZE, Header};
 pub(crate) use self::checks::{Damage, Expected, Part};
 use crate::{error::Error, files::Open, mutex::lock, segment::Segment};
 
-/// What is read at a time where a whole batch is only checked, or where the next whole one is looked for.
-const CHUNK: usize = 1 << 20;
+/// The number of bytes that are read at a time to check a batch's CRC, or to search for the next intact batch.
+const CHUNK_SIZE: usize = 1 << 20;
 
-/// Where in a batch that begins which its CRC covers. The CRC itself is right before.
+/// The position in a batch from which on the CRC covers it. The CRC itself is just before.
 const CRC_START: usize = 21;
 
-/// Headers one after the other, without the records between them.
+/// The position of the magic byte in a batch, and its value.
+const MAGIC_POSITION: usize = 16;
+const MAGIC: u8 = 2;
+
+/// An iterator over the batch headers of a segment, which skips the records.
 ///
-/// Reads ahead by `chunk` bytes, so that small batches cost less than a call each.
+/// It reads ahead by `chunk_size` bytes, so that small batches cost less than one system call each.
+// RENAME: BatchWalk
 pub(crate) struct Walk<'a> {
     segment: &'a Segment,
-    /// `None` if the walk reads past the page cache.
+    /// The segment's file, or `None` if the walk bypasses the page cache.
     file: Option<Arc<Open>>,
-    chunk: usize,
-    /// It does not read ahead beyond this position.
+    chunk_size: usize,
+    /// The walk does not read ahead beyond this position.
     ahead_end: u64,
     position: u64,
-    /// Nothing at or after this belongs to the log.
+    /// The position at which the log ends in the file.
     end: u64,
     buffer: Vec<u8>,
-    buffer_at: u64,
-    /// What somebody has read already, from where the walk began.
-    held: &'a [u8],
-    held_at: u64,
-    /// The batch before `position`.
+    buffer_position: u64,
+    /// Bytes that the caller has already read, from the position `preread_position` on.
+    preread: &'a [u8],
+    preread_position: u64,
+    /// The position and the header of the batch before `position`.
     last: Option<(u64, Header)>,
-    /// The least offset that `last` could have.
+    /// The lowest base offset that `last` could have.
     floor: i64,
 }
 
@@ -44,55 +49,55 @@ impl<'a> Walk<'a> {
         segment: &'a Segment,
         from: u64,
         end: u64,
-        chunk: usize,
+        chunk_size: usize,
     ) -> Result<Walk<'a>, Error> {
         Ok(Walk {
             file: Some(segment.log.get(&segment.place)?),
-            chunk,
+            chunk_size,
             position: from,
-            held_at: from,
+            preread_position: from,
             ..Walk::past_cache(segment, end)
         })
     }
 
-    /// From the segment's start, as the disk has it. Bytes that cannot be read count as zeros.
+    /// Creates a walk from the segment's start that bypasses the page cache. Bytes that cannot be read count as zeros.
     pub(crate) fn past_cache(segment: &'a Segment, end: u64) -> Walk<'a> {
         Walk {
             segment,
             file: None,
-            chunk: CHUNK,
+            chunk_size: CHUNK_SIZE,
             ahead_end: end,
             position: 0,
             end,
             buffer: Vec::new(),
-            buffer_at: 0,
-            held: &[],
-            held_at: 0,
+            buffer_position: 0,
+            preread: &[],
+            preread_position: 0,
             last: None,
             floor: segment.base_offset,
         }
     }
 
-    /// For a caller that needs the bytes up to `ahead_end`, and may hold them already.
-    pub(crate) fn holding(self, held: &'a [u8], ahead_end: u64) -> Walk<'a> {
-        Walk { held, ahead_end, ..self }
+    /// Lets the walk use bytes that the caller has already read from its start, and limits the read-ahead to `ahead_end`.
+    // RENAME: with_preread
+    pub(crate) fn holding(self, preread: &'a [u8], ahead_end: u64) -> Walk<'a> {
+        Walk { preread, ahead_end, ..self }
     }
 
-    /// The batch before the walk's first one ends at this offset.
+    /// Sets the end offset of the batch before the walk's first one.
     pub(crate) fn after(self, floor: i64) -> Walk<'a> {
         Walk { floor, ..self }
     }
 
-    /// The least offset that the last batch could have.
+    /// Returns the lowest base offset that the last batch could have.
     pub(crate) fn floor(&self) -> i64 {
         self.floor
     }
 
-    /// The next header and where its batch starts; `None` at the end.
+    /// Returns the position and the header of the next batch, or `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] where no batch is, or one that does not follow the last. The walk does not go on by itself:
-    /// see [`Self::pass_damage`].
+    /// [`Error::Corrupt`] if there is no batch, or one that does not follow the last. The walk then stays there: see [`Self::skip_damage`].
     pub(crate) fn next(&mut self) -> Result<Option<(u64, Header)>, Error> {
         if self.position >= self.end {
             return Ok(None);
@@ -115,7 +120,8 @@ impl<'a> Walk<'a> {
         Ok(Some((at, header)))
     }
 
-    /// As [`Self::next`], but passes over damage.
+    /// Returns the next batch like [`Self::next`], but skips damage.
+    // RENAME: next_skipping_damage
     pub(crate) fn next_whole(&mut self) -> Result<Option<(u64, Header)>, Error> {
         match self.next() {
             Err(Error::Corrupt { .. }) => {
@@ -126,39 +132,40 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Takes back the last batch, which is at this position, because it is damaged.
+    /// Steps back to the last batch, which is at the position `at`, because it is damaged.
     pub(crate) fn reject(&mut self, at: u64) {
         self.position = at;
         self.last = None;
     }
 
-    /// Where the next batch is, or where damage begins.
+    /// Returns the position of the next batch, or of the start of the damage.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The least offset that the next batch may have.
+    /// Returns the lowest base offset that the next batch may have.
     pub(crate) fn next_offset(&self) -> i64 {
         self.last.map_or(self.floor, |(_, header)| header.next_offset())
     }
 
-    /// Passes over damage, after [`Self::next`] has failed or has given a batch that turned out to be damaged: goes on at the
-    /// next batch that is whole, by its CRC, or at the end if there is none. Returns where the damage begins.
+    /// Skips damage, after [`Self::next`] has failed or has returned a batch that turned out to be damaged. The walk continues at the next
+    /// batch with a valid CRC, or at the end if there is none. Returns the position at which the damage begins.
+    // RENAME: skip_damage
     pub(crate) fn pass_damage(&mut self) -> Result<u64, Error> {
         let (begin, next) = self.find_damage()?;
         self.resume(next)?;
         Ok(begin)
     }
 
-    /// Goes on at the first whole batch from the position `from` on, or at the end if there is none.
+    /// Continues at the first intact batch from the position `from` on, or at the end if there is none.
     pub(crate) fn resume(&mut self, from: u64) -> Result<(), Error> {
-        self.position = self.find_whole(from)?.unwrap_or(self.end);
+        self.position = self.find_intact(from)?.unwrap_or(self.end);
         Ok(())
     }
 
-    /// Where the damage begins at which the walk has stopped, and from where on the next batch may be.
+    /// Returns the position at which the damage begins that has stopped the walk, and the first position at which the next batch may be.
     ///
-    /// It may begin with the batch before: if a length or a base offset is wrong, only what follows looks odd.
+    /// The damage may begin with the previous batch: if a length or a base offset is wrong, only the bytes after that batch look wrong.
     pub(crate) fn find_damage(&mut self) -> Result<(u64, u64), Error> {
         let here = self.position;
         let Some((at, last)) = self.last else {
@@ -175,8 +182,8 @@ impl<'a> Walk<'a> {
         Ok((here, here + 1))
     }
 
-    /// Whether the batch that was given last has a wrong base offset, because older offsets follow. Compaction leaves holes,
-    /// but never this. The walk may go on by a batch.
+    /// Whether the last batch has a wrong base offset, because lower offsets follow it. Compaction leaves gaps, but never that. The walk
+    /// may advance by one batch.
     pub(crate) fn is_misplaced(&mut self) -> Result<bool, Error> {
         let last = self.last.map(|(at, _)| at);
         match self.next() {
@@ -187,7 +194,7 @@ impl<'a> Walk<'a> {
 
     /// Whether there are only zeros from `position` on.
     pub(crate) fn is_blank(&self, position: u64) -> Result<bool, Error> {
-        let mut buffer = vec![0; CHUNK];
+        let mut buffer = vec![0; CHUNK_SIZE];
         let mut at = position;
         while let Some(next) = self.next_data(at)? {
             let count = self.read(&mut buffer, next)?;
@@ -210,20 +217,20 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Whether there is a whole batch at or after the position `from`.
-    pub(crate) fn is_followed(&mut self, from: u64) -> Result<bool, Error> {
-        Ok(self.find_whole(from)?.is_some())
+    /// Whether there is an intact batch at or after the position `from`.
+    pub(crate) fn has_intact_batch_from(&mut self, from: u64) -> Result<bool, Error> {
+        Ok(self.find_intact(from)?.is_some())
     }
 
-    /// The place of the first whole batch that begins at or after `from`.
-    fn find_whole(&mut self, from: u64) -> Result<Option<u64>, Error> {
-        let least = self.next_offset();
-        // Offsets in a segment are 32 bits wide. What looks like a batch and has others is a record's value.
-        let most = least.saturating_add(i64::from(i32::MAX));
-        let mut window = vec![0; CHUNK];
+    /// Returns the position of the first intact batch that begins at or after `from`.
+    fn find_intact(&mut self, from: u64) -> Result<Option<u64>, Error> {
+        let min_offset = self.next_offset();
+        // Relative offsets in a segment have 32 bits. Bytes that look like a batch with other offsets are part of a record's value.
+        let most = min_offset.saturating_add(i64::from(i32::MAX));
+        let mut window = vec![0; CHUNK_SIZE];
         let mut at = from;
         while let Some(next) = self.next_data(at)? {
-            // The end of a file may be reserved and not written. It can be a gigabyte.
+            // The end of a file may be preallocated and unwritten. That hole can be a gigabyte, so it is skipped.
             at = next;
             if self.end < at + HEADER_SIZE as u64 {
                 break;
@@ -235,15 +242,15 @@ impl<'a> Walk<'a> {
                 break;
             }
             for (start, bytes) in window[..count].windows(HEADER_SIZE).enumerate() {
-                // Nearly everything fails here.
-                if bytes[16] != 2 {
+                // Nearly every position fails this cheap check of the magic byte.
+                if bytes[MAGIC_POSITION] != MAGIC {
                     continue;
                 }
                 let Ok(header) = Header::parse(bytes) else {
                     continue;
                 };
                 let start = at + start as u64;
-                if (least..=most).contains(&header.base_offset)
+                if (min_offset..=most).contains(&header.base_offset)
                     && start + header.size as u64 <= self.end
                     && self.is_whole(start, header.size)?
                 {
@@ -255,14 +262,15 @@ impl<'a> Walk<'a> {
         Ok(None)
     }
 
-    /// The whole batch at `at`, which the header says is `size` long. For who needs its records.
+    /// Returns the bytes of the batch at `at`, which has `size` bytes according to its header.
     pub(crate) fn batch(&mut self, at: u64, size: usize) -> Result<&[u8], Error> {
         self.bytes(at, size)
     }
 
-    /// Whether the CRC of the batch at `at`, `size` bytes long, is right. Holds no more than a chunk of it.
+    /// Whether the batch of `size` bytes at `at` has a valid CRC. At most one chunk of it is in memory at a time.
+    // RENAME: has_valid_crc
     pub(crate) fn is_whole(&mut self, at: u64, size: usize) -> Result<bool, Error> {
-        let is_huge = 16 * CHUNK < size && self.file.is_some();
+        let is_huge = 16 * CHUNK_SIZE < size && self.file.is_some();
         if is_huge && *lock(&self.segment.huge_damaged) == (at, size) {
             return Ok(false);
         }
@@ -272,10 +280,11 @@ impl<'a> Walk<'a> {
         let mut crc = 0;
         while position < end {
             // The buffered bytes come first, so that none is read twice.
-            let buffered = (self.buffer_at + self.buffer.len() as u64).saturating_sub(position);
+            let buffered =
+                (self.buffer_position + self.buffer.len() as u64).saturating_sub(position);
             let most = match usize::try_from(buffered) {
-                Ok(buffered @ HEADER_SIZE..=CHUNK) => buffered,
-                _ => self.chunk.max(CHUNK / 8),
+                Ok(buffered @ HEADER_SIZE..=CHUNK_SIZE) => buffered,
+                _ => self.chunk_size.max(CHUNK_SIZE / 8),
             };
             let want = usize::try_from(end - position).map_or(most, |left| left.min(most));
             let mut bytes = match self.bytes(position, want) {
@@ -300,22 +309,22 @@ impl<'a> Walk<'a> {
     }
 
     fn bytes(&mut self, at: u64, size: usize) -> Result<&[u8], Error> {
-        let start = usize::try_from(at.wrapping_sub(self.held_at)).unwrap_or(usize::MAX);
-        if let Some(bytes) = self.held.get(start..start.saturating_add(size)) {
+        let start = usize::try_from(at.wrapping_sub(self.preread_position)).unwrap_or(usize::MAX);
+        if let Some(bytes) = self.preread.get(start..start.saturating_add(size)) {
             return Ok(bytes);
         }
-        let have = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
+        let have = self.buffer_position..self.buffer_position + self.buffer.len() as u64;
         if at < have.start || at + size as u64 > have.end {
             let up_to = |end: u64| usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
-            let want = self.chunk.min(up_to(self.ahead_end)).max(size).min(up_to(self.end));
+            let want = self.chunk_size.min(up_to(self.ahead_end)).max(size).min(up_to(self.end));
             let mut buffer = std::mem::take(&mut self.buffer);
             buffer.resize(want, 0);
             let count = self.read(&mut buffer, at)?;
             buffer.truncate(count);
             self.buffer = buffer;
-            self.buffer_at = at;
+            self.buffer_position = at;
         }
-        let start = usize::try_from(at - self.buffer_at).unwrap_or(usize::MAX);
+        let start = usize::try_from(at - self.buffer_position).unwrap_or(usize::MAX);
         match self.buffer.get(start..start.saturating_add(size)) {
             Some(bytes) => Ok(bytes),
             None => Err(self.segment.corrupt(at, "the batch is cut off")),
@@ -323,14 +332,16 @@ impl<'a> Walk<'a> {
     }
 
     fn read(&self, buffer: &mut [u8], at: u64) -> Result<usize, Error> {
-        let Segment { log, place, .. } = self.segment;
+        let log = &self.segment.log;
         match &self.file {
             _ if buffer.is_empty() => Ok(0),
             Some(file) => self.segment.read_at(file, buffer, at),
-            None => Ok(log.read_past_cache(place, buffer, at)?.unwrap_or_else(|| {
-                buffer.fill(0);
-                buffer.len()
-            })),
+            None => {
+                Ok(log.read_past_cache(&self.segment.place, buffer, at)?.unwrap_or_else(|| {
+                    buffer.fill(0);
+                    buffer.len()
+                }))
+            }
         }
     }
 

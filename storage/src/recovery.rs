@@ -1,20 +1,18 @@
-//! Opening a log: finding its end, and after a crash the last batch that is whole.
+//! Opens a log: finds its end, and after a crash its last intact batch.
 //!
-//! How much is looked at depends on how the log was left ([`Shutdown`]):
+//! How much is checked depends on the last shutdown ([`ShutdownKind`]):
 //!
-//! - *clean*: the last index entry of the newest segment and the headers after it;
-//! - *killed*, and the machine stayed up: everything that was written is still in the page cache, so
-//!   only the last write can be torn. Index entries are written out every few hundred kilobytes;
-//!   batches after the last of them are checked;
-//! - *power lost*, or a sync has failed: what was not synced may be gone, in any order. Below the
-//!   recovery point all was synced; batches above are checked, and the log is cut at the first that is
-//!   not whole.
+//! - *Clean*: the last index entry of the newest segment is read, and the headers after it.
+//! - *Killed*, while the machine stayed up: all writes are still in the page cache, so only the last one can be torn. Index entries are
+//!   written every few hundred kilobytes, and the batches after the last entry are checked.
+//! - *Power lost*, or a sync has failed: any unsynced data may be lost, in any order. Everything below the recovery point was synced. The
+//!   batches above it are checked, and the log is truncated at the first one that is not intact.
 //!
-//! Whatever is cut off is copied first (`copies`). Damage that no crash has done is not cut off at all: it stays in the log,
-//! which is served around it (`scan`).
+//! Bytes that are truncated are copied first (`copies`). Damage that no crash can explain is not truncated: it stays in the log, and the
+//! records around it are served (`scan`).
 //!
-//! What is derived from batches and may be missing from its file (index entries, epochs) is made
-//! again on the way. Producer state is not: [`load_producers`] reads it when first asked for.
+//! The scan also rebuilds the index entries and leader epochs that their files may lack. It does not rebuild the producer state, which
+//! [`load_producers`] reads when it is first needed.
 
 pub(crate) mod copies;
 mod log_files;
@@ -30,8 +28,8 @@ use std::{
 
 pub(crate) use self::producers::load_producers;
 use self::{
-    log_files::Names,
-    scan::{Indexes, Scan},
+    log_files::LogFiles,
+    scan::{IndexFiles, RecoveryScan},
 };
 use crate::{
     checkpoint,
@@ -42,33 +40,36 @@ use crate::{
     segment::{Active, Segment},
 };
 
-/// How the log was left by whoever wrote to it last.
+/// The way in which the last process that wrote to a log has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: ShutdownKind released
 pub enum Shutdown {
-    /// Closed; all of it is on the disk.
+    /// The log was closed, and all of it is on the disk.
     Clean,
-    /// The process ended without closing it, but the machine has not been restarted since.
+    /// The process has exited or crashed without closing the log, but the machine has not restarted since.
     Killed,
-    /// The machine went down or the disk has failed, or nobody knows.
+    /// The machine went down, the disk has failed, or the cause is unknown.
     PowerLost,
 }
 
-/// What is known about a log from the directory's checkpoints.
+/// The facts that the directory and its checkpoints have about a log that is being opened.
 #[derive(Debug, Clone, Copy)]
+// RENAME: RecoveryInput released
 pub struct Start {
     pub shutdown: Shutdown,
-    /// Everything below is on the disk.
+    /// All records below this offset are on the disk.
     pub recovery_point: i64,
     pub log_start_offset: i64,
 }
 
 impl Start {
-    /// Of a log that is not there yet, or was closed.
+    /// Returns the input for a log that does not exist yet, or that was closed.
     pub fn clean() -> Start {
         Start { shutdown: Shutdown::Clean, recovery_point: 0, log_start_offset: 0 }
     }
 }
 
+// RENAME: RecoveredLog
 pub(crate) struct Opened {
     pub(crate) segments: BTreeMap<i64, Arc<Segment>>,
     pub(crate) active: Active,
@@ -76,55 +77,59 @@ pub(crate) struct Opened {
     pub(crate) end_offset: i64,
     pub(crate) flushed_offset: i64,
     pub(crate) epochs: Epochs,
-    /// The epochs are not those of the checkpoint.
+    /// The epochs differ from those in the checkpoint.
     pub(crate) epochs_changed: bool,
     pub(crate) snapshots: BTreeSet<i64>,
-    /// Sealed segments whose indexes were written again, and are not on the disk yet.
+    /// The sealed segments whose indexes were rebuilt, and are not synced yet.
     pub(crate) rewritten: Vec<Arc<Segment>>,
-    /// Copies of what this recovery and earlier ones have cut off: when they were made (ms), and their names.
+    /// The copies of the records that this recovery and earlier ones have truncated, each with its creation time in ms and its name.
     pub(crate) copies: Vec<(i64, String)>,
-    /// Records are damaged that stay in the log.
+    /// The log has damaged records, which were kept.
     pub(crate) is_damaged: bool,
     pub(crate) has_marks: bool,
 }
 
+// RENAME: EPOCHS_FILE
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
+// RENAME: COMPACTION_MARKS_FILE
 pub(crate) const MARKS: &str = "sordini-compaction-checkpoint";
+// RENAME: SNAPSHOT_SUFFIX
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 pub(crate) fn open(
-    place: &Arc<Place>,
+    folder: &Arc<Place>,
     config: &Config,
     start: Start,
     now: i64,
 ) -> Result<Opened, Error> {
-    let mut names = Names::tidy(place)?;
-    let mut epochs = read_epochs(place)?;
-    // A tiered log tells by its epochs which remote segments are its own, so a missing file is a loss too.
+    let mut files = LogFiles::list_and_clean_up(folder)?;
+    let mut epochs = read_epochs(folder)?;
+    // A tiered log recognises its remote segments by its epochs, so a missing file counts as a loss too.
     let is_missing = |epochs: &Epochs| config.tiering.is_some() && epochs.entries().is_empty();
     let epochs_lost = epochs.as_ref().is_none_or(is_missing);
     let checkpointed = epochs.clone();
     let mut segments = BTreeMap::new();
-    for base_offset in &names.logs {
-        let path = place.path(&file_name(*base_offset, Kind::Log.suffix()));
-        let size = place.volume.done("stat", &path, place.disk().size(&path))?;
-        let has_txns = names.has(*base_offset, Kind::TxnIndex);
-        let mut segment = Segment::existing(place, *base_offset, size, has_txns);
-        *segment.has_txn_checksums.get_mut() = names.has(*base_offset, Kind::TxnChecksums);
+    for base_offset in &files.logs {
+        let path = folder.path(&file_name(*base_offset, Kind::Log.suffix()));
+        let size = folder.volume.done("stat", &path, folder.disk().size(&path))?;
+        let has_txns = files.has(*base_offset, Kind::TxnIndex);
+        let mut segment = Segment::existing(folder, *base_offset, size, has_txns);
+        *segment.has_txn_checksums.get_mut() = files.has(*base_offset, Kind::TxnChecksums);
         segments.insert(*base_offset, Arc::new(segment));
     }
     for (base_offset, segment) in &segments {
-        let next = names.logs.range(base_offset..).nth(1);
-        let may_be_compacted = config.compact && next.is_some_and(|it| *it <= start.recovery_point);
-        mend_aborted(segment, may_be_compacted, &mut names.snapshots)?;
+        let next = files.logs.range(base_offset..).nth(1);
+        let may_be_compacted =
+            config.compact && next.is_some_and(|next| *next <= start.recovery_point);
+        repair_aborted_index(segment, may_be_compacted, &mut files.snapshots)?;
         if next.is_some() && segment.size() == 0 {
-            place.suspect(*base_offset);
+            folder.suspect(*base_offset);
         }
     }
-    restore_aborted(place, &segments, &mut names, config, now)?;
+    rebuild_aborted_indexes(folder, &segments, &mut files, config, now)?;
 
-    let mut log = Scan {
-        place,
+    let mut scan = RecoveryScan {
+        folder,
         config,
         start,
         now,
@@ -132,7 +137,7 @@ pub(crate) fn open(
         checkpointed: checkpointed.clone().unwrap_or_default(),
         epochs_lost,
         epochs_cut: false,
-        copies: std::mem::take(&mut names.copies),
+        copies: std::mem::take(&mut files.copies),
         is_damaged: false,
     };
     let mut active = None;
@@ -142,46 +147,47 @@ pub(crate) fn open(
     for (at, base_offset) in bases.iter().enumerate() {
         let segment = &segments[base_offset];
         let next_base = bases.get(at + 1).copied();
-        let has = |kind| names.has(*base_offset, kind);
+        let has = |kind| files.has(*base_offset, kind);
         let indexes = match (has(Kind::OffsetIndex), has(Kind::TimeIndex)) {
-            (true, true) => Indexes::Both,
-            (false, false) => Indexes::Neither,
-            _ => Indexes::One,
+            (true, true) => IndexFiles::Both,
+            (false, false) => IndexFiles::Neither,
+            _ => IndexFiles::One,
         };
-        let settled = match start.shutdown {
+        let is_settled = match start.shutdown {
             Shutdown::Clean | Shutdown::Killed => next_base.is_some(),
-            // One that ends below the recovery point: a flush came after it was sealed, and took
-            // its indexes along. At the recovery point is not enough, it may have been sealed since.
+            // If a segment ends below the recovery point, a flush came after it was sealed, and synced its indexes too. A segment that ends
+            // exactly at the recovery point may have been sealed after the flush.
             Shutdown::PowerLost => next_base.is_some_and(|next| next < start.recovery_point),
         };
-        if settled && indexes == Indexes::Both && !epochs_lost {
+        if is_settled && indexes == IndexFiles::Both && !epochs_lost {
             continue;
         }
         let file_size = segment.size();
-        let (scanned, end) = log.segment(segment, next_base.map(|it| &*segments[&it]), indexes)?;
+        let (scanned, end) =
+            scan.scan_segment(segment, next_base.map(|next| &*segments[&next]), indexes)?;
         end_offset = end;
-        // A sealed segment that lost its end with the power is shorter than where the next begins.
-        // Compaction leaves such gaps too, so a compacted log syncs a segment before it begins the next.
-        let gap = start.shutdown == Shutdown::PowerLost
+        // A sealed segment that lost its end in the power cut ends before the next one begins. Compaction leaves such gaps too, so a
+        // compacted log syncs a segment before it begins the next.
+        let has_gap = start.shutdown == Shutdown::PowerLost
             && !config.compact
             && start.recovery_point <= end
             && next_base.is_some_and(|next| end < next);
-        // It is longer if the power cut has undone a truncation whose sync had failed.
-        let overlap = start.shutdown == Shutdown::PowerLost
+        // A segment overlaps the next one if the power cut has undone a truncation whose sync had failed.
+        let has_overlap = start.shutdown == Shutdown::PowerLost
             && next_base.is_some_and(|next| start.recovery_point < next && next < end);
-        let cut = scanned.size < file_size || gap || overlap;
-        if settled {
-            // Its indexes were lost, or the epochs: no flush comes by here again.
+        let is_cut = scanned.size < file_size || has_gap || has_overlap;
+        if is_settled {
+            // The segment was scanned because its indexes or the epochs were lost. No later flush reaches it.
             segment.sync(true)?;
         } else if next_base.is_some() {
             rewritten.push(Arc::clone(segment));
         }
         active = Some(scanned);
-        if cut {
-            // Whatever follows the hole is not the log's any more.
+        if is_cut {
+            // The segments after the cut no longer belong to the log.
             for base_offset in &bases[at + 1..] {
                 if let Some(segment) = segments.remove(base_offset) {
-                    let path = segment.log.path(place);
+                    let path = segment.log.path(folder);
                     let copy = copies::keep_whole(&segment, now)?;
                     tracing::warn!(
                         path = %path.display(),
@@ -190,33 +196,33 @@ pub(crate) fn open(
                         copy,
                         "removed a segment that does not continue the log; its records are in the file that copy names"
                     );
-                    log.copies.push(copy);
+                    scan.copies.push(copy);
                 }
             }
-            place.sync_dir()?;
+            folder.sync_dir()?;
             break;
         }
     }
-    let Scan { mut epochs, copies, is_damaged, .. } = log;
+    let RecoveryScan { mut epochs, copies, is_damaged, .. } = scan;
 
     if end_offset < start.log_start_offset {
         tracing::warn!(
-            dir = %place.dir().display(),
+            dir = %folder.dir().display(),
             end_offset,
             log_start_offset = start.log_start_offset,
             "the log ends before its start offset; all of it is deleted"
         );
-        remove_epochs(place)?;
+        remove_epochs(folder)?;
         for segment in std::mem::take(&mut segments).into_values() {
             tracing::warn!(
-                path = %segment.log.path(place).display(),
+                path = %segment.log.path(folder).display(),
                 bytes = segment.size(),
                 "removed a segment below the start offset"
             );
             segment.mark_deleted()?;
             segment.remove()?;
         }
-        place.sync_dir()?;
+        folder.sync_dir()?;
         active = None;
         end_offset = start.log_start_offset;
         epochs.clear();
@@ -224,7 +230,7 @@ pub(crate) fn open(
     let active = match active {
         Some(active) => active,
         None => {
-            let active = Active::create(place, end_offset, config, now)?;
+            let active = Active::create(folder, end_offset, config, now)?;
             segments.insert(end_offset, Arc::clone(&active.segment));
             active
         }
@@ -246,14 +252,14 @@ pub(crate) fn open(
     if start.log_start_offset > first || config.tiering.is_some() {
         epochs.truncate_from_start(start_offset);
     }
-    // After a power cut, a snapshot above the recovery point may know more than has survived: a
-    // transaction as ended whose marker is there but whose entry in the index is not.
+    // After a power cut, a snapshot above the recovery point may know more than has survived. It may list a transaction as ended whose
+    // marker is in the log, but whose entry in the index is lost.
     let snapshots_end = match start.shutdown {
         Shutdown::Clean | Shutdown::Killed => end_offset,
-        // No batch can stand in for the snapshot at the first segment.
+        // The snapshot at the first segment is kept, because no batch can replace it.
         Shutdown::PowerLost => flushed_offset.max(first),
     };
-    let snapshots = tidy_snapshots(place, names.snapshots, &segments, first..=snapshots_end)?;
+    let snapshots = prune_snapshots(folder, files.snapshots, &segments, first..=snapshots_end)?;
     Ok(Opened {
         segments,
         active,
@@ -264,30 +270,30 @@ pub(crate) fn open(
         epochs,
         snapshots,
         rewritten,
-        copies: copies.into_iter().filter_map(copies::dated).collect(),
+        copies: copies.into_iter().filter_map(copies::with_creation_time).collect(),
         is_damaged,
-        has_marks: names.has_marks,
+        has_marks: files.has_marks,
     })
 }
 
-/// Cuts a damaged index of aborted transactions, and removes the later snapshots, so that loading the producers completes it.
+/// Truncates a damaged index of aborted transactions, and removes the later snapshots, so that loading the producers completes it.
 ///
-/// The snapshot before a compacted segment may have a transaction whose marker is gone. That index is left to the scrub.
-fn mend_aborted(
+/// The snapshot before a compacted segment may have a transaction whose marker is gone. The index of such a segment is left to the scrub.
+fn repair_aborted_index(
     segment: &Segment,
     may_be_compacted: bool,
     snapshots: &mut BTreeSet<i64>,
 ) -> Result<(), Error> {
     let index = segment.read_aborted()?;
-    let place = &segment.place;
+    let folder = &segment.place;
     if index.fails_checksum && may_be_compacted {
-        place.suspect(segment.base_offset);
+        folder.suspect(segment.base_offset);
     } else if !index.is_whole() {
-        tracing::warn!(path = %segment.txns.path(place).display(), "a file is damaged; rebuilding it from the log");
+        tracing::warn!(path = %segment.txns.path(folder).display(), "a file is damaged; rebuilding it from the log");
         for offset in snapshots.split_off(&(segment.base_offset + 1)) {
-            place.remove(&file_name(offset, SNAPSHOT))?;
+            folder.remove(&file_name(offset, SNAPSHOT))?;
         }
-        place.sync_dir()?;
+        folder.sync_dir()?;
         segment.keep_aborted(&index.entries)?;
     }
     Ok(())
@@ -295,44 +301,45 @@ fn mend_aborted(
 
 /// Completes the indexes of aborted transactions where the offset index is missing, as Apache Kafka does: `rm *index` removes both.
 ///
-/// It comes before the scan, which makes the offset indexes again. Loading the producers covers all that follows the newest snapshot.
-fn restore_aborted(
-    place: &Place,
+/// This must precede the scan, which rebuilds the offset indexes. Loading the producers later covers all that follows the newest snapshot.
+fn rebuild_aborted_indexes(
+    folder: &Place,
     segments: &BTreeMap<i64, Arc<Segment>>,
-    names: &mut Names,
+    files: &mut LogFiles,
     config: &Config,
     now: i64,
 ) -> Result<(), Error> {
-    let newest = names.snapshots.last().copied().unwrap_or(0);
-    let lacks_index = |base_offset| !names.has(base_offset, Kind::OffsetIndex);
+    let newest = files.snapshots.last().copied().unwrap_or(0);
+    let lacks_index = |base_offset| !files.has(base_offset, Kind::OffsetIndex);
     // A file of checksums would have shown the loss.
     let mut doubtful = segments.range(..newest).filter(|(base_offset, it)| {
-        0 < it.size() && lacks_index(**base_offset) && !names.has(**base_offset, Kind::TxnChecksums)
+        0 < it.size() && lacks_index(**base_offset) && !files.has(**base_offset, Kind::TxnChecksums)
     });
     let Some((&first, _)) = doubtful.next() else {
         return Ok(());
     };
-    let last = doubtful.next_back().map_or(first, |(it, _)| *it);
-    let end = names.logs.range(last..).nth(1).copied().unwrap_or(newest);
-    for (_, segment) in segments.iter().filter(|(it, _)| lacks_index(**it)) {
+    let last = doubtful.next_back().map_or(first, |(base_offset, _)| *base_offset);
+    let end = files.logs.range(last..).nth(1).copied().unwrap_or(newest);
+    for (_, segment) in segments.iter().filter(|(base_offset, _)| lacks_index(**base_offset)) {
         segment.offsets.note_missing();
     }
-    let mut later = names.snapshots.split_off(&(first + 1));
-    load_producers(place, segments, &mut names.snapshots, end, config, now)?;
-    names.snapshots.append(&mut later);
+    let mut later = files.snapshots.split_off(&(first + 1));
+    load_producers(folder, segments, &mut files.snapshots, end, config, now)?;
+    files.snapshots.append(&mut later);
     Ok(())
 }
 
-/// Must precede the removal of all segments, which would otherwise look lost. After a crash in between, the batches tell the epochs.
-pub(crate) fn remove_epochs(place: &Place) -> Result<(), Error> {
-    place.remove(EPOCHS)?;
-    place.sync_dir()
+/// Removes the checkpoint of leader epochs. This must precede the removal of all segments, which would otherwise look lost. After a crash
+/// in between, the epochs are rebuilt from the batches.
+pub(crate) fn remove_epochs(folder: &Place) -> Result<(), Error> {
+    folder.remove(EPOCHS)?;
+    folder.sync_dir()
 }
 
-/// `None` if the file is damaged: it was being replaced when the power went.
-fn read_epochs(place: &Place) -> Result<Option<Epochs>, Error> {
-    let path = place.path(EPOCHS);
-    // One wrong digit would otherwise drop the entries that it contradicts.
+/// Reads the checkpoint of leader epochs. `None` if the file is damaged, for example by a power cut while it was replaced.
+fn read_epochs(folder: &Place) -> Result<Option<Epochs>, Error> {
+    let path = folder.path(EPOCHS);
+    // The order is checked, because one wrong digit would otherwise drop the entries that it contradicts.
     let ascending = |entries: Vec<(i32, i64)>| {
         if entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
             Ok(entries)
@@ -340,20 +347,20 @@ fn read_epochs(place: &Place) -> Result<Option<Epochs>, Error> {
             Err(io::ErrorKind::InvalidData.into())
         }
     };
-    match checkpoint::read_epochs(place.disk(), &path).and_then(ascending) {
+    match checkpoint::read_epochs(folder.disk(), &path).and_then(ascending) {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
             // Apache Kafka leaves it empty until the log has a record.
-            if !place.disk().size(&path).is_ok_and(|size| size == 0) {
+            if !folder.disk().size(&path).is_ok_and(|size| size == 0) {
                 tracing::warn!(path = %path.display(), "a file is damaged; rebuilding it from the log");
             }
             Ok(None)
         }
-        read => Ok(Some(Epochs::new(place.volume.done("read", &path, read)?))),
+        read => Ok(Some(Epochs::new(folder.volume.done("read", &path, read)?))),
     }
 }
 
-/// The epochs from `start_offset` on. The checkpoint may know them only from a later offset: the
-/// start offset had moved there when the process died, and had not reached its own checkpoint.
+/// Returns the epochs from `start_offset` on. The checkpoint may begin at a later offset, if the start offset had moved there but had not
+/// reached its own checkpoint when the process crashed.
 fn complete_epochs(
     segments: &BTreeMap<i64, Arc<Segment>>,
     start_offset: i64,
@@ -363,8 +370,10 @@ fn complete_epochs(
     let Some((_, first_known)) = known.entries().first().copied() else {
         return Ok(complete);
     };
-    let floor = segments.range(..=start_offset).next_back();
-    let floor = floor.map_or(start_offset, |(base_offset, _)| *base_offset);
+    let floor = segments
+        .range(..=start_offset)
+        .next_back()
+        .map_or(start_offset, |(base_offset, _)| *base_offset);
     for segment in segments.range(floor..first_known).map(|(_, segment)| segment) {
         let size = segment.size();
         let Some(located) = segment.locate(start_offset, size)? else {
@@ -385,9 +394,9 @@ fn complete_epochs(
     Ok(complete)
 }
 
-/// Keeps what Kafka keeps: a snapshot for each segment's start, and the newest one. None outside `usable`.
-fn tidy_snapshots(
-    place: &Place,
+/// Keeps the snapshots that Kafka keeps: one for the start of each segment, and the newest one. All outside `usable` are removed.
+fn prune_snapshots(
+    folder: &Place,
     found: BTreeSet<i64>,
     segments: &BTreeMap<i64, Arc<Segment>>,
     usable: RangeInclusive<i64>,
@@ -399,7 +408,7 @@ fn tidy_snapshots(
         if wanted && usable.contains(&offset) {
             kept.insert(offset);
         } else {
-            place.remove(&file_name(offset, SNAPSHOT))?;
+            folder.remove(&file_name(offset, SNAPSHOT))?;
         }
     }
     Ok(kept)

@@ -1,27 +1,29 @@
-//! Which segments go, and why: by age, by size, by start offset. Pure.
+//! Decides which segments retention deletes, and why: by start offset, by size or by age. Pure.
 
 use std::fmt;
 
 use crate::config::Config;
 
-/// What retention looks at, of one segment.
+/// The properties of a segment that retention depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: RetentionCandidate released
 pub struct Candidate {
     pub size: u64,
-    /// Of its newest record; the file's age where records have no timestamps.
+    /// The timestamp of the segment's newest record, or the file's modification time if its records have none.
     pub largest_timestamp: i64,
-    /// The offset after its last: the next segment's base, or the log end.
+    /// The offset after the segment's last record, which is the next segment's base offset or the log end offset.
     pub end_offset: i64,
 }
 
-/// Why a segment goes.
+/// The reason why a segment is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: DeletionReason released
 pub enum Reason {
-    /// All of it is below the start offset.
+    /// The whole segment lies below the log start offset.
     StartOffset { start_offset: i64 },
-    /// Without it the log still has `retention.bytes`.
+    /// The log still has `retention.bytes` without the segment.
     Size { retention_bytes: i64, left: u64 },
-    /// Its newest record is older than `retention.ms`, or it has no record.
+    /// The segment's newest record is older than `retention.ms`, or it has no record.
     Age { retention_ms: i64 },
 }
 
@@ -42,14 +44,12 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Which segments, from the oldest, are to be deleted: as many as there are reasons.
+/// Returns a reason for each segment that is to be deleted, beginning with the oldest segment.
 ///
-/// `segments` are all of the log's, oldest first. The last is the one being written: it may go too
-/// (the caller rolls a new one first) unless it is empty. Nothing at or above the high watermark
-/// goes, so that the start offset never passes it.
+/// `segments` are all segments of the log, oldest first. The last is the active one, which may be deleted too unless it is empty. The
+/// caller then rolls a new one first. No record at or above the high watermark is deleted, so that the start offset never passes it.
 ///
-/// As in Kafka, the start offset is looked at first, then the size, then the age, and each rule sees
-/// only what the one before has left.
+/// The start offset is checked first, then the size, then the age, as in Kafka. Each rule sees only what the previous one has left.
 pub fn deletable(
     segments: &[Candidate],
     start_offset: i64,
@@ -57,7 +57,7 @@ pub fn deletable(
     config: &Config,
     now: i64,
 ) -> Vec<Reason> {
-    let mut passes = Passes { segments, high_watermark, reasons: Vec::new() };
+    let mut passes = RetentionPasses { segments, high_watermark, reasons: Vec::new() };
     passes.run(|segment, is_active| {
         let passed = !is_active && segment.end_offset <= start_offset;
         passed.then_some(Reason::StartOffset { start_offset })
@@ -76,7 +76,7 @@ pub fn deletable(
     if config.retention_ms >= 0 {
         passes.run(|segment, is_active| {
             let age = now.saturating_sub(segment.largest_timestamp);
-            // Compaction may have left nothing of a segment, not even a time.
+            // Compaction may have left a segment without records, and so without a timestamp.
             let empty = !is_active && segment.size == 0;
             let retention_ms = config.retention_ms;
             (empty || age > retention_ms).then_some(Reason::Age { retention_ms })
@@ -87,27 +87,27 @@ pub fn deletable(
 
 /// Whether a segment outlives `retention.ms` because its newest record has a timestamp in the future.
 pub fn is_postponed(segment: &Candidate, config: &Config, now: i64) -> bool {
-    /// Clocks of machines differ a little. That postpones nothing by more than this.
+    /// The clocks of machines differ a little, so a timestamp that is at most this far ahead does not count.
     const SKEW_MS: i64 = 60_000;
     let ahead = segment.largest_timestamp.saturating_sub(now);
     config.delete && config.retention_ms >= 0 && segment.size > 0 && ahead > SKEW_MS
 }
 
-/// One rule after the other is applied to the oldest segments.
-struct Passes<'a> {
+/// Applies one rule after another to the oldest segments.
+struct RetentionPasses<'a> {
     segments: &'a [Candidate],
     high_watermark: i64,
-    /// For the segments that go.
+    /// One reason for each segment that is deleted so far.
     reasons: Vec<Reason>,
 }
 
-impl<'a> Passes<'a> {
+impl<'a> RetentionPasses<'a> {
     fn left(&self) -> &'a [Candidate] {
         &self.segments[self.reasons.len()..]
     }
 
-    /// Deletes from the oldest that is left on, as long as `reason` finds one. It is told whether the
-    /// segment is the active one.
+    /// Deletes the oldest remaining segments as long as `reason` returns one. Its second argument says whether the segment is the active
+    /// one.
     fn run(&mut self, mut reason: impl FnMut(&Candidate, bool) -> Option<Reason>) {
         while let [segment, newer @ ..] = self.left() {
             let is_active = newer.is_empty();
@@ -126,7 +126,7 @@ impl<'a> Passes<'a> {
 mod tests {
     use super::*;
 
-    /// Ten records and 100 bytes a segment, one hour apart, the last an hour before `NOW`.
+    /// Returns segments of ten records and 100 bytes, one hour apart, with the last an hour before `NOW`.
     fn hourly(count: i64) -> Vec<Candidate> {
         (0..count)
             .map(|at| Candidate {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_of_which_compaction_left_nothing_keeps_nobody_back() {
+    fn a_segment_that_compaction_has_emptied_does_not_block_retention() {
         let mut segments = hourly(3);
         segments[0].size = 0;
         segments[0].largest_timestamp = NOW;

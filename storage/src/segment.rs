@@ -1,7 +1,7 @@
-//! A segment: a `.log` file of batches in a row, with its indexes.
+//! A segment: a `.log` file of consecutive batches, with its indexes.
 //!
-//! [`Segment`] is what readers use, of any age. [`Active`] is the writer's side of the newest one;
-//! sealing it writes out what the indexes hold in memory, and it will not change again.
+//! Readers use [`Segment`] for a segment of any age. [`ActiveSegment`] is the writer's side of the newest one. Sealing it writes the
+//! buffered index entries, and the segment does not change afterwards.
 
 mod aborted;
 mod active;
@@ -19,89 +19,94 @@ use std::{
 use protocol::batch::{Batch, Header};
 
 pub(crate) use self::active::Active;
-use self::unchecked_ranges::Unchecked;
+use self::unchecked_ranges::UncheckedRanges;
 use crate::{
     error::Error,
     files::{Handle, Kind, Open, Place, Stage},
-    index::{Index, OffsetEntry, TimeEntry},
+    index::{OffsetEntry, SparseIndex, TimeEntry},
     mutex::lock,
     read::{Expected, Part, Walk},
 };
 
-/// Read ahead when walking from an index entry to an offset: the distance between two entries.
-const LOOKUP_CHUNK: usize = 4096;
+/// The read-ahead in bytes for a walk from an index entry to an offset. It is the default distance between two entries.
+const LOOKUP_CHUNK_SIZE: usize = 4096;
 
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
-/// A record's time and place.
+/// The offset and the timestamp of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampOffset {
     pub offset: i64,
     pub timestamp: i64,
-    /// Of the leader that wrote it; `None` where only the time index was asked.
+    /// The epoch of the leader that wrote the record. `None` if only the time index was consulted.
     pub leader_epoch: Option<i32>,
 }
 
-/// Where a batch lies.
+/// The position and the size of a batch in its segment's file.
 #[derive(Debug, Clone, Copy)]
+// RENAME: BatchLocation
 pub(crate) struct Located {
     pub(crate) position: u64,
     pub(crate) size: usize,
-    /// The least base offset that it can have.
+    /// The lowest base offset that the batch can have.
     pub(crate) floor: i64,
 }
 
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
+    // RENAME: folder
     pub(crate) place: Arc<Place>,
     pub(crate) log: Handle,
-    pub(crate) offsets: Index<OffsetEntry>,
-    pub(crate) times: Index<TimeEntry>,
+    // RENAME: offset_index
+    pub(crate) offsets: SparseIndex<OffsetEntry>,
+    // RENAME: time_index
+    pub(crate) times: SparseIndex<TimeEntry>,
+    // RENAME: txn_index
     pub(crate) txns: Handle,
     txn_checksums: Handle,
     pub(crate) has_txn_checksums: AtomicBool,
     /// Whether there is a `.txnindex`.
     has_txns: AtomicBool,
-    /// It may not be on the disk as it is.
+    /// The `.txnindex` may have changes that are not synced.
     txns_changed: AtomicBool,
-    /// How many entries the `.txnindex` has and the last one's last offset; unknown until an abort comes.
+    /// The number of entries in the `.txnindex`, and the last offset of its last entry. `None` until the first abort needs them.
     txns_end: Mutex<Option<(usize, i64)>>,
-    /// Bytes that readers may see.
+    /// The number of bytes that readers may see.
     size: AtomicU64,
-    /// The size up to which it is to be written back. 0 unless it is in the queue of the thread that does that.
+    /// The size up to which the file is to be written back. It is 0 unless the segment is queued for the write-back thread.
     writeback_end: AtomicU64,
-    /// A hash of its path. It keeps segments that were created together from rolling or being written back together.
-    spread: u64,
-    pub(crate) unchecked: Unchecked,
+    /// A hash of the segment's path. It keeps segments that were created together from rolling or being written back together.
+    path_hash: u64,
+    pub(crate) unchecked: UncheckedRanges,
     /// One of the batches that this process has written or checked has no records.
     has_empty_batch: AtomicBool,
     /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
     pub(crate) huge_damaged: Mutex<(u64, usize)>,
-    /// The last check has found damage.
+    /// The last check has found damage in the segment.
     pub(crate) is_damaged: AtomicBool,
-    /// Producer state was loaded from its batches.
+    /// Producer state was loaded from the segment's batches.
     pub(crate) was_replayed: AtomicBool,
-    /// The largest timestamp and the last offset of the batch that has it; unknown until asked.
+    /// The largest timestamp, and the last offset of the batch that has it. `None` until it is first needed.
     newest: Mutex<Option<(i64, i64)>>,
 }
 
 impl Segment {
-    /// A segment found on disk.
+    /// Creates the state for a segment that was found on the disk.
     pub(crate) fn existing(
-        place: &Arc<Place>,
+        folder: &Arc<Place>,
         base_offset: i64,
         size: u64,
         has_txns: bool,
     ) -> Segment {
-        let unchecked = Unchecked::default();
+        let unchecked = UncheckedRanges::default();
         unchecked.reset(size);
         Segment {
             base_offset,
-            place: Arc::clone(place),
+            place: Arc::clone(folder),
             log: Handle::new(base_offset, Kind::Log),
-            offsets: Index::existing(base_offset, Kind::OffsetIndex),
-            times: Index::existing(base_offset, Kind::TimeIndex),
+            offsets: SparseIndex::existing(base_offset, Kind::OffsetIndex),
+            times: SparseIndex::existing(base_offset, Kind::TimeIndex),
             txns: Handle::new(base_offset, Kind::TxnIndex),
             txn_checksums: Handle::new(base_offset, Kind::TxnChecksums),
             has_txn_checksums: AtomicBool::new(false),
@@ -110,7 +115,8 @@ impl Segment {
             txns_end: Mutex::new(None),
             size: AtomicU64::new(size),
             writeback_end: AtomicU64::new(0),
-            spread: BuildHasherDefault::<DefaultHasher>::new().hash_one((place.dir(), base_offset)),
+            path_hash: BuildHasherDefault::<DefaultHasher>::new()
+                .hash_one((folder.dir(), base_offset)),
             unchecked,
             has_empty_batch: AtomicBool::new(false),
             huge_damaged: Mutex::default(),
@@ -120,19 +126,19 @@ impl Segment {
         }
     }
 
-    fn new(place: &Arc<Place>, base_offset: i64) -> Segment {
-        let mut segment = Segment::existing(place, base_offset, 0, false);
-        segment.offsets = Index::empty(base_offset, Kind::OffsetIndex);
-        segment.times = Index::empty(base_offset, Kind::TimeIndex);
+    fn new(folder: &Arc<Place>, base_offset: i64) -> Segment {
+        let mut segment = Segment::existing(folder, base_offset, 0, false);
+        segment.offsets = SparseIndex::empty(base_offset, Kind::OffsetIndex);
+        segment.times = SparseIndex::empty(base_offset, Kind::TimeIndex);
         segment.newest = Mutex::new(Some((NO_TIMESTAMP, base_offset)));
         segment
     }
 
-    /// A segment that compaction is about to write.
-    fn cleaned(place: &Arc<Place>, base_offset: i64) -> Segment {
-        let segment = Segment::new(place, base_offset);
+    /// Creates the state for a segment that compaction is about to write.
+    fn cleaned(folder: &Arc<Place>, base_offset: i64) -> Segment {
+        let segment = Segment::new(folder, base_offset);
         for handle in segment.handles() {
-            handle.begin_at(Stage::Cleaned);
+            handle.set_initial_stage(Stage::Cleaned);
         }
         segment
     }
@@ -145,7 +151,7 @@ impl Segment {
         self.size.store(size, Ordering::Release);
     }
 
-    /// Call it for each batch that is written or checked.
+    /// Notes whether the batch is empty. Call it for each batch that is written or checked.
     pub(crate) fn note_batch(&self, header: &Header) {
         if header.record_count == 0 {
             self.has_empty_batch.store(true, Ordering::Release);
@@ -156,10 +162,10 @@ impl Segment {
         self.has_empty_batch.load(Ordering::Acquire)
     }
 
-    /// The first batch that ends at or after `offset`, if it begins below the position `end`.
+    /// Finds the first batch that ends at or after `offset`, if it begins below the position `end`.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if there is damage where the batch should be. Damage before it is passed over.
+    /// [`Error::Corrupt`] if there is damage where the batch should be. Earlier damage is skipped.
     pub(crate) fn locate(&self, offset: i64, end: u64) -> Result<Option<Located>, Error> {
         let mut walk = self.walk_to(offset, end)?;
         let mut found = walk.next();
@@ -172,9 +178,9 @@ impl Segment {
                     continue;
                 }
                 Ok(batch) => {
-                    // A wrong length or count in the batch before would pass for a gap.
+                    // A wrong length or count in the previous batch would look like a gap.
                     if let Some((at, size)) = before.take()
-                        && batch.is_none_or(|(_, it)| offset < it.base_offset)
+                        && batch.is_none_or(|(_, header)| offset < header.base_offset)
                         && self.unchecked.touches(&(at..at + 1))
                         && !walk.is_whole(at, size)?
                     {
@@ -201,14 +207,15 @@ impl Segment {
             let damage = self.suspect(damage);
             found = walk.next();
             before = None;
-            let goes_on = matches!(&found, Ok(Some((_, next))) if next.base_offset <= offset);
-            if !goes_on {
+            let reaches_offset =
+                matches!(&found, Ok(Some((_, next))) if next.base_offset <= offset);
+            if !reaches_offset {
                 return Err(damage);
             }
         }
     }
 
-    /// The base offset of the first intact batch that begins after `offset`, and before the position `end`.
+    /// Returns the base offset of the first intact batch that begins after `offset`, and before the position `end`.
     pub(crate) fn next_batch(
         &self,
         offset: i64,
@@ -226,7 +233,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// Where the damage begins that hides `offset`, and the offset after the batches before it.
+    /// Returns the position of the damage that hides `offset`, and the end offset of the batches before it.
     pub(crate) fn damage_start(&self, offset: i64) -> Result<(u64, i64), Error> {
         let mut walk = self.walk_to(offset, self.size())?;
         let position = loop {
@@ -245,7 +252,8 @@ impl Segment {
         Ok((position, walk.next_offset()))
     }
 
-    /// Has the segment checked, because a reader has met this damage.
+    /// Marks the segment for the scrub, because a reader has found this damage. Returns the same error.
+    // RENAME: mark_suspect
     pub(crate) fn suspect(&self, damage: Error) -> Error {
         self.place.suspect(self.base_offset);
         damage
@@ -255,36 +263,37 @@ impl Segment {
         Error::Corrupt { path: self.log.path(&self.place), position, reason }
     }
 
-    /// A walk that finds `offset` below the position `end`. It begins at an index entry that agrees with its batch.
+    /// Returns a walk that reaches `offset` below the position `end`. It begins at an index entry that agrees with its batch.
     pub(crate) fn walk_to(&self, offset: i64, end: u64) -> Result<Walk<'_>, Error> {
-        /// So many entries are tried before the walk begins at the segment's start.
+        /// After this many wrong entries, the walk begins at the segment's start.
         const TRIES: usize = 8;
         let mut relative = offset - self.base_offset;
         for attempt in 0..TRIES {
-            // A file that was cut has entries beyond its end.
-            let is_before = |it: &OffsetEntry| {
-                i64::from(it.relative_offset) <= relative
-                    && u64::try_from(it.position).unwrap_or(0) < end
+            // The index of a truncated file has entries beyond its end.
+            let is_before = |entry: &OffsetEntry| {
+                i64::from(entry.relative_offset) <= relative
+                    && u64::try_from(entry.position).unwrap_or(0) < end
             };
             let Some(entry) = self.offsets.last_where(&self.place, is_before)? else {
                 break;
             };
             let position = u64::try_from(entry.position).unwrap_or(0);
             relative = i64::from(entry.relative_offset) - 1;
-            let mut walk = Walk::new(self, position, end, LOOKUP_CHUNK)?;
+            let mut walk = Walk::new(self, position, end, LOOKUP_CHUNK_SIZE)?;
             // Apache Kafka 3 gives an entry the offset of the last record in several batches, which compaction may have shortened.
-            let agrees = |it: &Header| {
-                (it.base_offset..it.next_offset()).contains(&(self.base_offset + relative + 1))
-                    || 0 < attempt && it.last_offset() < offset
+            let agrees = |header: &Header| {
+                (header.base_offset..header.next_offset())
+                    .contains(&(self.base_offset + relative + 1))
+                    || 0 < attempt && header.last_offset() < offset
             };
             if let Some(header) = walk
                 .header_at(position)?
-                .filter(|it| self.base_offset <= it.base_offset && agrees(it))
+                .filter(|header| self.base_offset <= header.base_offset && agrees(header))
             {
                 return Ok(walk.after(header.base_offset));
             }
         }
-        Walk::new(self, 0, end, LOOKUP_CHUNK)
+        Walk::new(self, 0, end, LOOKUP_CHUNK_SIZE)
     }
 
     /// Reads from the log file. If that waits for the disk, no batch counts as checked any more, because the kernel reads ahead.
@@ -301,37 +310,39 @@ impl Segment {
         self.log.done(&self.place, "read", file.read_at(buffer, position))
     }
 
-    /// The last place at or before `position` where the index knows that a batch starts.
+    /// Returns the position of the last indexed batch at or before `position`.
+    // RENAME: indexed_position_before
     pub(crate) fn known_start(&self, position: u64) -> Result<Option<u64>, Error> {
         let start = |entry: &OffsetEntry| u64::try_from(entry.position).unwrap_or(0);
         let entry = self.offsets.last_where(&self.place, |entry| start(entry) <= position)?;
         Ok(entry.as_ref().map(start))
     }
 
-    /// Headers from the batch at `position` on.
+    /// Calls `visit` with a walk that begins with the batch at `position`.
     pub(crate) fn walk<T>(
         &self,
         position: u64,
         end: u64,
-        chunk: usize,
+        chunk_size: usize,
         visit: impl FnOnce(&mut Walk<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        visit(&mut Walk::new(self, position, end, chunk)?)
+        visit(&mut Walk::new(self, position, end, chunk_size)?)
     }
 
-    /// The largest timestamp so far (-1: none) and the last offset of the batch that has it.
+    /// Returns the largest timestamp so far, or -1 if there is none, and the last offset of the batch that has it.
+    // RENAME: max_timestamp_and_offset
     pub(crate) fn newest(&self) -> Result<(i64, i64), Error> {
         let known = *lock(&self.newest);
         if let Some(newest) = known {
             return Ok(newest);
         }
-        let newest = self.newest_indexed()?;
+        let newest = self.max_timestamp_in_index()?;
         self.set_newest(newest);
         Ok(newest)
     }
 
-    /// As [`Self::newest`], by the last entry of the time index.
-    fn newest_indexed(&self) -> Result<(i64, i64), Error> {
+    /// Returns the largest timestamp and its offset according to the last entry of the time index.
+    fn max_timestamp_in_index(&self) -> Result<(i64, i64), Error> {
         let Some(entry) = self.times.last(&self.place)? else {
             return Ok((NO_TIMESTAMP, self.base_offset));
         };
@@ -339,14 +350,16 @@ impl Segment {
         Ok((entry.timestamp, offset))
     }
 
+    // RENAME: set_max_timestamp_and_offset
     pub(crate) fn set_newest(&self, newest: (i64, i64)) {
         *lock(&self.newest) = Some(newest);
     }
 
-    /// Finds the largest timestamp again, of the batches before position `end`: from the last entry
-    /// of the time index on, which may have lost more of its end than the offset index.
+    /// Recomputes the largest timestamp of the batches before the position `end`. It reads from the last entry of the time index on,
+    /// because that index may have lost more of its end than the offset index.
+    // RENAME: reread_max_timestamp
     pub(crate) fn reread_newest(&self, end: u64) -> Result<(), Error> {
-        let mut newest = self.newest_indexed()?;
+        let mut newest = self.max_timestamp_in_index()?;
         let mut walk = self.walk_to(newest.1, end)?;
         while let Some((_, header)) = walk.next_whole()? {
             if header.max_timestamp > newest.0 {
@@ -357,7 +370,7 @@ impl Segment {
         Ok(())
     }
 
-    /// For retention: of the newest record, or of the file where records have no time.
+    /// Returns the timestamp that retention uses: that of the newest record, or the file's modification time if no record has one.
     pub(crate) fn largest_timestamp(&self) -> Result<i64, Error> {
         match self.newest()? {
             (timestamp, _) if timestamp >= 0 => Ok(timestamp),
@@ -365,13 +378,13 @@ impl Segment {
         }
     }
 
-    /// When the log file was last written, in ms since the epoch.
+    /// Returns the time of the last write to the log file, in ms since the epoch.
     pub(crate) fn modified(&self) -> Result<i64, Error> {
-        let place = &self.place;
-        self.log.ask("stat", place, |path| place.disk().modified(path))
+        let folder = &self.place;
+        self.log.ask("stat", folder, |path| folder.disk().modified(path))
     }
 
-    /// The first record at or after `start` whose time is at or after `timestamp`.
+    /// Finds the first record at or after the offset `start` whose timestamp is at least `timestamp`.
     pub(crate) fn find_timestamp(
         &self,
         timestamp: i64,
@@ -387,7 +400,8 @@ impl Segment {
         })
     }
 
-    /// The first record that has the segment's largest timestamp.
+    /// Finds the first record that has the segment's largest timestamp.
+    // RENAME: find_max_timestamp
     pub(crate) fn find_newest(&self, end: u64) -> Result<Option<TimestampOffset>, Error> {
         let (timestamp, last_offset) = self.newest()?;
         if timestamp < 0 {
@@ -398,9 +412,8 @@ impl Segment {
         })
     }
 
-    /// The first record at or after `start` that is wanted, walking from where `from` is. `wanted`
-    /// sees the batch and the record's time; batches are only opened when their largest time is
-    /// wanted too.
+    /// Finds the first record at or after the offset `start` that `wanted` accepts, in a walk from the offset `from`. `wanted` gets the
+    /// batch's header and the record's timestamp. A batch's records are read only if it accepts the batch's largest timestamp.
     fn first_record(
         &self,
         from: i64,
@@ -433,8 +446,8 @@ impl Segment {
         Ok(None)
     }
 
-    /// An offset at or after the end of the `size` bytes at `position`, by the index: the bound up
-    /// to which aborted transactions matter to their reader. `None`: the end of the segment.
+    /// Returns an offset at or after the end of the `size` bytes at `position`, according to the index. The reader of those bytes needs the
+    /// aborted transactions only up to there. `None` stands for the end of the segment.
     pub(crate) fn bound_after(&self, position: u64, size: usize) -> Result<Option<i64>, Error> {
         let end = position + size as u64;
         let entry = self.offsets.first_where_not(&self.place, |entry| {
@@ -445,11 +458,11 @@ impl Segment {
         let at = u64::try_from(entry.position).unwrap_or(0);
         let bound = self.base_offset + i64::from(entry.relative_offset);
         let header = Walk::new(self, at, self.size(), 0)?.header_at(at)?;
-        Ok(header.filter(|it| end <= at && it.last_offset() <= bound).map(|_| bound))
+        Ok(header.filter(|header| end <= at && header.last_offset() <= bound).map(|_| bound))
     }
 
-    /// Makes the log file durable, and what cannot be found again in it: the aborted transactions.
-    /// With `indexes` those too, as a sealed segment's must be before recovery trusts them.
+    /// Syncs the log file, and the index of aborted transactions, which a scan cannot rebuild. With `indexes`, it also syncs the other
+    /// indexes, which is needed before recovery trusts those of a sealed segment.
     pub(crate) fn sync(&self, indexes: bool) -> Result<(), Error> {
         self.sync_file(&self.log)?;
         self.sync_aborted()?;
@@ -463,13 +476,13 @@ impl Segment {
     /// Starts writing the log file to the disk, without waiting for it.
     pub(crate) fn start_writeback(&self) {
         if let Ok(file) = self.log.get(&self.place) {
-            // A hint: what fails here fails again, and is seen, in the sync that follows.
+            // This is only a hint. A write that fails here is reported by the sync that follows.
             let _ = file.start_writeback();
         }
     }
 
-    /// Where a transaction began that is aborted below the recovery point, no scan looks for any
-    /// more, and producer snapshots know only those that are open.
+    /// Syncs the index of aborted transactions, if it has changed. Nothing else knows where a transaction began that was aborted below the
+    /// recovery point: no scan reads that far back, and producer snapshots have only open transactions.
     pub(crate) fn sync_aborted(&self) -> Result<(), Error> {
         if self.txns_changed.swap(false, Ordering::AcqRel) {
             self.sync_file(&self.txns)?;
@@ -487,7 +500,7 @@ impl Segment {
         [&self.log, &self.offsets.handle, &self.times.handle, &self.txns, &self.txn_checksums]
     }
 
-    /// Renames the files to `.deleted`; who reads them still can.
+    /// Renames the files to `.deleted`. Current readers can still read them.
     pub(crate) fn mark_deleted(&self) -> Result<(), Error> {
         self.rename_to(Stage::Deleted)
     }
@@ -496,12 +509,12 @@ impl Segment {
         self.handles().iter().try_for_each(|handle| handle.rename_to(stage, &self.place))
     }
 
-    /// Removes the files, which nobody looks for any more.
+    /// Removes the files, which no reader needs any more.
     pub(crate) fn remove(&self) -> Result<(), Error> {
         self.handles().iter().try_for_each(|handle| handle.remove(&self.place))
     }
 
-    /// Gives the file descriptors back.
+    /// Closes the segment's files.
     pub(crate) fn close(&self) {
         for handle in self.handles() {
             handle.close(&self.place);
@@ -510,8 +523,7 @@ impl Segment {
 }
 
 impl Drop for Segment {
-    /// Nobody could use its files any more: open, they would keep the space of a segment whose files
-    /// are removed.
+    /// Closes the files, which no caller can use any more. An open file would keep its space even after it is removed.
     fn drop(&mut self) {
         self.close();
     }

@@ -23,24 +23,25 @@ use crate::mutex::lock;
 /// Logs are spread over rings, so that appends to different logs seldom wait for each other.
 const RING_COUNT: usize = 8;
 
-/// Bytes in a ring. All rings together hold 80 ms of 50 MB/s.
+/// The size of a ring in bytes. All rings together hold 80 ms of writes at 50 MB/s.
 const RING_SIZE: usize = 512 << 10;
 
 /// Larger writes are not kept: copying them costs more than the system call that it would save.
-const WRITE_MAX: usize = 16 << 10;
+const WRITE_BYTES_MAX: usize = 16 << 10;
 
 /// A reader that is further behind than this many writes reads the file.
-const LAG_MAX: usize = 64;
+const LAG_WRITES_MAX: usize = 64;
 
-/// Takes no memory until the first write.
+/// The cache of one log directory. It takes no memory until the first write.
 #[derive(Default)]
 pub(crate) struct TailCache {
     rings: [Mutex<Ring>; RING_COUNT],
     next_ring: AtomicUsize,
 }
 
-/// Names a write, which may have been evicted since.
+/// A reference to a write in the cache, which may have been evicted since.
 #[derive(Debug, Clone, Copy)]
+// RENAME: CachedWrite
 pub(crate) struct Cached {
     ring: usize,
     number: u64,
@@ -48,27 +49,27 @@ pub(crate) struct Cached {
 
 #[derive(Default)]
 struct Ring {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<RingEntry>,
     /// The number of the first entry.
     first_number: u64,
     /// The bytes of all entries, in their order.
     bytes: VecDeque<u8>,
-    /// How many bytes were evicted before those.
-    evicted: u64,
+    /// The number of bytes that were evicted before `bytes`.
+    evicted_bytes: u64,
 }
 
-struct Entry {
-    /// Where the bytes are in the segment's file.
+struct RingEntry {
+    /// The positions of the bytes in the segment's file.
     positions: Range<u64>,
-    /// Where they begin among all bytes that the ring has ever had.
+    /// The position of the first byte among all bytes that the ring has ever held.
     start: u64,
     /// The number of the log's previous write.
     previous: Option<u64>,
 }
 
 impl TailCache {
-    /// Keeps a write at `position` of a segment. `previous` is the result for the last write to the same segment since it was last
-    /// truncated. `None` if the write is too large.
+    /// Caches a write at `position` of a segment. `previous` is the result for the segment's last write since its last truncation. Returns
+    /// `None` if the write is too large.
     pub(crate) fn insert(
         &self,
         previous: Option<Cached>,
@@ -76,7 +77,7 @@ impl TailCache {
         parts: &[IoSlice<'_>],
     ) -> Option<Cached> {
         let size: usize = parts.iter().map(|part| part.len()).sum();
-        if WRITE_MAX < size {
+        if WRITE_BYTES_MAX < size {
             return None;
         }
         let next_ring = || self.next_ring.fetch_add(1, Ordering::Relaxed) % RING_COUNT;
@@ -84,9 +85,9 @@ impl TailCache {
         let mut ring = self.ring(index);
         ring.make_room(size);
         let cached = Cached { ring: index, number: ring.first_number + ring.entries.len() as u64 };
-        let entry = Entry {
+        let entry = RingEntry {
             positions: position..position + size as u64,
-            start: ring.evicted + ring.bytes.len() as u64,
+            start: ring.evicted_bytes + ring.bytes.len() as u64,
             previous: previous.map(|previous| previous.number),
         };
         ring.entries.push_back(entry);
@@ -96,20 +97,21 @@ impl TailCache {
         Some(cached)
     }
 
-    /// The `size` bytes at `position` of a segment, if `newest` and the writes before it still have all of them.
+    /// Returns the `size` bytes at `position` of a segment, if `newest` and the writes before it still have all of them.
     pub(crate) fn read(&self, newest: Cached, position: u64, size: usize) -> Option<Bytes> {
         let mut bytes = vec![0; size];
         self.fill(newest, position, &mut bytes)?;
         Some(bytes.into())
     }
 
-    /// As [`Self::read`], into the caller's buffer.
+    /// Reads like [`Self::read`], but into the caller's buffer.
     pub(crate) fn fill(&self, newest: Cached, position: u64, bytes: &mut [u8]) -> Option<()> {
         // Invariant: the bytes from this position on are filled.
         let mut end = position + bytes.len() as u64;
         let ring = self.ring(newest.ring);
-        let earlier = |entry: &&Entry| ring.entry(entry.previous?);
-        for entry in std::iter::successors(ring.entry(newest.number), earlier).take(LAG_MAX) {
+        let earlier = |entry: &&RingEntry| ring.entry(entry.previous?);
+        for entry in std::iter::successors(ring.entry(newest.number), earlier).take(LAG_WRITES_MAX)
+        {
             if entry.positions.end < end {
                 return None;
             }
@@ -134,26 +136,26 @@ impl TailCache {
 
 impl Ring {
     fn make_room(&mut self, size: usize) {
-        // At once, because doubling could overshoot.
+        // The whole ring is reserved at once, because growth by doubling could exceed its size.
         self.bytes.reserve_exact(RING_SIZE - self.bytes.len());
         while RING_SIZE < self.bytes.len() + size
             && let Some(oldest) = self.entries.pop_front()
         {
             let Range { start, end } = oldest.positions;
             self.bytes.drain(..distance(start, end));
-            self.evicted += end - start;
+            self.evicted_bytes += end - start;
             self.first_number += 1;
         }
     }
 
-    fn entry(&self, number: u64) -> Option<&Entry> {
+    fn entry(&self, number: u64) -> Option<&RingEntry> {
         let index = number.checked_sub(self.first_number)?;
         self.entries.get(usize::try_from(index).ok()?)
     }
 
-    /// Fills `target` with bytes of one entry. `start` counts like [`Entry::start`].
+    /// Fills `target` with bytes of one entry. `start` counts like [`RingEntry::start`].
     fn copy(&self, start: u64, target: &mut [u8]) {
-        let start = distance(self.evicted, start);
+        let start = distance(self.evicted_bytes, start);
         let (front, back) = self.bytes.as_slices();
         let in_front = front.get(start..).unwrap_or_default();
         let (first, second) = target.split_at_mut(in_front.len().min(target.len()));
@@ -162,7 +164,7 @@ impl Ring {
     }
 }
 
-/// The size of a range that is in memory.
+/// Returns the size of a range that is in memory.
 fn distance(from: u64, to: u64) -> usize {
     usize::try_from(to - from).unwrap_or(usize::MAX)
 }
@@ -175,12 +177,12 @@ mod tests {
 
     /// A segment's file, and the newest of its writes in the cache.
     #[derive(Default)]
-    struct Written {
+    struct TestSegment {
         file: Vec<u8>,
         newest: Option<Cached>,
     }
 
-    impl Written {
+    impl TestSegment {
         fn write(&mut self, cache: &TailCache, size: usize, seed: usize) {
             let position = self.file.len();
             let byte = |at: usize| ((at + seed) % 251).to_le_bytes()[0];
@@ -198,14 +200,14 @@ mod tests {
     #[test]
     fn the_oldest_writes_are_evicted_and_the_size_stays_bounded() {
         let cache = TailCache::default();
-        let mut log = Written::default();
-        let kept = RING_SIZE / WRITE_MAX;
+        let mut log = TestSegment::default();
+        let kept = RING_SIZE / WRITE_BYTES_MAX;
         for _ in 0..=kept {
-            log.write(&cache, WRITE_MAX, 0);
+            log.write(&cache, WRITE_BYTES_MAX, 0);
         }
-        assert_eq!(log.read(&cache, WRITE_MAX - 1, 2), None);
-        let rest = log.read(&cache, WRITE_MAX, RING_SIZE).unwrap();
-        assert!(rest == log.file[WRITE_MAX..]);
+        assert_eq!(log.read(&cache, WRITE_BYTES_MAX - 1, 2), None);
+        let rest = log.read(&cache, WRITE_BYTES_MAX, RING_SIZE).unwrap();
+        assert!(rest == log.file[WRITE_BYTES_MAX..]);
         assert_eq!(cache.ring(0).bytes.capacity(), RING_SIZE);
     }
 
@@ -222,10 +224,10 @@ mod tests {
     proptest! {
         #[test]
         fn a_hit_has_the_bytes_of_the_file(
-            steps in vec((0..10_usize, 1..WRITE_MAX + 500, 0..3 * WRITE_MAX, 1..WRITE_MAX), 1..300),
+            steps in vec((0..10_usize, 1..WRITE_BYTES_MAX + 500, 0..3 * WRITE_BYTES_MAX, 1..WRITE_BYTES_MAX), 1..300),
         ) {
             let cache = TailCache::default();
-            let mut logs: [Written; 4] = Default::default();
+            let mut logs: [TestSegment; 4] = Default::default();
             for (index, size, back, wanted) in steps {
                 // Most writes go to one log, so that its ring wraps around.
                 let index = index.saturating_sub(6);
@@ -235,7 +237,7 @@ mod tests {
                 let expected = &log.file[position..log.file.len().min(position + wanted)];
                 match log.read(&cache, position, expected.len()) {
                     Some(read) => prop_assert!(read == expected),
-                    None => prop_assert!(WRITE_MAX < size || size <= back),
+                    None => prop_assert!(WRITE_BYTES_MAX < size || size <= back),
                 }
             }
         }

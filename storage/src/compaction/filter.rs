@@ -1,4 +1,4 @@
-//! What is left of a batch. Pure.
+//! Removes the records that are no longer needed from a batch. Pure.
 
 use bytes::Bytes;
 use protocol::{
@@ -8,36 +8,39 @@ use protocol::{
 
 use super::offsets::KeyHasher;
 
-/// What is known of a batch before its records are looked at.
+/// The facts about a batch that are known before its records are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: BatchStatus
 pub(crate) struct Verdict {
-    /// Its transaction was aborted, or it is a marker of one without records.
+    /// The batch's transaction was aborted, or the batch is the marker of a transaction that has no records left.
     pub(crate) obsolete: bool,
-    /// Its header stays when its records are gone: it says which sequence its producer was at, or
-    /// where the log ended.
+    /// The header stays even if no record does, because it holds its producer's last sequence or the end of the log.
     pub(crate) header_stays: bool,
 }
 
 /// Whether a record is the newest of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: KeyRecency
 pub(crate) enum Recency {
-    /// There is a newer one.
+    /// A newer record has the same key.
     Outdated,
-    /// No newer one is known, of all that were looked at.
+    /// The first pass has found no newer record with this key.
     Newest,
-    /// It comes after all that were looked at.
+    /// The record lies beyond the range that the first pass has read.
     Undecided,
 }
 
-/// What the first pass has found out about keys.
+/// The result of the first pass, which knows the newest record of each key.
+// RENAME: KeyLookup
 pub(crate) trait Keys {
-    /// `None` if the [`Self::recency`] of the record at this offset does not depend on its key.
+    /// Returns the hasher for the key of the record at `offset`, or `None` if its [`Self::recency`] does not depend on the key.
     fn hasher(&self, offset: i64) -> Option<KeyHasher>;
     fn recency(&self, record: &Scanned<KeyHasher>) -> Recency;
 }
 
-/// When compaction takes place.
+/// The time of a compaction and the settings that decide whether tombstones and markers have expired.
 #[derive(Debug, Clone, Copy)]
+// RENAME: TombstoneExpiry
 pub(crate) struct Time {
     pub(crate) now: i64,
     pub(crate) delete_retention_ms: i64,
@@ -45,37 +48,39 @@ pub(crate) struct Time {
 }
 
 impl Time {
-    /// Whether the batch's tombstones or its marker may go.
+    /// Whether the batch's tombstones or its marker may be removed.
     pub(crate) fn is_past_horizon(&self, header: &Header) -> bool {
-        !self.keeps_tombstones && header.delete_horizon().is_some_and(|it| it <= self.now)
+        !self.keeps_tombstones && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
     }
 }
 
-/// What becomes of a batch.
+/// The part of a batch that compaction keeps.
 #[derive(Debug)]
+// RENAME: FilteredBatch
 pub(crate) enum Left {
     Nothing,
-    /// As it was.
+    /// The batch stays unchanged.
     All,
-    /// With fewer records, or with a delete horizon.
+    /// The batch was rewritten with fewer records, or with a delete horizon.
     Part(Bytes),
-    /// Compressed anew, the part would not fit into memory.
+    /// The rewritten batch would not fit into memory when it is compressed again.
     TooLarge,
 }
 
-/// Counts records.
+/// The numbers of records that a compaction has read, kept and dropped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: RecordCounts
 pub(crate) struct Counts {
     pub(crate) read: u64,
     pub(crate) kept: u64,
-    /// Without a key, on a compacted topic: dropped.
+    /// The number of records that were dropped because they have no key.
     pub(crate) keyless: u64,
 }
 
-/// Takes from the batch what is not needed any more.
+/// Removes the records that are no longer needed from `batch`.
 pub(crate) fn filter(
     batch: &Batch,
-    verdict: Verdict,
+    status: Verdict,
     time: Time,
     in_memory_max: usize,
     keys: &impl Keys,
@@ -83,21 +88,21 @@ pub(crate) fn filter(
 ) -> Result<Left, BatchError> {
     let header = batch.header();
     let past_horizon = time.is_past_horizon(header);
-    // A marker goes some time after the last record of its transaction.
-    let all_go = verdict.obsolete && (!header.is_control() || past_horizon);
-    if all_go {
+    // A marker outlives the last record of its transaction until its delete horizon.
+    let drops_all = status.obsolete && (!header.is_control() || past_horizon);
+    if drops_all {
         counts.read += u64::from(header.record_count.unsigned_abs());
-        return Ok(emptied(header, verdict));
+        return Ok(without_records(header, status));
     }
-    // A bit for each record.
+    // This bitmap has a bit for each record.
     let mut kept: Vec<u64> = Vec::new();
     let mut read_count = 0_usize;
     let mut kept_count = 0;
-    let mut tombstones = false;
+    let mut has_tombstones = false;
     let scanner = Scanner::new(batch, in_memory_max)?;
     let hasher = |offset| keys.hasher(offset);
     scanner.scan(hasher, |record| {
-        let goes = !header.is_control()
+        let is_dropped = !header.is_control()
             && match keys.recency(&record) {
                 Recency::Undecided => false,
                 _ if !record.has_key => {
@@ -107,20 +112,20 @@ pub(crate) fn filter(
                 Recency::Outdated => true,
                 Recency::Newest => !record.has_value && past_horizon,
             };
-        if !goes {
+        if !is_dropped {
             kept.resize(read_count / 64 + 1, 0);
             kept[read_count / 64] |= 1 << (read_count % 64);
             kept_count += 1;
-            tombstones |= !record.has_value;
+            has_tombstones |= !record.has_value;
         }
         read_count += 1;
     })?;
     counts.read += read_count as u64;
     counts.kept += kept_count as u64;
     if kept_count == 0 {
-        return Ok(emptied(header, verdict));
+        return Ok(without_records(header, status));
     }
-    let expires = tombstones || (header.is_control() && verdict.obsolete);
+    let expires = has_tombstones || (header.is_control() && status.obsolete);
     let new_horizon = expires && !header.has_delete_horizon();
     if kept_count == read_count && !new_horizon {
         return Ok(Left::All);
@@ -138,9 +143,9 @@ pub(crate) fn filter(
     })
 }
 
-/// A batch without its records. If its header stays, it is as Kafka writes it: no codec, no horizon, no base timestamp.
-fn emptied(header: &Header, verdict: Verdict) -> Left {
-    if !verdict.header_stays {
+/// Removes all records from a batch. A header that stays is written as in Kafka, without codec, delete horizon or base timestamp.
+fn without_records(header: &Header, status: Verdict) -> Left {
+    if !status.header_stays {
         return Left::Nothing;
     }
     if header.record_count == 0 {

@@ -1,38 +1,39 @@
-//! The newest offset of each key, in a table that grows to a fixed size.
+//! The newest offset of each key, in a hash table that grows up to a fixed size.
 //!
-//! A key is remembered by a hash, not by its bytes: of the 128 bits of two SipHashes with random
-//! keys 88 are kept, next to 40 bits for the offset, which counts from where the table begins.
-//! Sixteen bytes a key, where Kafka needs 24. Two of eight million keys are taken for one another once
-//! in 10^13 tables, and nobody who does not know the random keys can choose such two.
+//! The table stores a hash of each key, not its bytes. An entry has 88 bits from two SipHashes with random secrets, and 40 bits for the
+//! offset, relative to the table's base offset. That makes 16 bytes for each key, where Kafka needs 24. With eight million keys, one table
+//! in 10^13 has a collision, and a client cannot choose colliding keys without knowing the secrets.
 //!
-//! How many keys there are is known only when all records have been seen, and a table that has room for
-//! as many as there are records would be out of reach of the processor's caches.
+//! The table starts small, because the number of keys is known only after all records have been read. A table with a slot for each record
+//! would not fit into the CPU's caches.
 
 use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
 
 const ENTRY_SIZE: u64 = 16;
 const OFFSET_BITS: u32 = 40;
-/// Entries hold the offset plus one, so that none is zero.
+/// The largest relative offset. An entry holds the offset plus one, so that no entry is zero.
 const OFFSET_MAX: u128 = (1 << OFFSET_BITS) - 2;
 
 pub(crate) struct OffsetMap {
-    /// Zero is empty: the upper bits are of the hash, and choose the slot; the lower ones are the offset
+    /// A free slot is zero. The upper bits of an entry are the key's hash, which chooses the slot. The lower bits are the relative offset
     /// plus one.
     slots: Vec<u128>,
-    used: usize,
-    /// Of the slots that there are now, before there have to be more.
-    used_max: usize,
+    key_count: usize,
+    /// The number of keys that the current slots may hold. One more key doubles the table, or is refused if the table has `slots_max`
+    /// slots.
+    key_count_max: usize,
     slots_max: usize,
     load_factor: f64,
     base_offset: i64,
     hasher: KeyHasher,
 }
 
-/// The bits that name a key.
+/// The 88 bits of hash that stand for a key.
 #[derive(Debug, Clone, Copy)]
+// RENAME: KeyHash
 pub(crate) struct Tag(u128);
 
-/// Computes the [`Tag`] of a key that comes in pieces.
+/// Computes the [`KeyHash`] of a key that arrives in pieces.
 #[derive(Clone)]
 pub(crate) struct KeyHasher([DefaultHasher; 2]);
 
@@ -46,7 +47,7 @@ impl KeyHasher {
 
 impl Hasher for KeyHasher {
     fn write(&mut self, bytes: &[u8]) {
-        self.0.iter_mut().for_each(|it| it.write(bytes));
+        self.0.iter_mut().for_each(|hasher| hasher.write(bytes));
     }
 
     fn finish(&self) -> u64 {
@@ -54,25 +55,26 @@ impl Hasher for KeyHasher {
     }
 }
 
-/// The table takes no more keys.
+/// The table has no room for another key, or the offset is too far from its base offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: MapFull
 pub(crate) struct Full;
 
 impl OffsetMap {
-    /// For keys of records from `base_offset` on, at most `records` of them. Takes at most `bytes` of
-    /// memory, and half as much again while it grows for the last time, and for [`Self::newest`].
+    /// Creates a table for the keys of at most `records` records from `base_offset` on. It takes at most `bytes` of memory, and half as
+    /// much again during its last growth and for [`Self::newest`].
     pub(crate) fn new(bytes: u64, load_factor: f64, base_offset: i64, records: u64) -> OffsetMap {
         const SLOTS_MIN: u64 = 16;
         const SLOTS_FIRST: usize = 1 << 14;
         let load_factor = if load_factor > 0.0 && load_factor < 1.0 { load_factor } else { 0.9 };
         let most = (bytes / ENTRY_SIZE).max(SLOTS_MIN);
-        // Twice what is needed at most: probing is short then.
+        // The table has at most twice as many slots as records, which keeps the probe sequences short.
         let slots = records.saturating_mul(2).clamp(SLOTS_MIN, most);
         let slots_max = usize::try_from(slots).unwrap_or(usize::MAX);
         let mut map = OffsetMap {
             slots: Vec::new(),
-            used: 0,
-            used_max: 0,
+            key_count: 0,
+            key_count_max: 0,
             slots_max,
             load_factor,
             base_offset,
@@ -84,17 +86,17 @@ impl OffsetMap {
 
     fn resize(&mut self, slots: usize) {
         let entries = std::mem::replace(&mut self.slots, vec![0; slots]);
-        // A fraction of a number that fits.
+        // The result is a fraction of a `usize`, so it fits.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let used_max = (slots as f64 * self.load_factor) as usize;
-        self.used_max = used_max.max(1);
+        let key_count_max = (slots as f64 * self.load_factor) as usize;
+        self.key_count_max = key_count_max.max(1);
         for entry in entries.into_iter().filter(|entry| *entry != 0) {
             let slot = self.slot_of(entry);
             self.slots[slot] = entry;
         }
     }
 
-    /// The record at `offset` has this key. Offsets ascend.
+    /// Notes that the record at `offset` has this key. Offsets must ascend from call to call.
     pub(crate) fn put(&mut self, Tag(tag): Tag, offset: i64) -> Result<(), Full> {
         let relative = u128::try_from(offset - self.base_offset).map_err(|_| Full)?;
         if relative > OFFSET_MAX {
@@ -102,20 +104,20 @@ impl OffsetMap {
         }
         let mut slot = self.slot_of(tag);
         if self.slots[slot] == 0 {
-            if self.used == self.used_max {
+            if self.key_count == self.key_count_max {
                 if self.slots.len() == self.slots_max {
                     return Err(Full);
                 }
                 self.resize(self.slots.len().saturating_mul(2).min(self.slots_max));
                 slot = self.slot_of(tag);
             }
-            self.used += 1;
+            self.key_count += 1;
         }
         self.slots[slot] = tag | (relative + 1);
         Ok(())
     }
 
-    /// The newest offset of the key, if it was put in.
+    /// Returns the newest offset of the key, if the table has the key.
     pub(crate) fn get(&self, Tag(tag): Tag) -> Option<i64> {
         let entry = self.slots[self.slot_of(tag)];
         let relative = relative(entry);
@@ -126,9 +128,8 @@ impl OffsetMap {
         self.hasher.clone()
     }
 
-    /// Which offsets below `end` are the newest of their keys: to be asked in the order of offsets, which takes a
-    /// fraction of what looking up each key again takes. `None` if the offsets are so far apart that this would be
-    /// larger than the table.
+    /// Returns a bitmap of the offsets below `end` that are the newest of their keys. Reading it in offset order is much faster than
+    /// looking up each key again. `None` if the offsets are so far apart that the bitmap would have more words than the table has slots.
     pub(crate) fn newest(&self, end: i64) -> Option<Newest> {
         let span = usize::try_from(end - self.base_offset).ok()?;
         let words = span.div_ceil(64);
@@ -138,7 +139,7 @@ impl OffsetMap {
         let mut bits = vec![0; words];
         for entry in self.slots.iter().filter(|entry| **entry != 0) {
             let at = usize::try_from(relative(*entry)).ok()?;
-            // Of a batch that the table had no room for some keys may be in it: their newest is beyond the end.
+            // The table may hold some keys of the batch that did not fit. Their newest offsets lie beyond `end`.
             if let Some(word) = bits.get_mut(at / 64) {
                 *word |= 1 << (at % 64);
             }
@@ -146,7 +147,7 @@ impl OffsetMap {
         Some(Newest { base_offset: self.base_offset, bits })
     }
 
-    /// The slot of what has these upper bits, or the one it would get.
+    /// Returns the slot of the entry with this hash, or the free slot that it would get.
     fn slot_of(&self, tag: u128) -> usize {
         // Invariant: a slot is free, because the load factor is below one.
         let scaled = ((tag >> 64) * self.slots.len() as u128) >> 64;
@@ -160,21 +161,22 @@ impl OffsetMap {
         }
     }
 
-    /// The share of the table that is used, of the largest that it may be.
+    /// Returns the number of keys as a share of the table's largest number of slots.
     pub(crate) fn utilization(&self) -> f64 {
-        self.used as f64 / self.slots_max as f64
+        self.key_count as f64 / self.slots_max as f64
     }
 }
 
-/// How far after the base offset the offset in this entry is; -1 for an empty one.
+/// Returns the entry's offset relative to the base offset, or -1 for a free slot.
 fn relative(entry: u128) -> i64 {
-    // 40 bits.
+    // The offset has only 40 bits.
     #[allow(clippy::cast_possible_truncation)]
     let relative = (entry as u64 & ((1 << OFFSET_BITS) - 1)).cast_signed();
     relative - 1
 }
 
-/// The offsets that are the newest of their keys, a bit for each offset.
+/// A bitmap of the offsets that are the newest of their keys.
+// RENAME: NewestOffsets
 pub(crate) struct Newest {
     base_offset: i64,
     bits: Vec<u64>,
@@ -257,7 +259,7 @@ mod tests {
         }
         let more = (KEYS..).find(|key| map.put_key(&key.to_be_bytes(), *key).is_err());
         assert_eq!(map.slots.len(), map.slots_max);
-        assert_eq!(more, i64::try_from(map.used_max).ok());
+        assert_eq!(more, i64::try_from(map.key_count_max).ok());
     }
 
     #[test]

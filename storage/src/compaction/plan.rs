@@ -1,20 +1,21 @@
-//! What of a log is to be compacted, and in which portions. Pure.
+//! Plans a compaction: the range of the log to compact, and the segments to merge. Pure.
 
-/// At most so many segments become one, because flushes wait while their files are renamed.
+/// At most this many segments are merged into one, because flushes wait while their files are renamed.
 const GROUP_MAX: usize = 100;
 
-/// What the plan looks at, of one segment.
+/// The properties of a segment that the plan depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: SegmentSummary
 pub(crate) struct Facts {
     pub(crate) base_offset: i64,
     pub(crate) size: u64,
-    /// Of its newest record; asked for where `min.compaction.lag.ms` matters.
+    /// The timestamp of the segment's newest record. It is read only if `min.compaction.lag.ms` matters.
     pub(crate) largest_timestamp: i64,
-    /// Of its first batch; asked for where `max.compaction.lag.ms` matters.
+    /// The timestamp of the segment's first batch. It is read only if `max.compaction.lag.ms` matters.
     pub(crate) first_timestamp: Option<i64>,
 }
 
-/// Where the next compaction of a log begins and ends.
+/// The range of a log that the next compaction cleans.
 ///
 /// ```text
 /// start         first_dirty                       end                     log end
@@ -22,18 +23,19 @@ pub(crate) struct Facts {
 ///   |                  |  record of each key wins  |                         |
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: DirtyRange released
 pub struct Dirty {
     pub first_dirty: i64,
-    /// A segment's base offset: nothing from here on is touched.
+    /// The base offset of the first segment that the compaction leaves untouched.
     pub end: i64,
     pub clean_bytes: u64,
     pub dirty_bytes: u64,
-    /// By how much the oldest record has passed `max.compaction.lag.ms`.
+    /// The time by which the oldest dirty record has exceeded `max.compaction.lag.ms`.
     pub overdue_ms: i64,
 }
 
 impl Dirty {
-    /// The share of what can be compacted that has not been.
+    /// Returns the dirty share of the bytes that can be compacted.
     pub fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.dirty_bytes;
         if total == 0 {
@@ -42,28 +44,29 @@ impl Dirty {
         self.dirty_bytes as f64 / total as f64
     }
 
-    /// Whether it is worth it, or must be: `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`.
+    /// Whether the log has exceeded `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`.
     pub fn is_due(&self, min_ratio: f64) -> bool {
         self.dirty_bytes > 0 && (self.overdue_ms > 0 || self.ratio() > min_ratio)
     }
 }
 
-/// Times and limits of [`dirty`].
+/// The offsets and times that limit the range which [`dirty`] returns.
 #[derive(Debug, Clone, Copy)]
+// RENAME: CompactionBounds
 pub(crate) struct Bounds {
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
-    /// The last stable offset: what is below is decided for good.
+    /// The last stable offset, below which all transactions have ended.
     pub(crate) stable_offset: i64,
     pub(crate) min_lag_ms: i64,
     pub(crate) max_lag_ms: i64,
     pub(crate) now: i64,
 }
 
-/// `cleaned` is how far the last compaction came, if there was one. `segments` are all of the log's,
-/// the active one last.
+/// Returns the range to compact. `cleaned` is the end of the last compaction, if there was one. `segments` are all segments of the log,
+/// with the active one last.
 pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) -> Dirty {
-    // Outside of the log after records were deleted or truncated: all may be dirty.
+    // After a deletion or a truncation, the offset may lie outside the log. The whole log then counts as dirty.
     let first_dirty = cleaned
         .filter(|cleaned| (bounds.start_offset..=bounds.end_offset).contains(cleaned))
         .unwrap_or(bounds.start_offset);
@@ -73,17 +76,19 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
         next.is_some_and(|next| next.base_offset > first_dirty)
     };
     let dirty_segments = || {
-        let sealed = sealed.iter().enumerate();
-        sealed.filter(|(at, _)| ends_after_dirty(*at)).map(|(_, segment)| segment)
+        sealed
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| ends_after_dirty(*at))
+            .map(|(_, segment)| segment)
     };
     let too_new = dirty_segments().find(|segment| {
         bounds.min_lag_ms > 0
             && segment.largest_timestamp > bounds.now.saturating_sub(bounds.min_lag_ms)
     });
     let active = segments.last().map_or(0, |active| active.base_offset);
-    let limit = too_new.map_or(active, |segment| segment.base_offset);
-    let limit = limit.min(bounds.stable_offset);
-    // Whole segments only: up to the last that ends at or below the limit.
+    let limit = too_new.map_or(active, |segment| segment.base_offset).min(bounds.stable_offset);
+    // Only whole segments are compacted, up to the last one that ends at or below the limit.
     let end = segments
         .iter()
         .rev()
@@ -111,8 +116,9 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
     dirty
 }
 
-/// What decides which segments become one.
+/// The sizes of a segment's files, which decide whether it can be merged with its neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: SegmentSizes
 pub(crate) struct Portion {
     pub(crate) base_offset: i64,
     pub(crate) size: u64,
@@ -120,16 +126,17 @@ pub(crate) struct Portion {
     pub(crate) time_index_bytes: u64,
 }
 
-/// How large a segment may be.
+/// The largest sizes of a segment and of each of its indexes, in bytes.
 #[derive(Debug, Clone, Copy)]
+// RENAME: SegmentLimits
 pub(crate) struct Room {
     pub(crate) size: u64,
     pub(crate) index_bytes: u64,
 }
 
-/// How many segments go into each of the new ones: as many as have room by what they are now, which
-/// compaction only makes smaller. `end` is where the last segment ends.
-pub(crate) fn groups(segments: &[Portion], room: Room, end: i64) -> Vec<usize> {
+/// Returns the number of old segments to merge into each new one. A group takes as many as fit by their current sizes, which compaction
+/// only reduces. `end` is the end offset of the last segment.
+pub(crate) fn groups(segments: &[Portion], limits: Room, end: i64) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
@@ -138,11 +145,11 @@ pub(crate) fn groups(segments: &[Portion], room: Room, end: i64) -> Vec<usize> {
             sum.size += next.size;
             sum.index_bytes += next.index_bytes;
             sum.time_index_bytes += next.time_index_bytes;
-            // Offsets in indexes are relative to the segment's.
+            // An index stores offsets as 32 bits, relative to the segment's base offset.
             let last = more.get(at + 1).map_or(end, |after| after.base_offset) - 1;
-            sum.size <= room.size
-                && sum.index_bytes <= room.index_bytes
-                && sum.time_index_bytes <= room.index_bytes
+            sum.size <= limits.size
+                && sum.index_bytes <= limits.index_bytes
+                && sum.time_index_bytes <= limits.index_bytes
                 && i32::try_from(last - first.base_offset).is_ok()
         });
         let count = 1 + fits.count();
@@ -181,7 +188,7 @@ mod tests {
         }
     }
 
-    /// First dirty offset, end, bytes clean and dirty.
+    /// Returns the first dirty offset, the end, and the clean and dirty bytes.
     fn check(cleaned: Option<i64>, bounds: Bounds) -> (i64, i64, u64, u64) {
         let dirty = dirty(cleaned, &segments(5), bounds);
         let Dirty { first_dirty, end, .. } = dirty;
@@ -248,8 +255,8 @@ mod tests {
                 time_index_bytes: size / 20,
             })
             .collect();
-        let room = Room { size: 100, index_bytes: 9 };
-        groups(&segments, room, end)
+        let limits = Room { size: 100, index_bytes: 9 };
+        groups(&segments, limits, end)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A segment's batches, read in chunks.
+//! Reads the batches of a segment in chunks, for a compaction.
 
 use std::ops::Range;
 
@@ -11,36 +11,37 @@ pub(crate) const TOO_LARGE: Error = Error::InvalidRecord {
     reason: "one batch needs more memory than this process has for a compaction",
 };
 
+// RENAME: BatchReader
 pub(crate) struct Source<'a> {
     segment: &'a Segment,
-    chunk: usize,
+    chunk_size: usize,
     /// The offsets that the remaining batches can have.
     offsets: Range<i64>,
-    /// Batches that begin at these offsets have been read, and found right, a moment ago.
+    /// Batches that begin at these offsets have just passed their CRC check, which is not repeated.
     checked: Range<i64>,
-    /// Memory for what is read, used again when nobody has batches in it any more: new memory has to be cleared, and
-    /// mapped, for every chunk.
+    /// The read buffer. It is reused once the caller has dropped all batches in it, because new memory would have to be mapped and cleared
+    /// for every chunk.
     memory: Bytes,
     filled: usize,
-    /// What is read but not taken, in that memory, and where in the file it begins.
+    /// The part of `memory` that was read but not yet returned. It begins at `position` in the file.
     buffer: Bytes,
     position: u64,
     end: u64,
-    /// Bytes read since somebody asked.
-    read: usize,
+    /// The number of bytes read since the last call of [`Self::take_read`].
+    bytes_read: usize,
 }
 
 impl<'a> Source<'a> {
-    /// From the position on, which must be a batch's.
+    /// Reads from the position `from`, at which a batch must begin.
     pub(crate) fn new(
         segment: &'a Segment,
         from: u64,
         offsets: Range<i64>,
-        chunk: usize,
+        chunk_size: usize,
     ) -> Source<'a> {
         Source {
             segment,
-            chunk: chunk.max(HEADER_SIZE),
+            chunk_size: chunk_size.max(HEADER_SIZE),
             offsets,
             checked: 0..0,
             memory: Bytes::new(),
@@ -48,52 +49,51 @@ impl<'a> Source<'a> {
             buffer: Bytes::new(),
             position: from,
             end: segment.size(),
-            read: 0,
+            bytes_read: 0,
         }
     }
 
-    /// Does not compute the CRC of batches that begin at these offsets again.
+    /// Skips the CRC check of batches that begin at these offsets.
     pub(crate) fn trusting(self, checked: Range<i64>) -> Source<'a> {
         Source { checked, ..self }
     }
 
-    /// The next batch, its CRC checked.
+    /// Returns the next batch, after checking its CRC.
     pub(crate) fn next(&mut self) -> Result<Option<Batch>, Error> {
         if self.position >= self.end {
             return Ok(None);
         }
         if self.buffer.len() < HEADER_SIZE {
-            self.fill(self.chunk)?;
+            self.fill(self.chunk_size)?;
         }
-        let header = Header::parse(&self.buffer);
-        let header = header.map_err(|_| self.corrupt("not a batch header"))?;
+        let header = Header::parse(&self.buffer).map_err(|_| self.corrupt("not a batch header"))?;
         if header.base_offset < self.offsets.start || self.offsets.end < header.next_offset() {
             return Err(self.corrupt("the batch has the offsets of another one"));
         }
         self.offsets.start = header.next_offset();
         if self.buffer.len() < header.size {
-            // With the header after it, so that batches larger than a chunk are read once too.
-            self.fill(self.chunk.max(header.size + HEADER_SIZE))?;
+            // The next header is read too, so that a batch larger than a chunk is still read only once.
+            self.fill(self.chunk_size.max(header.size + HEADER_SIZE))?;
         }
         if self.buffer.len() < header.size {
             return Err(self.corrupt("the batch is cut off"));
         }
         let bytes = self.buffer.split_to(header.size);
-        let batch = if self.checked.contains(&header.base_offset) {
+        let parsed = if self.checked.contains(&header.base_offset) {
             Batch::parse_checked(bytes)
         } else {
             Batch::parse(bytes)
         };
-        let batch = batch.map_err(|_| self.corrupt("the batch's CRC is wrong"))?;
+        let batch = parsed.map_err(|_| self.corrupt("the batch's CRC is wrong"))?;
         self.position += header.size as u64;
         Ok(Some(batch))
     }
 
     pub(crate) fn take_read(&mut self) -> usize {
-        std::mem::take(&mut self.read)
+        std::mem::take(&mut self.bytes_read)
     }
 
-    /// For a batch whose records cannot be read.
+    /// Returns the error for a batch whose records cannot be read.
     pub(crate) fn unreadable(&self, err: BatchError) -> Error {
         match err {
             BatchError::DecompressedTooLarge { .. } => TOO_LARGE,
@@ -101,7 +101,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// For one whose batch cannot be used.
+    /// Returns the error for damage at the current position, and marks the segment for the scrub.
     pub(crate) fn corrupt(&self, reason: &'static str) -> Error {
         self.segment.suspect(self.segment.corrupt(self.position, reason))
     }
@@ -112,18 +112,18 @@ impl<'a> Source<'a> {
         let have = self.buffer.len();
         let rest = self.filled - have..self.filled;
         self.buffer = Bytes::new();
-        // Copied if somebody still has a batch in it.
+        // This copies the memory if the caller still holds a batch in it.
         let mut memory = Vec::from(std::mem::take(&mut self.memory));
         memory.copy_within(rest, 0);
         if memory.len() < want {
             memory.resize(want, 0);
         }
-        let place = &self.segment.place;
-        // Only for this call: on some file systems an open file keeps the log from being renamed.
-        let file = self.segment.log.get(place)?;
+        let folder = &self.segment.place;
+        // The file is held only during this call: on some file systems, an open file keeps the log from being renamed.
+        let file = self.segment.log.get(folder)?;
         let done = file.read_at(&mut memory[have..want], self.position + have as u64);
-        let count = self.segment.log.done(place, "read", done)?;
-        self.read += count;
+        let count = self.segment.log.done(folder, "read", done)?;
+        self.bytes_read += count;
         self.filled = have + count;
         self.memory = memory.into();
         self.buffer = self.memory.slice(..self.filled);

@@ -1,10 +1,10 @@
-//! Which transactional batches compaction may drop. Pure.
+//! Decides which transactional batches compaction may drop. Pure.
 //!
-//! Fed with the batches of a log in order, and with its index of aborted transactions ahead of them:
+//! The caller passes the batches of a log in order, and each aborted transaction before its first batch.
 //!
-//! - records of an aborted transaction are of no use to anybody, now that it is known to be;
-//! - a marker is needed as long as records of its transaction are left. When the last of them has
-//!   gone it may go too, though not at once: a reader that has seen the records must find it.
+//! - The records of an aborted transaction are dropped.
+//! - A marker stays while its transaction has records. After that it may be dropped too, but not at once: a consumer that has seen the
+//!   records must still find it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,21 +12,23 @@ use protocol::batch::Header;
 
 use crate::{aborted::Aborted, producers::Marker};
 
-/// What became of the transactions up to a batch.
+/// The state of the transactions at the current batch, like Kafka's `CleanedTransactionMetadata`.
 #[derive(Debug, Default)]
+// RENAME: CleanedTransactions
 pub(crate) struct Transactions {
-    /// Aborted ones that are still to come: by first offset and producer.
+    /// The aborted transactions that have not begun yet, by first offset and producer id.
     ahead: BTreeMap<(i64, i64), Aborted>,
-    /// Aborted ones that have begun, by producer, and whether records of theirs were seen.
+    /// The aborted transactions that have begun, by producer id. The flag says whether any of their records were seen.
     aborted: HashMap<i64, (Aborted, bool)>,
-    /// Producers with records whose marker is still to come.
+    /// The producers that have records whose marker is still to come.
     ongoing: HashSet<i64>,
-    /// Aborted ones whose records were seen: what the index of the compacted segment must have.
+    /// The aborted transactions whose records were seen. The index of the compacted segment must list them.
     kept: Vec<Aborted>,
 }
 
 impl Transactions {
-    /// Aborted transactions with records from the next batch on. The same may come twice.
+    /// Adds aborted transactions that have records from the next batch on. A transaction may be added twice.
+    // RENAME: add_aborted
     pub(crate) fn announce(&mut self, aborted: impl IntoIterator<Item = Aborted>) {
         for entry in aborted {
             let key = (entry.first_offset, entry.producer_id);
@@ -40,7 +42,8 @@ impl Transactions {
         }
     }
 
-    /// The next batch of records. True if they were aborted.
+    /// Applies the next data batch. Returns whether its transaction was aborted.
+    // RENAME: on_data_batch
     pub(crate) fn records(&mut self, header: &Header) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
@@ -58,8 +61,8 @@ impl Transactions {
         }
     }
 
-    /// The next marker, or `None` for a control batch without one. True if its transaction has no
-    /// records any more.
+    /// Applies the next control batch, which is `None` unless it is or was a marker. Returns whether its transaction has no records left.
+    // RENAME: on_control_batch
     pub(crate) fn control(&mut self, header: &Header, marker: Option<ControlBatch>) -> bool {
         self.begin_up_to(header.last_offset());
         match marker {
@@ -78,7 +81,7 @@ impl Transactions {
         }
     }
 
-    /// The aborted transactions whose markers have come since the last call.
+    /// Takes the aborted transactions that have ended since the last call, and that the index must list.
     pub(crate) fn take_kept(&mut self) -> Vec<Aborted> {
         std::mem::take(&mut self.kept)
     }
@@ -93,10 +96,10 @@ impl Transactions {
     }
 }
 
-/// What a control batch holds.
+/// The content of a control batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ControlBatch {
-    /// Nothing any more: compaction has been here.
+    /// An earlier compaction has removed the marker.
     Empty,
     Marker(Marker),
 }

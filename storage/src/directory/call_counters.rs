@@ -1,6 +1,6 @@
-//! Counts of the calls that clients wait for. They show whether the file system hangs: calls are in progress, and none returns.
+//! Counters of the disk calls that clients wait for. They show that the file system hangs: calls are in progress, and none returns.
 //!
-//! Background work is not counted. One flush of gigabytes can take long on a disk that works.
+//! Background work is not counted, because one flush of gigabytes can take long on a healthy disk.
 
 use std::sync::atomic::{
     AtomicBool, AtomicU64,
@@ -9,43 +9,44 @@ use std::sync::atomic::{
 
 use super::Directory;
 
-/// No file has this name.
+/// The probe tries to remove this file, which never exists.
 const PROBE: &str = ".sordini_probe";
 
-/// The calls of one kind at one moment.
+/// A snapshot of the counters for one kind of call.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: CallProgress
 pub struct Progress {
     pub is_waiting: bool,
-    /// Changes whenever a call returns.
+    /// A count that changes whenever a call returns.
     pub returned: u64,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Calls {
-    pub(super) appends: Counter,
-    pub(super) flushes: Counter,
-    probes: Counter,
+pub(super) struct CallCounters {
+    pub(super) appends: CallCounter,
+    pub(super) flushes: CallCounter,
+    probes: CallCounter,
     is_hung: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Counter {
+pub(super) struct CallCounter {
     begun: AtomicU64,
     returned: AtomicU64,
 }
 
-impl Counter {
+impl CallCounter {
     pub(super) fn count<T>(&self, call: impl FnOnce() -> T) -> T {
-        /// A call that panics has returned too.
-        struct Returned<'a>(&'a AtomicU64);
-        impl Drop for Returned<'_> {
+        /// Counts the return when it is dropped, so that a call that panics counts too.
+        struct ReturnGuard<'a>(&'a AtomicU64);
+        impl Drop for ReturnGuard<'_> {
             fn drop(&mut self) {
                 self.0.fetch_add(1, Relaxed);
             }
         }
         self.begun.fetch_add(1, Relaxed);
-        let _returned = Returned(&self.returned);
+        let _returned = ReturnGuard(&self.returned);
         call()
     }
 
@@ -57,27 +58,27 @@ impl Counter {
 
 #[doc(hidden)]
 impl Directory {
-    /// The progress of appends, of small flushes that were asked for, and of [probes](Self::probe). Makes no system call.
+    /// Returns the progress of appends, of small flushes that a caller waits for, and of [probes](Self::probe). Makes no system call.
     pub fn progress(&self) -> [Progress; 3] {
         let calls = &self.volume.calls;
         let [appends, flushes, mut probes] =
-            [&calls.appends, &calls.flushes, &calls.probes].map(Counter::progress);
+            [&calls.appends, &calls.flushes, &calls.probes].map(CallCounter::progress);
         // A probe can wait for a lock of the directory that appends do not need.
         probes.returned += appends.returned;
         [appends, flushes, probes]
     }
 
-    /// Makes a call that waits while the file system takes no writes, so that an idle directory is found to hang too. It writes
-    /// nothing. Returns at once while an earlier probe waits.
+    /// Makes a call that blocks while the file system accepts no writes, so that a hang is detected in an idle directory too. It writes
+    /// nothing. Returns at once while an earlier probe is blocked.
     pub fn probe(&self) {
         let probes = &self.volume.calls.probes;
         if !probes.progress().is_waiting {
-            // The kernel asks for write access before it finds that the file is missing.
+            // The kernel acquires write access to the file system before it finds that the file is missing.
             let _ = probes.count(|| self.volume.disk.remove_file(&self.path().join(PROBE)));
         }
     }
 
-    /// Whether its owner has found it to hang. Work that can wait should then leave it alone. Calls are still made, and block.
+    /// Whether the broker has found that the directory hangs. Work that can wait should then avoid it. Calls are still made, and block.
     pub fn is_hung(&self) -> bool {
         self.volume.calls.is_hung.load(SeqCst)
     }

@@ -1,7 +1,7 @@
-//! The way back for renamed logs: the notes that their owner leaves about them, their inspection, and their return.
+//! Restores deleted logs whose renamed folders still exist, and stores the notes that the broker needs for that.
 //!
-//! A note is a file `.sordini_note_KEY` beside the logs, because Apache Kafka ignores unknown files there. The logs do not depend on
-//! it, so a note that cannot be written does not take the directory offline.
+//! A note is a file `.sordini_note_KEY` beside the logs, because Apache Kafka ignores unknown files there. The logs do not depend on it, so
+//! a note that cannot be written does not take the directory offline.
 
 use std::{io, sync::Arc};
 
@@ -18,6 +18,7 @@ const NOTE: &str = ".sordini_note_";
 
 /// A renamed log that [`Directory::inspect`] has found complete.
 #[derive(Debug, Clone)]
+// RENAME: RestorableLog
 pub struct Returning {
     pub folder: String,
     pub name: String,
@@ -27,7 +28,7 @@ pub struct Returning {
 
 #[doc(hidden)]
 impl Directory {
-    /// The keys and contents of all notes. A power cut may have left any part of one that was not synced.
+    /// Returns the keys and contents of all notes. After a power cut, a note that was not synced may be incomplete.
     pub fn notes(&self) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let disk = &*self.volume.disk;
         let root = self.path();
@@ -42,7 +43,7 @@ impl Directory {
         Ok(notes)
     }
 
-    /// Replaces a note. It survives the process, but perhaps not the machine.
+    /// Replaces a note. It survives a crash of the process, but perhaps not a power cut.
     pub fn write_note(&self, key: &str, content: &[u8]) -> io::Result<()> {
         let path = self.path().join(format!("{NOTE}{key}"));
         checkpoint::replace_unsynced(&*self.volume.disk, &path, content)
@@ -54,7 +55,7 @@ impl Directory {
         checkpoint::replace(&*self.volume.disk, &path, content)
     }
 
-    /// The note may be back after a power cut, or stay after a failure.
+    /// Removes a note. It may return after a power cut, or stay after a failure.
     pub fn remove_note(&self, key: &str) {
         for suffix in ["", ".tmp"] {
             let _ =
@@ -62,8 +63,8 @@ impl Directory {
         }
     }
 
-    /// Recovers the renamed log in `folder`, shows it to `look`, and closes it durably. Readers of the log as it was renamed find it
-    /// gone.
+    /// Recovers the renamed log in `folder`, passes it to `look`, and closes it durably. Readers that still use the log from before its
+    /// rename get [`Error::Gone`].
     pub fn inspect<T>(
         &self,
         folder: &str,
@@ -72,7 +73,7 @@ impl Directory {
         now: i64,
         look: impl FnOnce(&Log) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.volume.release(folder)?;
+        self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let dir = self.path().join(folder);
         let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.shared();
@@ -83,8 +84,8 @@ impl Directory {
         seen
     }
 
-    /// Gives logs their names back, durably, so that [`Self::open_log`] finds them. Returns those that it has renamed: a log whose
-    /// folder is gone, or whose name is taken, is left out.
+    /// Gives logs their names back, durably, so that [`Self::open_log`] finds them. Returns the renamed logs. A log is skipped if its
+    /// folder is gone or its name is taken.
     pub fn restore(&self, mut logs: Vec<Returning>) -> Result<Vec<Returning>, Error> {
         self.volume.check()?;
         let disk = &*self.volume.disk;
@@ -93,7 +94,7 @@ impl Directory {
         self.forget(&logs.iter().map(|log| log.name.clone()).collect::<Vec<_>>())?;
         // The checkpoints come first. After a crash, a log without them would serve the records that were deleted from it.
         for log in &logs {
-            self.volume.set_returning(&log.name, log.start_offset, log.end_offset);
+            self.volume.set_restored_positions(&log.name, log.start_offset, log.end_offset);
         }
         self.volume.write_positions()?;
         for log in &logs {
@@ -106,13 +107,13 @@ impl Directory {
 
     /// Ends all use of the files of the log called `name`, and forgets it.
     pub(super) fn abandon(&self, name: &str) {
-        let known = self.volume.logs().remove(name);
-        if let Some(known) = known {
+        let opened = self.volume.logs().remove(name);
+        if let Some(opened) = opened {
             // A reader may still hold a segment. From now on it gets `Error::Gone`, and a missing file does not fail the directory.
-            if let Some(place) = known.place.upgrade() {
-                place.abandon();
+            if let Some(folder) = opened.folder.upgrade() {
+                folder.abandon();
             }
-            if let Some(log) = known.log.upgrade() {
+            if let Some(log) = opened.log.upgrade() {
                 log.abandon();
             }
             self.volume.files.close_abandoned();

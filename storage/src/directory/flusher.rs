@@ -1,10 +1,10 @@
-//! The three threads that sync. A caller that needs an offset to be durable asks, and is called back.
+//! The three threads that sync a directory's logs. A caller that needs an offset to be durable queues a request, and is called back.
 //!
-//! - `journal` serves the logs with `flush.messages` or `flush.ms`, by [group commit](super::group_commit). All requests that arrive during one
-//!   sync share the next.
-//! - `flusher` syncs the files of other logs, and of those that the journal cannot take. It syncs several logs side by side.
-//! - `writeback` does the work that no caller waits for: the journal's checkpoints, and the steady write-back of segments with small batches. It also
-//!   keeps the unflushed bytes of all logs below a bound, so that a start after a power cut has little to check.
+//! - `journal` serves the logs with `flush.messages` or `flush.ms`, by [group commit](super::group_commit). All requests that arrive during
+//!   one sync share the next.
+//! - `flusher` syncs the files of other logs, and of logs that the journal cannot take. It syncs several logs in parallel.
+//! - `writeback` does the work that no caller waits for: the journal's checkpoints, and the steady write-back of segments with small
+//!   batches. It also keeps the unflushed bytes of all logs below a limit, so that a start after a power cut has little to check.
 
 use std::{
     sync::{
@@ -14,66 +14,72 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Volume, group_commit::Checkpoint};
+use super::{Volume, group_commit::JournalCheckpoint};
 use crate::{error::Error, log::Log, mutex::lock, segment::Segment};
 
-/// What may be unflushed in all logs of a directory before we step in. Checking it after a power cut
-/// takes about as long as reading it from the disk: Kafka has up to a segment of each partition to
-/// check, 1 GiB by default.
-const UNFLUSHED_MAX: u64 = 2 << 30;
+/// The limit on the unflushed bytes in all logs of a directory. Above it, the write-back thread flushes logs until half is left.
+///
+/// After a power cut, checking these bytes takes about as long as reading them from the disk. Kafka has to check up to a segment of each
+/// partition, 1 GiB by default.
+const UNFLUSHED_BYTES_MAX: u64 = 2 << 30;
 
-/// A disk that works syncs this much in a moment, so such a flush shows whether it [hangs](super::call_counters).
-const SMALL_FLUSH: u64 = 16 << 20;
+/// A healthy disk syncs this many bytes quickly, so a flush of at most this size shows whether the disk [hangs](super::call_counters).
+const SMALL_FLUSH_BYTES: u64 = 16 << 20;
 
-/// A disk serves so many syncs at once in little more time than one.
+/// The largest number of parallel syncs. A disk serves this many in little more time than one.
 const THREADS_MAX: usize = 16;
 
-/// A commit that follows another at once waits for this part of the other's time, within [`COMMIT_DELAYS`].
-const DELAY_PARTS: u32 = 8;
-/// No client responds within less.
-const COMMIT_DELAYS: (Duration, Duration) = (Duration::from_micros(500), Duration::from_millis(5));
+/// If requests are queued when a commit ends, the next commit waits for that commit's duration divided by this number.
+const COMMIT_DELAY_DIVISOR: u32 = 8;
+/// A shorter delay is skipped, because no client sends its next request that fast.
+const COMMIT_DELAY_MIN: Duration = Duration::from_micros(500);
+/// A longer delay is cut to this.
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// Called when a flush is done, with the offset below which the log is now durable: it is less than
-/// was asked for if the log was truncated meanwhile. It runs on a thread that syncs, and must not block.
+/// The callback of a flush. It gets the offset below which the log is now durable, which is lower than the requested one if the log was
+/// truncated meanwhile. It runs on a thread that syncs, and must not block.
+// RENAME: FlushCallback released
 pub type Flushed = Box<dyn FnOnce(Result<i64, Error>) + Send>;
 
-/// What there is to flush.
+/// The work of the three threads, and the condition variables that wake them.
 #[derive(Default)]
 pub(super) struct Flusher {
-    unflushed: AtomicU64,
-    queue: Mutex<Queue>,
-    asked: Condvar,
+    unflushed_bytes: AtomicU64,
+    queue: Mutex<FlushQueue>,
+    flush_queued: Condvar,
     commit_queued: Condvar,
-    pressed: Condvar,
+    writeback_queued: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
-    waiting: Vec<Request>,
-    committing: Vec<Request>,
-    /// The journal's thread is in a commit, and looks at `committing` afterwards without being woken.
+struct FlushQueue {
+    /// The requests for the flusher thread.
+    flushes: Vec<FlushRequest>,
+    /// The requests for the journal thread.
+    commits: Vec<FlushRequest>,
+    /// The journal thread is in a commit. It checks `commits` afterwards, so it need not be woken.
     is_committing: bool,
-    checkpoint: Option<Checkpoint>,
-    /// Segments to write back, each once at most.
-    grown: Vec<Weak<Segment>>,
-    /// Too much is unflushed.
-    pressure: bool,
-    closed: bool,
+    checkpoint: Option<JournalCheckpoint>,
+    /// The segments to write back. Each is listed at most once.
+    grown_segments: Vec<Weak<Segment>>,
+    /// The unflushed bytes have exceeded [`UNFLUSHED_BYTES_MAX`].
+    is_over_limit: bool,
+    is_closed: bool,
 }
 
-pub(super) struct Request {
+pub(super) struct FlushRequest {
     pub(super) log: Arc<Log>,
     pub(super) upto: i64,
     pub(super) done: Flushed,
 }
 
-/// Syncs the logs side by side, and returns the first failure. A log that is deleted meanwhile is none.
+/// Syncs the logs in parallel, and returns the first failure. A log that is deleted meanwhile does not count as a failure.
 pub(super) fn sync_each(
     logs: Vec<Arc<Log>>,
     sync_one: fn(&Log) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let failure = OnceLock::new();
-    side_by_side(logs, |log| match sync_one(&log) {
+    in_parallel(logs, |log| match sync_one(&log) {
         Ok(()) | Err(Error::Gone { .. }) => (),
         Err(err) => drop(failure.set(err)),
     });
@@ -82,75 +88,78 @@ pub(super) fn sync_each(
 
 impl Volume {
     pub(crate) fn add_unflushed(&self, bytes: u64) {
-        let before = self.flusher.unflushed.fetch_add(bytes, Ordering::Relaxed);
-        if before <= UNFLUSHED_MAX && before + bytes > UNFLUSHED_MAX {
-            self.flusher.queue().pressure = true;
-            self.flusher.pressed.notify_all();
+        let before = self.flusher.unflushed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if before <= UNFLUSHED_BYTES_MAX && before + bytes > UNFLUSHED_BYTES_MAX {
+            self.flusher.queue().is_over_limit = true;
+            self.flusher.writeback_queued.notify_all();
         }
     }
 
+    // RENAME: subtract_unflushed
     pub(crate) fn flushed(&self, bytes: u64) {
-        self.flusher.unflushed.fetch_sub(bytes, Ordering::Relaxed);
+        self.flusher.unflushed_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Has another thread call [`Segment::write_back_steps`].
+    /// Queues the segment for the write-back thread, which calls [`Segment::write_back_steps`].
     pub(crate) fn write_back(&self, segment: Weak<Segment>) {
-        self.flusher.queue().grown.push(segment);
-        self.flusher.pressed.notify_all();
+        self.flusher.queue().grown_segments.push(segment);
+        self.flusher.writeback_queued.notify_all();
     }
 
-    pub(super) fn ask(&self, requests: impl Iterator<Item = Request>) {
-        let (committing, waiting) = requests.partition(|it| it.log.config().flushes());
-        self.enqueue(committing, waiting);
+    pub(super) fn request_flushes(&self, requests: impl Iterator<Item = FlushRequest>) {
+        let (commits, flushes) = requests.partition(|request| request.log.config().flushes());
+        self.enqueue(commits, flushes);
     }
 
-    fn enqueue(&self, committing: Vec<Request>, waiting: Vec<Request>) {
+    fn enqueue(&self, commits: Vec<FlushRequest>, flushes: Vec<FlushRequest>) {
         let mut queue = self.flusher.queue();
-        if queue.closed {
+        if queue.is_closed {
             drop(queue);
-            for request in committing.into_iter().chain(waiting) {
-                (request.done)(Err(self.offline()));
+            for request in commits.into_iter().chain(flushes) {
+                (request.done)(Err(self.offline_error()));
             }
             return;
         }
-        let wakes = [
-            (!committing.is_empty() && !queue.is_committing, &self.flusher.commit_queued),
-            (!waiting.is_empty(), &self.flusher.asked),
-        ];
-        queue.committing.extend(committing);
-        queue.waiting.extend(waiting);
+        let wakes_journal = !commits.is_empty() && !queue.is_committing;
+        let wakes_flusher = !flushes.is_empty();
+        queue.commits.extend(commits);
+        queue.flushes.extend(flushes);
         drop(queue);
-        for (_, thread) in wakes.iter().filter(|(wakes, _)| *wakes) {
-            thread.notify_one();
+        if wakes_journal {
+            self.flusher.commit_queued.notify_one();
+        }
+        if wakes_flusher {
+            self.flusher.flush_queued.notify_one();
         }
     }
 
-    pub(super) fn queue_checkpoint(&self, checkpoint: Checkpoint) {
+    pub(super) fn queue_checkpoint(&self, checkpoint: JournalCheckpoint) {
         let mut queue = self.flusher.queue();
-        // A stop flushes all logs itself, or leaves the journal to the next start.
-        queue.checkpoint = Some(checkpoint).filter(|_| !queue.closed);
-        self.flusher.pressed.notify_all();
+        // A clean shutdown flushes all logs itself. Any other leaves the journal to the next start.
+        queue.checkpoint = Some(checkpoint).filter(|_| !queue.is_closed);
+        self.flusher.writeback_queued.notify_all();
     }
 
     pub(super) fn run_journal(&self) {
         loop {
             let mut queue = self.flusher.queue();
             queue.is_committing = false;
-            while queue.committing.is_empty() {
-                if queue.closed {
+            while queue.commits.is_empty() {
+                if queue.is_closed {
                     return;
                 }
                 queue = wait(&self.flusher.commit_queued, queue);
             }
             queue.is_committing = true;
-            let requests = std::mem::take(&mut queue.committing);
+            let requests = std::mem::take(&mut queue.commits);
             drop(queue);
             let started = Instant::now();
             self.commit_all(requests);
-            // The callers that were just served send more at once. On a slow disk they would miss the next sync by a moment.
-            let delay = started.elapsed() / DELAY_PARTS;
-            if COMMIT_DELAYS.0 <= delay && !self.flusher.queue().committing.is_empty() {
-                std::thread::sleep(delay.min(COMMIT_DELAYS.1));
+            // The producers that were just acknowledged send more at once. Without a delay, they would narrowly miss a slow disk's next
+            // sync.
+            let delay = started.elapsed() / COMMIT_DELAY_DIVISOR;
+            if COMMIT_DELAY_MIN <= delay && !self.flusher.queue().commits.is_empty() {
+                std::thread::sleep(delay.min(COMMIT_DELAY_MAX));
             }
         }
     }
@@ -158,82 +167,87 @@ impl Volume {
     pub(super) fn run_flusher(&self) {
         loop {
             let mut queue = self.flusher.queue();
-            while queue.waiting.is_empty() {
-                if queue.closed {
+            while queue.flushes.is_empty() {
+                if queue.is_closed {
                     return;
                 }
-                queue = wait(&self.flusher.asked, queue);
+                queue = wait(&self.flusher.flush_queued, queue);
             }
-            let mut requests = std::mem::take(&mut queue.waiting);
+            let mut requests = std::mem::take(&mut queue.flushes);
             drop(queue);
-            requests.sort_by_key(|it| it.log.serial);
-            let mut by_log: Vec<Vec<Request>> = Vec::new();
+            requests.sort_by_key(|request| request.log.serial);
+            let mut by_log: Vec<Vec<FlushRequest>> = Vec::new();
             for request in requests {
-                match by_log.last_mut().filter(|it| Arc::ptr_eq(&it[0].log, &request.log)) {
-                    Some(same) => same.push(request),
+                match by_log
+                    .last_mut()
+                    .filter(|of_one_log| Arc::ptr_eq(&of_one_log[0].log, &request.log))
+                {
+                    Some(of_one_log) => of_one_log.push(request),
                     None => by_log.push(vec![request]),
                 }
             }
-            side_by_side(by_log, |requests| self.flush(requests));
+            in_parallel(by_log, |requests| self.flush(requests));
         }
     }
 
     pub(super) fn run_writeback(&self) {
         loop {
             let mut queue = self.flusher.queue();
-            while !queue.pressure
-                && queue.grown.is_empty()
+            while !queue.is_over_limit
+                && queue.grown_segments.is_empty()
                 && queue.checkpoint.is_none()
-                && !queue.closed
+                && !queue.is_closed
             {
-                queue = wait(&self.flusher.pressed, queue);
+                queue = wait(&self.flusher.writeback_queued, queue);
             }
-            if queue.closed {
+            if queue.is_closed {
                 return;
             }
-            let has_pressure = std::mem::take(&mut queue.pressure);
-            let grown = std::mem::take(&mut queue.grown);
+            let is_over_limit = std::mem::take(&mut queue.is_over_limit);
+            let grown_segments = std::mem::take(&mut queue.grown_segments);
             let checkpoint = queue.checkpoint.take();
             drop(queue);
-            // A failure has taken the directory offline.
-            let _ = checkpoint.map(|it| self.checkpoint(it));
-            for segment in grown.iter().filter_map(Weak::upgrade) {
+            // A failure has already taken the directory offline.
+            let _ = checkpoint.map(|checkpoint| self.checkpoint(checkpoint));
+            for segment in grown_segments.iter().filter_map(Weak::upgrade) {
                 segment.write_back_steps();
             }
-            if has_pressure {
-                self.relieve();
+            if is_over_limit {
+                self.flush_largest_logs();
             }
         }
     }
 
-    /// Makes one commit for all requests, and passes those that it has not served to the flusher.
-    fn commit_all(&self, mut requests: Vec<Request>) {
-        requests.sort_by_key(|it| it.log.serial);
+    /// Makes one group commit for all requests, and passes those that it has not served to the flusher thread.
+    fn commit_all(&self, mut requests: Vec<FlushRequest>) {
+        requests.sort_by_key(|request| request.log.serial);
         let by_log = requests.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log));
-        let due = by_log.filter(|same| same.iter().any(|it| it.log.flushed_offset() < it.upto));
-        // The flusher reports a failure to each caller.
-        let _ = self.commit(due.map(|same| &same[0].log));
-        let mut left = Vec::new();
+        let due = by_log.filter(|of_one_log| {
+            of_one_log.iter().any(|request| request.log.flushed_offset() < request.upto)
+        });
+        // The flusher thread reports a failure to each caller.
+        let _ = self.commit(due.map(|of_one_log| &of_one_log[0].log));
+        let mut unserved = Vec::new();
         for request in requests {
             match request.log.flushed_offset() {
                 flushed if request.upto <= flushed => (request.done)(Ok(flushed)),
-                _ => left.push(request),
+                _ => unserved.push(request),
             }
         }
-        if !left.is_empty() {
-            self.enqueue(Vec::new(), left);
+        if !unserved.is_empty() {
+            self.enqueue(Vec::new(), unserved);
         }
     }
 
-    /// One sync of one log, however many wait for it.
-    fn flush(&self, requests: Vec<Request>) {
-        let upto = requests.iter().map(|it| it.upto).max().unwrap_or(0);
+    /// Serves all requests for one log with a single sync.
+    fn flush(&self, requests: Vec<FlushRequest>) {
+        let upto = requests.iter().map(|request| request.upto).max().unwrap_or(0);
         let mut requests = requests.into_iter();
         let Some(first) = requests.next() else { return };
         let log = &first.log;
         let flushed = match log.flushed_offset() {
             flushed if flushed >= upto => Ok(flushed),
-            _ if log.unflushed_bytes() <= SMALL_FLUSH && !log.is_flushing() => {
+            _ if log.unflushed_bytes() <= SMALL_FLUSH_BYTES && !log.is_flushing() => {
                 self.calls.flushes.count(|| log.flush())
             }
             _ => log.flush(),
@@ -242,69 +256,70 @@ impl Volume {
             (request.done)(match &flushed {
                 Ok(offset) => Ok(*offset),
                 Err(Error::Gone { path }) => Err(Error::Gone { path: path.clone() }),
-                Err(_) => Err(self.offline()),
+                Err(_) => Err(self.offline_error()),
             });
         }
-        // The first to wait gets the failure itself.
+        // An error cannot be cloned, so only the first caller gets the original.
         (first.done)(flushed);
     }
 
-    fn offline(&self) -> Error {
+    fn offline_error(&self) -> Error {
         Error::Offline { dir: self.root.clone() }
     }
 
-    /// Flushes the logs with the most to flush until half the bound is left.
-    fn relieve(&self) {
+    /// Flushes the logs with the most unflushed bytes, until half of [`UNFLUSHED_BYTES_MAX`] is left.
+    fn flush_largest_logs(&self) {
         let mut logs: Vec<_> = self
             .logs()
             .values()
-            .filter_map(|known| known.log.upgrade())
+            .filter_map(|opened| opened.log.upgrade())
             .map(|log| (log.unflushed_bytes(), log))
             .collect();
         logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         for (_, log) in logs {
-            if self.flusher.unflushed.load(Ordering::Relaxed) <= UNFLUSHED_MAX / 2 {
+            if self.flusher.unflushed_bytes.load(Ordering::Relaxed) <= UNFLUSHED_BYTES_MAX / 2 {
                 break;
             }
             match log.flush() {
                 Ok(_) | Err(Error::Gone { .. }) => (),
-                // What failed is in the log and has taken the directory offline.
+                // The failure has been logged, and has taken the directory offline.
                 Err(_) => return,
             }
         }
         let _ = self.write_positions();
-        // More came in than went out meanwhile: go on.
-        if self.flusher.unflushed.load(Ordering::Relaxed) > UNFLUSHED_MAX {
-            self.flusher.queue().pressure = true;
+        // Appends have outpaced the flushes, so another round follows.
+        if self.flusher.unflushed_bytes.load(Ordering::Relaxed) > UNFLUSHED_BYTES_MAX {
+            self.flusher.queue().is_over_limit = true;
         }
     }
 
-    /// Has the threads end when they are done with what they have.
+    /// Tells the threads to exit once they have served the queued requests.
     pub(super) fn stop_flushing(&self) {
         let mut queue = self.flusher.queue();
-        queue.closed = true;
-        let unbegun = queue.checkpoint.take();
-        drop((queue, unbegun));
+        queue.is_closed = true;
+        let pending_checkpoint = queue.checkpoint.take();
+        drop(queue);
+        drop(pending_checkpoint);
         self.flusher.commit_queued.notify_all();
-        self.flusher.asked.notify_all();
-        self.flusher.pressed.notify_all();
+        self.flusher.flush_queued.notify_all();
+        self.flusher.writeback_queued.notify_all();
     }
 }
 
 impl Flusher {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, FlushQueue> {
         lock(&self.queue)
     }
 }
 
 /// Calls `work` for each item, on up to [`THREADS_MAX`] threads including this one.
-pub(super) fn side_by_side<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
-    let helpers = items.len().min(THREADS_MAX).saturating_sub(1);
+pub(super) fn in_parallel<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
+    let extra_threads = items.len().min(THREADS_MAX).saturating_sub(1);
     let items = Mutex::new(items.into_iter());
     let next = || lock(&items).next();
     let run = || std::iter::from_fn(next).for_each(&work);
     std::thread::scope(|scope| {
-        for _ in 0..helpers {
+        for _ in 0..extra_threads {
             // If a thread cannot start, the others do its share.
             let _ = std::thread::Builder::new().name("flusher".to_owned()).spawn_scoped(scope, run);
         }
@@ -329,7 +344,7 @@ mod tests {
     };
 
     fn unflushed(directory: &Directory) -> u64 {
-        directory.volume.flusher.unflushed.load(Ordering::Relaxed)
+        directory.volume.flusher.unflushed_bytes.load(Ordering::Relaxed)
     }
 
     fn append(log: &Log, count: usize) {
@@ -341,7 +356,7 @@ mod tests {
         }
     }
 
-    /// What is written to other logs would be pushed to the disk for it.
+    /// If a deleted log still counted as unflushed, other logs would be flushed in its place.
     #[test]
     fn what_is_deleted_is_not_waiting_to_be_flushed() {
         let root = tempfile::tempdir().unwrap();
@@ -354,7 +369,7 @@ mod tests {
         assert_eq!(unflushed(&directory), log.size());
         directory.rename(&log, "orders-0", State::Deleted).unwrap();
         drop(log);
-        assert_eq!(unflushed(&directory), 0, "a log that nobody has any more");
+        assert_eq!(unflushed(&directory), 0, "a log that was dropped");
 
         let log = open();
         append(&log, 10);

@@ -1,26 +1,28 @@
-//! What the directories in a log directory are called: logs by topic and partition, and by what is to become of them.
+//! The names of log folders: the topic, the partition, and a suffix for a log that is not live.
 
 use uuid::Uuid;
 
 const NAME_MAX: usize = 255;
 const UNIQUE_DIGITS: usize = 32;
 
-/// A directory in the log directory.
+/// The folder of a log, as a log directory lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: FolderEntry released
 pub struct Found {
-    /// `orders-0`, or with its suffix `orders-0.0123...-delete`.
+    /// The folder's name, such as `orders-0` or `orders-0.0123...-delete`.
     pub name: String,
     pub state: State,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: FolderState released
 pub enum State {
     Live,
-    /// Its topic is deleted; the files follow after a delay.
+    /// The log is deleted, and its files are removed after a delay.
     Deleted,
-    /// A copy that will replace the log in another directory.
+    /// The log is a copy that will replace the log in another directory.
     Future,
-    /// The cluster does not know it.
+    /// The cluster does not know the log.
     Stray,
 }
 
@@ -34,14 +36,14 @@ impl State {
         }
     }
 
-    /// What the directory of the log `name` is called in this state.
+    /// Returns a folder name for the log `name` in this state.
     pub fn name_of(self, name: &str) -> String {
         let suffix = self.suffix();
         match self {
             State::Live => name.to_owned(),
             State::Deleted | State::Future | State::Stray => {
                 let unique = Uuid::new_v4().simple();
-                // Kafka keeps to what a file name may have.
+                // Kafka also shortens the name to the longest that a file may have.
                 let kept = NAME_MAX - 1 - UNIQUE_DIGITS - suffix.len();
                 let name = name.get(..kept).unwrap_or(name);
                 format!("{name}.{unique}{suffix}")
@@ -50,17 +52,17 @@ impl State {
     }
 }
 
-/// The name of a log's directory without its suffix.
+/// Returns the name of a log's folder without its suffix.
 pub(super) fn live_name(name: &str) -> &str {
     match name.rsplit_once('.') {
-        Some((live, _)) if suffixed(name).is_some() => live,
+        Some((live, _)) if state_of_suffix(name).is_some() => live,
         _ => name,
     }
 }
 
-/// A directory's name as a log's: topic, `-`, partition, and perhaps a suffix.
-pub(super) fn found(name: String) -> Option<Found> {
-    if let Some(state) = suffixed(&name) {
+/// Parses a folder's name: the topic, `-`, the partition, and perhaps a suffix. `None` if the folder is not a log's.
+pub(super) fn parse_folder_name(name: String) -> Option<Found> {
+    if let Some(state) = state_of_suffix(&name) {
         return Some(Found { name, state });
     }
     let state = State::Live;
@@ -69,11 +71,12 @@ pub(super) fn found(name: String) -> Option<Found> {
 
 /// Whether a log's name has no suffix.
 pub(super) fn is_live(name: &str) -> bool {
-    suffixed(name).is_none()
+    state_of_suffix(name).is_none()
 }
 
-/// Only the full name counts, because an operator's folder may end in the same word.
-fn suffixed(name: &str) -> Option<State> {
+/// Returns the state that the name's suffix stands for. The whole name must have the right form, because an operator's folder may end in
+/// the same word.
+fn state_of_suffix(name: &str) -> Option<State> {
     let (live, rest) = name.rsplit_once('.')?;
     let (unique, suffix) = rest.split_at_checked(UNIQUE_DIGITS)?;
     // A name of the greatest length may have lost its partition.

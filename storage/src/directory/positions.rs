@@ -1,7 +1,7 @@
-//! How far each log is flushed, compacted and committed and where it starts, and the checkpoints that say so after a restart.
+//! The recovery point, start offset, cleaned offset and high watermark of each log, and the checkpoints that keep them over a restart.
 //!
-//! A checkpoint may say less than is true, which costs work, and never more: it is corrected before a log is cut, and
-//! is rid of a deleted log before another of the same name begins.
+//! A checkpoint may lag, which only costs work, but it must never claim too much. It is therefore lowered before a log is truncated, and a
+//! deleted log is removed from it before another log of the same name is created.
 //!
 //! A high watermark that was not lowered before a truncation would, after a crash, count the replacing records as committed.
 
@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     Volume,
-    names::{Found, State, found},
+    names::{Found, State, parse_folder_name},
 };
 use crate::{
     checkpoint::{self, Offsets},
@@ -21,62 +21,63 @@ use crate::{
     mutex::lock,
 };
 
-/// Below this many logs, a new one goes into the checkpoint of high watermarks at once. Its fsync costs more than its lines, and
-/// Apache Kafka reads only that file.
-const REWRITTEN_MAX: usize = 1000;
+/// Below this many logs, a new log is added to the checkpoint of high watermarks at once. The fsync then costs more than the lines, and
+/// Apache Kafka reads only that file. With more logs, it is added to `.sordini_new_logs`.
+const REWRITTEN_LOGS_MAX: usize = 1000;
 
-/// How far logs are flushed and where they start, by name.
+/// The checkpointed offsets of all logs in a directory.
 #[derive(Debug)]
-pub(super) struct Positions {
-    recovery: Checkpoint,
-    starts: Checkpoint,
-    /// Start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost
-    /// the state of its producers, and accept their retries again.
+pub(super) struct LogPositions {
+    recovery: OffsetCheckpoint,
+    starts: OffsetCheckpoint,
+    /// The start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost the
+    /// state of its producers, and would append their retries again.
     unflushed_starts: Offsets,
-    /// How far they are compacted.
-    cleaned: Checkpoint,
-    /// Their high watermarks, as their owner has last told them.
-    committed: Checkpoint,
-    /// The logs that have begun since then, at offset 0, if `committed` is too large to be rewritten for each.
-    begun: Checkpoint,
-    /// A log that is not in a [`super::Directory`]: its owner keeps what it needs to open it again.
-    lone: bool,
+    /// The offsets below which the logs are compacted.
+    cleaned: OffsetCheckpoint,
+    /// The high watermarks, as the broker has last reported them.
+    committed: OffsetCheckpoint,
+    /// The logs that were created since that report, with offset 0. It is used if `committed` is too large to be rewritten for each new
+    /// log.
+    new_logs: OffsetCheckpoint,
+    /// The log is not in a [`super::Directory`], so no checkpoint is written. Its owner stores the offsets that are needed to reopen it.
+    standalone: bool,
 }
 
-/// One of the checkpoints.
-type Which = fn(&mut Positions) -> &mut Checkpoint;
+/// Selects one of the checkpoints.
+type CheckpointSelector = fn(&mut LogPositions) -> &mut OffsetCheckpoint;
 
-const RECOVERY: Which = |positions| &mut positions.recovery;
-const STARTS: Which = |positions| &mut positions.starts;
-const CLEANED: Which = |positions| &mut positions.cleaned;
-const COMMITTED: Which = |positions| &mut positions.committed;
-const BEGUN: Which = |positions| &mut positions.begun;
-const ALL: [Which; 5] = [RECOVERY, STARTS, CLEANED, COMMITTED, BEGUN];
+const RECOVERY: CheckpointSelector = |positions| &mut positions.recovery;
+const STARTS: CheckpointSelector = |positions| &mut positions.starts;
+const CLEANED: CheckpointSelector = |positions| &mut positions.cleaned;
+const COMMITTED: CheckpointSelector = |positions| &mut positions.committed;
+const NEW_LOGS: CheckpointSelector = |positions| &mut positions.new_logs;
+const ALL: [CheckpointSelector; 5] = [RECOVERY, STARTS, CLEANED, COMMITTED, NEW_LOGS];
 
-impl Default for Positions {
-    fn default() -> Positions {
-        Positions {
-            recovery: Checkpoint::new("recovery-point-offset-checkpoint"),
-            starts: Checkpoint::new("log-start-offset-checkpoint"),
+impl Default for LogPositions {
+    fn default() -> LogPositions {
+        LogPositions {
+            recovery: OffsetCheckpoint::new("recovery-point-offset-checkpoint"),
+            starts: OffsetCheckpoint::new("log-start-offset-checkpoint"),
             unflushed_starts: Offsets::new(),
-            cleaned: Checkpoint::new("cleaner-offset-checkpoint"),
-            committed: Checkpoint::new("replication-offset-checkpoint"),
-            begun: Checkpoint::new(".sordini_new_logs"),
-            lone: false,
+            cleaned: OffsetCheckpoint::new("cleaner-offset-checkpoint"),
+            committed: OffsetCheckpoint::new("replication-offset-checkpoint"),
+            new_logs: OffsetCheckpoint::new(".sordini_new_logs"),
+            standalone: false,
         }
     }
 }
 
-impl Positions {
-    /// Of a log that is not in a [`super::Directory`].
-    pub(super) fn lone() -> Positions {
-        Positions { lone: true, ..Positions::default() }
+impl LogPositions {
+    /// Creates the positions for a log that is not in a [`super::Directory`].
+    pub(super) fn standalone() -> LogPositions {
+        LogPositions { standalone: true, ..LogPositions::default() }
     }
 
-    /// Forgets all that is known of a log.
+    /// Removes a log from all checkpoints in memory.
     fn forget(&mut self, name: &str) {
-        for which in ALL {
-            which(self).now.remove(name);
+        for select in ALL {
+            select(self).current.remove(name);
         }
         self.unflushed_starts.remove(name);
     }
@@ -94,56 +95,56 @@ impl Positions {
     }
 }
 
-/// Offsets of logs, and what the file has of them.
+/// One checkpoint: the current offsets of the logs, and those that its file has.
 #[derive(Debug)]
-struct Checkpoint {
+struct OffsetCheckpoint {
     file: &'static str,
-    now: Offsets,
+    current: Offsets,
     written: Offsets,
 }
 
-impl Checkpoint {
-    fn new(file: &'static str) -> Checkpoint {
-        Checkpoint { file, now: Offsets::new(), written: Offsets::new() }
+impl OffsetCheckpoint {
+    fn new(file: &'static str) -> OffsetCheckpoint {
+        OffsetCheckpoint { file, current: Offsets::new(), written: Offsets::new() }
     }
 
     fn get(&self, name: &str) -> Option<i64> {
-        self.now.get(name).copied()
+        self.current.get(name).copied()
     }
 
     fn set(&mut self, name: &str, offset: i64) {
-        match self.now.get_mut(name) {
+        match self.current.get_mut(name) {
             Some(known) => *known = offset,
             None => {
-                self.now.insert(name.to_owned(), offset);
+                self.current.insert(name.to_owned(), offset);
             }
         }
     }
 
     fn rename(&mut self, from: &str, to: &str) {
-        if let Some(offset) = self.now.remove(from) {
-            self.now.insert(to.to_owned(), offset);
+        if let Some(offset) = self.current.remove(from) {
+            self.current.insert(to.to_owned(), offset);
         }
     }
 
     fn lower(&mut self, name: &str, offset: i64) {
-        if let Some(known) = self.now.get_mut(name) {
+        if let Some(known) = self.current.get_mut(name) {
             *known = offset.min(*known);
         }
     }
 
     fn has_changed(&self) -> bool {
-        self.now != self.written
+        self.current != self.written
     }
 }
 
 impl Volume {
     pub(super) fn read_positions(&self) -> Result<(), Error> {
         let mut positions = self.positions();
-        for which in ALL {
-            let checkpoint = which(&mut positions);
-            checkpoint.now = self.read_offsets(checkpoint.file)?;
-            checkpoint.written = checkpoint.now.clone();
+        for select in ALL {
+            let checkpoint = select(&mut positions);
+            checkpoint.current = self.read_offsets(checkpoint.file)?;
+            checkpoint.written = checkpoint.current.clone();
         }
         Ok(())
     }
@@ -151,19 +152,19 @@ impl Volume {
     pub(crate) fn write_positions(&self) -> Result<(), Error> {
         self.write_start_offsets()?;
         self.write_recovery_points()?;
-        self.write_if(CLEANED, Checkpoint::has_changed)
+        self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
     pub(crate) fn write_start_offsets(&self) -> Result<(), Error> {
-        self.write_if(STARTS, Checkpoint::has_changed)
+        self.write_if(STARTS, OffsetCheckpoint::has_changed)
     }
 
     pub(super) fn write_recovery_points(&self) -> Result<(), Error> {
-        self.write_if(RECOVERY, Checkpoint::has_changed)
+        self.write_if(RECOVERY, OffsetCheckpoint::has_changed)
     }
 
-    /// How the log called `name` is to be opened.
-    pub(super) fn start_of(&self, name: &str, shutdown: Shutdown) -> Start {
+    /// Returns the checkpointed offsets with which the log called `name` is opened.
+    pub(super) fn recovery_input(&self, name: &str, shutdown: Shutdown) -> Start {
         let positions = self.positions();
         Start {
             shutdown,
@@ -172,40 +173,39 @@ impl Volume {
         }
     }
 
-    /// How far the log called `name` is compacted.
+    /// Returns the offset below which the log called `name` is compacted.
     pub(crate) fn cleaned_offset(&self, name: &str) -> Option<i64> {
         self.positions().cleaned.get(name)
     }
 
-    /// The log called `name` is compacted below `offset`, whatever is known of it here.
+    /// Records that the log called `name` is compacted below `offset`, and replaces any earlier value.
     pub(super) fn set_cleaned_offset(&self, name: &str, offset: i64) -> Result<(), Error> {
         self.positions().cleaned.set(name, offset);
-        self.write_if(CLEANED, Checkpoint::has_changed)
+        self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
-    /// The log is on the disk below `offset`.
+    /// Notes that the log is flushed below `offset`.
     pub(crate) fn set_recovery_point(&self, log: &Log, offset: i64) {
         let mut positions = self.positions();
-        // Asked for under the lock: who renames a log comes here afterwards to have it forgotten.
+        // The name is read under the lock, because a rename takes the lock afterwards to remove the old name.
         let name = log.name();
         positions.recovery.set(&name, offset);
         positions.advance_start(&name, offset);
     }
 
-    /// The log is compacted below `offset`. Nothing is noted of one on its way out: one of the same
-    /// name may have begun.
+    /// Records that the log is compacted below `offset`. A log that is not live is ignored, because a new log may have its name.
     pub(crate) fn set_cleaned(&self, log: &Log, offset: i64) -> Result<(), Error> {
         let mut positions = self.positions();
-        match found(log.name()) {
+        match parse_folder_name(log.name()) {
             Some(Found { name, state: State::Live }) => positions.cleaned.set(&name, offset),
             _ => return Ok(()),
         }
         drop(positions);
-        self.write_if(CLEANED, Checkpoint::has_changed)
+        self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
-    /// Makes sure that the file says so too, before compaction leaves gaps below: recovery takes a
-    /// gap above for what a power cut has left.
+    /// Makes sure that the file has a recovery point of at least `offset`, before compaction leaves gaps below it. Recovery takes a gap
+    /// above the recovery point for the effect of a power cut.
     pub(crate) fn write_recovery_point(&self, name: &str, offset: i64) -> Result<(), Error> {
         self.write_if(RECOVERY, |checkpoint| {
             let written = checkpoint.written.get(name);
@@ -213,12 +213,12 @@ impl Volume {
         })
     }
 
-    /// The log is to be cut at `offset`. If a file says that more of it is on the disk, compacted or committed, the file
-    /// is corrected before this returns: what will be appended there is not.
+    /// Lowers the log's offsets before it is truncated to `offset`. A file that claims more is rewritten before this returns, because the
+    /// records that are appended next are not yet flushed, compacted or committed.
     pub(crate) fn lower_positions(&self, name: &str, offset: i64) -> Result<(), Error> {
-        for which in [CLEANED, RECOVERY, COMMITTED] {
-            which(&mut self.positions()).lower(name, offset);
-            self.write_if(which, |checkpoint| {
+        for select in [CLEANED, RECOVERY, COMMITTED] {
+            select(&mut self.positions()).lower(name, offset);
+            self.write_if(select, |checkpoint| {
                 let written = checkpoint.written.get(name);
                 written.is_some_and(|written| *written > offset)
             })?;
@@ -226,132 +226,130 @@ impl Volume {
         Ok(())
     }
 
-    /// The log starts at `offset`; its first segment at `first`. Only what its files do not tell
-    /// goes into the checkpoint, and no more than is `flushed`.
+    /// Notes that the log starts at `offset`, and its first segment at `first`. The checkpoint gets the start offset only if the segments
+    /// do not show it, and only as far as the log is `flushed`.
     pub(crate) fn set_start_offset(&self, name: &str, offset: i64, first: i64, flushed: i64) {
         let mut positions = self.positions();
         if offset > first {
             positions.unflushed_starts.insert(name.to_owned(), offset);
-            // A flush may have ended since the caller has looked.
+            // A flush may have completed since the caller read `flushed`.
             let flushed = flushed.max(positions.recovery.get(name).unwrap_or(0));
             positions.advance_start(name, flushed);
         } else {
             positions.unflushed_starts.remove(name);
-            positions.starts.now.remove(name);
+            positions.starts.current.remove(name);
         }
     }
 
-    /// The state of the log's producers is on the disk up to `offset`.
+    /// Notes that the log's producer state is durable up to `offset`, so that a waiting start offset can advance that far.
     pub(crate) fn advance_start(&self, log: &Log, offset: i64) {
         self.positions().advance_start(&log.name(), offset);
     }
 
-    /// The logs whose start offset waits for a flush.
+    /// Returns the logs whose start offset waits for a flush.
     pub(super) fn logs_with_unflushed_starts(&self) -> Vec<Arc<Log>> {
         let names = Vec::from_iter(self.positions().unflushed_starts.keys().cloned());
         let logs = self.logs();
         names.iter().filter_map(|name| logs.get(name)?.log.upgrade()).collect()
     }
 
-    /// A log that is on the disk from `start` to `end` is about to get this name.
-    pub(super) fn set_returning(&self, name: &str, start: i64, end: i64) {
+    /// Sets the offsets of a log that is about to get this name, and that is flushed from `start` to `end`.
+    pub(super) fn set_restored_positions(&self, name: &str, start: i64, end: i64) {
         self.set_start_offset(name, start, 0, end);
         self.positions().recovery.set(name, end);
     }
 
-    /// The log is not there any more. The files may go on naming it: see [`Self::forget_on_disk`].
+    /// Forgets a log that is gone. The files may still name it: see [`Self::forget_on_disk`].
     pub(super) fn forget(&self, name: &str) {
         self.positions().forget(name);
     }
 
-    /// A log of this name is about to begin, and nothing of an earlier one holds for it: neither now
-    /// nor after a crash. A file is written only if it names the log, and is then rid of all that were
-    /// forgotten.
+    /// Forgets a log in the files too, so that a new log of this name inherits no offset, even after a crash. A file is rewritten only if
+    /// it names the log, and then loses all forgotten logs.
     pub(super) fn forget_on_disk(&self, name: &str) -> Result<(), Error> {
         self.forget(name);
-        ALL.into_iter()
-            .try_for_each(|which| self.write_if(which, |one| one.written.contains_key(name)))
+        ALL.into_iter().try_for_each(|select| {
+            self.write_if(select, |checkpoint| checkpoint.written.contains_key(name))
+        })
     }
 
     pub(super) fn move_positions(&self, from: &str, to: &str) {
         let mut positions = self.positions();
-        for which in ALL {
-            which(&mut positions).rename(from, to);
+        for select in ALL {
+            select(&mut positions).rename(from, to);
         }
         if let Some(start) = positions.unflushed_starts.remove(from) {
             positions.unflushed_starts.insert(to.to_owned(), start);
         }
     }
 
-    /// Up to where the log called `name` was committed when that was last written.
+    /// Returns the checkpointed high watermark of the log called `name`.
     pub(super) fn committed_offset(&self, name: &str) -> Option<i64> {
         let positions = self.positions();
-        positions.committed.get(name).or(positions.begun.get(name))
+        positions.committed.get(name).or(positions.new_logs.get(name))
     }
 
-    /// How far the log called `name` has reached at least, if a checkpoint names it.
-    pub(super) fn known_end(&self, name: &str) -> Option<i64> {
+    /// Returns a lower bound of the end offset of the log called `name`, if a checkpoint names the log.
+    pub(super) fn checkpointed_end(&self, name: &str) -> Option<i64> {
         let flushed = self.positions().recovery.get(name);
         self.committed_offset(name).max(flushed)
     }
 
-    /// Returns when a file on the disk names these logs.
-    pub(super) fn note_begun(&self, names: &[String]) -> Result<(), Error> {
+    /// Adds new logs to a checkpoint, and returns when it is durable.
+    pub(super) fn note_new_logs(&self, names: &[String]) -> Result<(), Error> {
         let mut positions = self.positions();
-        let is_small = positions.committed.now.len() < REWRITTEN_MAX;
-        let which = if is_small { COMMITTED } else { BEGUN };
+        let is_small = positions.committed.current.len() < REWRITTEN_LOGS_MAX;
+        let select = if is_small { COMMITTED } else { NEW_LOGS };
         for name in names {
             if !positions.committed.written.contains_key(name) {
-                which(&mut positions).set(name, 0);
+                select(&mut positions).set(name, 0);
             }
         }
         drop(positions);
-        self.write_if(which, Checkpoint::has_changed)
+        self.write_if(select, OffsetCheckpoint::has_changed)
     }
 
     /// Writes the high watermarks of all logs, if they have changed.
     ///
-    /// `current` is called under the lock: of a log that is cut meanwhile, the lower offset is the one that stays.
+    /// `current` is called under the lock, so the lower offset wins if a log is truncated meanwhile.
     pub(super) fn write_committed(&self, current: impl FnOnce() -> Offsets) -> Result<(), Error> {
         {
             let mut positions = self.positions();
-            positions.committed.now = current();
+            positions.committed.current = current();
         }
-        self.write_if(COMMITTED, Checkpoint::has_changed)?;
-        // In this order, one of the two files names a new log whenever the process dies.
-        self.positions().begun.now.clear();
-        self.write_if(BEGUN, Checkpoint::has_changed)
+        self.write_if(COMMITTED, OffsetCheckpoint::has_changed)?;
+        // In this order, one of the two files names a new log at whatever moment the process crashes.
+        self.positions().new_logs.current.clear();
+        self.write_if(NEW_LOGS, OffsetCheckpoint::has_changed)
     }
 
-    /// Replaces a checkpoint if `needed` says so of what is known and what the file has. Returns when the
-    /// file has what was known before the call.
+    /// Rewrites a checkpoint if `needed` returns true for it. On return, the file has the offsets from before the call.
     ///
-    /// Logs go on noting their positions while the disk is waited for. Another writer waits, and may then
-    /// find its work done.
+    /// Logs can update their positions while the file is written. Another writer waits, and may then find that its work is done.
     fn write_if(
         &self,
-        which: Which,
-        needed: impl FnOnce(&Checkpoint) -> bool,
+        select: CheckpointSelector,
+        needed: impl FnOnce(&OffsetCheckpoint) -> bool,
     ) -> Result<(), Error> {
-        let _one = lock(&self.writing);
+        let _writer = lock(&self.checkpoint_writer);
         let (file, offsets) = {
             let mut positions = self.positions();
-            let lone = positions.lone;
-            let checkpoint = which(&mut positions);
-            if lone || !needed(checkpoint) {
+            let standalone = positions.standalone;
+            let checkpoint = select(&mut positions);
+            if standalone || !needed(checkpoint) {
                 return Ok(());
             }
-            (checkpoint.file, checkpoint.now.clone())
+            (checkpoint.file, checkpoint.current.clone())
         };
         self.write_offsets(file, &offsets)?;
-        which(&mut self.positions()).written = offsets;
+        select(&mut self.positions()).written = offsets;
         Ok(())
     }
 
     fn read_offsets(&self, name: &str) -> Result<Offsets, Error> {
         let path = self.root.join(name);
         match checkpoint::read_offsets(&*self.disk, &path) {
-            // Without it, more is scanned and fetched again, which is safe.
+            // Without the checkpoint, more records are scanned and fetched again, which is safe.
             Err(err) if err.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(path = %path.display(), "damaged checkpoint ignored");
                 Ok(Offsets::new())
@@ -367,7 +365,7 @@ impl Volume {
         self.done("write", &path, done)
     }
 
-    fn positions(&self) -> MutexGuard<'_, Positions> {
+    fn positions(&self) -> MutexGuard<'_, LogPositions> {
         lock(&self.positions)
     }
 }

@@ -1,4 +1,4 @@
-//! The note of the broker's registration, by which the next start tells the controller what an unclean stop can have lost.
+//! The note of the broker's registration. With it, the next start tells the controller what an unclean shutdown may have lost.
 //!
 //! ```text
 //! 1                          the version of this file
@@ -24,24 +24,26 @@ use crate::{
 
 const NAME: &str = ".sordini_registration";
 
-/// A crash loop must not grow the note. Without the right id, the directory counts as an old copy, which is safe.
+/// The note keeps only this many incarnation ids, so that a crash loop does not grow it. Without the right id, the directory counts as an
+/// old copy, which is safe.
 const INCARNATIONS_MAX: usize = 64;
 
-/// What a broker has noted while it was registered.
+/// The note that a broker writes while it is registered.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME: RegistrationNote
 pub struct Registration {
     pub broker_epoch: i64,
-    /// A power cut takes no record of these topics that the broker has acknowledged or reported to a leader.
+    /// A power cut loses no record of these topics that the broker has acknowledged or reported to a leader.
     pub synced_topics: BTreeSet<Uuid>,
-    /// Of the process that had this epoch and of later ones, oldest first. A process can die after it has registered, and before it
-    /// has noted its epoch.
+    /// The incarnation ids of the process that had this epoch and of later processes, oldest first. A process can crash after it has
+    /// registered, and before it has noted its epoch.
     pub incarnation_ids: Vec<Uuid>,
 }
 
 #[doc(hidden)]
 impl Directory {
-    /// The last note; `None` if there is none that can be read.
+    /// Reads the note. `None` if it is missing or invalid.
     pub fn registration(&self) -> Option<Registration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();

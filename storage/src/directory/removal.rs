@@ -12,7 +12,8 @@ pub(super) fn remove_folder(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
         listed => listed?,
     };
-    // What a crash leaves of the log is then not taken for all of it. Folders come last, because they are likely to be refused.
+    // `partition.metadata` is removed first, so that the remains after a crash are not taken for the whole log. Folders come last, because
+    // their removal is the most likely to be refused.
     entries.sort_by_key(|entry| (entry.name != PARTITION_METADATA, entry.is_dir));
     for entry in entries {
         let path = dir.join(entry.name);
@@ -30,7 +31,7 @@ pub(super) fn remove_folder(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     remove_empty_folder(disk, dir)
 }
 
-/// Removes only the link, if the path is one.
+/// Removes an empty folder. If the path is a symbolic link, only the link is removed.
 fn remove_empty_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove_dir(path) {
         Err(err) if err.kind() == io::ErrorKind::NotADirectory => disk.remove_file(path),
@@ -38,7 +39,7 @@ fn remove_empty_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether an error comes from another owner, a mount point or a file that is not ours, and says nothing about the disk.
+/// Whether an error is caused by another owner, a mount point or a foreign file, and so says nothing about the disk's health.
 pub(super) fn is_refusal(err: &io::Error) -> bool {
     matches!(
         err.kind(),

@@ -1,4 +1,4 @@
-//! A directory's part in the scrub: the signal that a reader has met damage, and the note that outlasts a restart.
+//! A directory's part in the scrub: the signal that a reader has found damage, and the note that the scrub keeps over a restart.
 
 use super::Directory;
 use crate::{error::Error, files::read_small};
@@ -7,7 +7,8 @@ const NOTE: &str = ".sordini_scrub";
 
 #[doc(hidden)]
 impl Directory {
-    /// Has `wake` called whenever a log gets a [suspect](crate::log::Log::take_suspects). Only the first caller is served.
+    /// Registers `wake`, which is called whenever a log gets a [suspect segment](crate::log::Log::take_suspects). Only the first callback
+    /// is kept.
     pub fn when_suspected(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.volume.on_suspect.set(Box::new(wake));
     }
@@ -16,7 +17,7 @@ impl Directory {
         self.volume.on_suspect.get().inspect(|wake| wake());
     }
 
-    /// `None` if there is none that can be read.
+    /// Reads the note. `None` if it is missing or unreadable.
     pub fn scrub_note(&self) -> Option<Vec<u8>> {
         read_small(&*self.volume.disk, &self.path().join(NOTE)).ok()?
     }

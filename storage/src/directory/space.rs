@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! free space
-//!   reserve + headroom   below, the owner removes deleted files early
+//!   reserve + headroom   below, the broker removes deleted files early
 //!   reserve + margin     producers may write again; a move must leave this much
 //!   reserve              below, producers and followers outside the ISR are refused
 //!   reserve / 2          below, followers in the ISR are refused; a compaction must leave this much
@@ -12,9 +12,9 @@
 //!   0                    the metadata log, checkpoints and indexes take the ballast
 //! ```
 //!
-//! Followers go on below the reserve, so that they copy what a leader with an equally full disk has accepted, and stay in the ISR.
+//! Followers continue below the reserve, so that they copy what a leader with an equally full disk has accepted, and stay in the ISR.
 //!
-//! The owner [measures](FileSystem::measure) the free space periodically, and [`Spaces`] subtracts every write in between. Only
+//! The broker [measures](FileSystem::measure) the free space periodically, and [`MeteredDisk`] subtracts every write in between. Only
 //! `measure` and the methods of the ballast make system calls.
 
 mod ballast;
@@ -38,32 +38,34 @@ use crate::{
     error::Error,
 };
 
-/// The default reserve is 5 % of the file system, and at most this.
+/// The default reserve is 5 % of the file system, and at most this many bytes.
 const DEFAULT_RESERVE_MAX: u64 = 1 << 30;
 
-/// What a new log takes: a block each for its directory, its topic id and its leader epochs.
+/// The space that a new log takes: a block each for its folder, its topic id and its leader epochs.
 const NEW_LOG_BYTES: u64 = 12 << 10;
 
-/// The free space of a file system that does not tell its size.
+/// The free space that is assumed for a file system that does not report its size.
 const UNLIMITED: i64 = i64::MAX / 2;
 
-/// After a write has failed for lack of space, producers are refused for so many [ticks](FileSystem::tick). Quotas and inodes can run out while the
-/// file system reports free space.
+/// After a write has failed for lack of space, producers are refused for this many [ticks](FileSystem::tick). Quotas and inodes can run out
+/// while the file system still reports free space.
 const TICKS_AFTER_FAILURE: u8 = 8;
 
-/// How much the node needs a log's writes.
+/// The importance of a log's writes to the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: LogClass
 pub enum Class {
-    /// Records of clients.
+    /// The log holds the records of clients.
     Records,
-    /// An internal topic.
+    /// The log belongs to an internal topic.
     State,
     /// The metadata log, which is never refused.
     Metadata,
 }
 
-/// Why space is needed.
+/// The reason why space is needed, which decides how much must stay free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: WritePurpose
 pub enum Purpose {
     /// A producer's records, or those of a follower outside the ISR.
     Produce,
@@ -81,39 +83,38 @@ pub enum Purpose {
 
 #[derive(Debug)]
 pub struct FileSystem {
-    /// Does not count writes.
+    /// The underlying disk, which does not count writes.
     disk: Arc<dyn Disk>,
     roots: Vec<PathBuf>,
-    /// `None` stands for the default.
+    /// The reserve in bytes, or `None` for the default.
     configured_reserve: Option<u64>,
-    /// 0 if it is not known.
+    /// The size of the file system in bytes, or 0 if it is unknown.
     total: AtomicU64,
-    /// The last measurement, less what was written since.
+    /// The free bytes at the last measurement, less the bytes written since.
     free: AtomicI64,
-    /// [`Marks::low`], for the fast path.
-    low_mark: AtomicI64,
+    /// A copy of [`SpaceThresholds::low`] for the fast path.
+    low_threshold: AtomicI64,
     is_low: AtomicBool,
     is_freeing: AtomicBool,
     is_full: AtomicBool,
-    /// The free space at which `is_full` ends.
-    resume_mark: AtomicI64,
-    /// What [`Purpose::State`] may still write below its mark.
+    /// The number of free bytes at which `is_full` ends.
+    resume_threshold: AtomicI64,
+    /// The number of bytes that [`WritePurpose::State`] may still write below its threshold.
     allowance: AtomicI64,
     is_exhausted: AtomicBool,
     has_postponed: AtomicBool,
-    /// See [`TICKS_AFTER_FAILURE`].
+    /// The number of ticks for which producers are still refused: see [`TICKS_AFTER_FAILURE`].
     ticks_to_wait: AtomicU8,
-    /// [`Disk::preallocated_bytes`] of all roots. It is costly, so it is kept until the next [tick](Self::tick).
     preallocated: PreallocatedCount,
     ballast: Ballast,
-    on_low: OnceLock<Wake>,
+    on_low: OnceLock<WakeCallback>,
 }
 
-struct Wake(Box<dyn Fn() + Send + Sync>);
+struct WakeCallback(Box<dyn Fn() + Send + Sync>);
 
-/// Amounts of free space, in bytes.
+/// The amounts of free space, in bytes, that the table at the top of this file is built from.
 #[derive(Debug, Clone, Copy)]
-struct Marks {
+struct SpaceThresholds {
     reserve: i64,
     margin: i64,
     headroom: i64,
@@ -128,11 +129,11 @@ impl FileSystem {
             configured_reserve,
             total: AtomicU64::new(0),
             free: AtomicI64::new(UNLIMITED),
-            low_mark: AtomicI64::new(0),
+            low_threshold: AtomicI64::new(0),
             is_low: AtomicBool::new(false),
             is_freeing: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
-            resume_mark: AtomicI64::new(0),
+            resume_threshold: AtomicI64::new(0),
             allowance: AtomicI64::new(0),
             is_exhausted: AtomicBool::new(false),
             has_postponed: AtomicBool::new(false),
@@ -146,12 +147,12 @@ impl FileSystem {
         file_system
     }
 
-    /// The log directories on it, and the directory of the metadata log.
+    /// Returns the log directories on this file system, including the directory of the metadata log.
     pub fn roots(&self) -> &[PathBuf] {
         &self.roots
     }
 
-    /// The last measurement, less what was written since. `None` if the file system does not tell its size.
+    /// Returns the last measurement, less the bytes written since. `None` if the file system does not report its size.
     pub fn space(&self) -> Option<Space> {
         let total = self.total.load(Relaxed);
         let usable = self.free.load(Relaxed).max(0).unsigned_abs();
@@ -159,47 +160,47 @@ impl FileSystem {
     }
 
     pub fn reserve_bytes(&self) -> u64 {
-        self.marks().reserve.unsigned_abs()
+        self.thresholds().reserve.unsigned_abs()
     }
 
-    /// The free space at which a full file system admits producers again.
+    /// Returns the free space at which a full file system admits producers again.
     pub fn resume_bytes(&self) -> u64 {
-        self.resume_mark.load(Relaxed).unsigned_abs()
+        self.resume_threshold.load(Relaxed).unsigned_abs()
     }
 
-    /// Is it time to remove deleted files?
+    /// Whether so little space is free that deleted files should be removed early.
     pub fn is_low(&self) -> bool {
-        self.free.load(Relaxed) < self.low_mark.load(Relaxed)
+        self.free.load(Relaxed) < self.low_threshold.load(Relaxed)
     }
 
-    /// Has the space just become low, so that the owner is about to remove deleted files? Producers should wait for that.
+    /// Whether the space has just become low, so that the broker is about to remove deleted files. Producers should wait for that.
     pub fn is_freeing(&self) -> bool {
         self.is_freeing.load(Relaxed)
     }
 
-    /// The owner has removed as many deleted files as it needs to, or all.
+    /// Notes that the broker has removed enough deleted files, or all of them.
     pub fn note_freed(&self) {
         self.is_freeing.store(false, Relaxed);
     }
 
-    /// Are producers refused?
+    /// Whether producers are refused.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Relaxed)
     }
 
-    /// Has a write of [`Purpose::State`] been refused, and has the space not come back since?
+    /// Whether a write for [`WritePurpose::State`] was refused, and the space has not come back since.
     pub fn is_exhausted(&self) -> bool {
         self.is_exhausted.load(Relaxed)
     }
 
-    /// True once when there is room again after a new log was refused.
+    /// Returns true once when there is room again after a new log was refused.
     pub fn may_begin_postponed(&self) -> bool {
         self.fits(Purpose::Follow, NEW_LOG_BYTES) && self.has_postponed.swap(false, Relaxed)
     }
 
-    /// Has `wake` called when a write finds the space low or gone. It must not block. Only the first caller is served.
+    /// Registers `wake`, which is called when a write finds the space low or gone. It must not block. Only the first callback is kept.
     pub fn when_low(&self, wake: impl Fn() + Send + Sync + 'static) {
-        let _ = self.on_low.set(Wake(Box::new(wake)));
+        let _ = self.on_low.set(WakeCallback(Box::new(wake)));
     }
 
     /// Reads the free space, and begins or ends the refusal of producers. Blocks. One thread calls it at a time.
@@ -213,34 +214,33 @@ impl FileSystem {
         // Writes during the call stay subtracted.
         let free = self.free.fetch_add(usable - before, Relaxed) + (usable - before);
         self.total.store(space.total, Relaxed);
-        let marks = self.marks();
-        self.low_mark.store(marks.low(), Relaxed);
-        if free < marks.low() {
+        let thresholds = self.thresholds();
+        self.low_threshold.store(thresholds.low(), Relaxed);
+        if free < thresholds.low() {
             self.note_low();
         } else {
             self.is_low.store(false, Relaxed);
         }
-        if free < marks.reserve && !self.is_full() {
+        if free < thresholds.reserve && !self.is_full() {
             self.refuse_producers(0);
-        } else if !self.has_failed_lately() && self.resume_mark.load(Relaxed) <= free {
+        } else if !self.has_failed_lately() && self.resume_threshold.load(Relaxed) <= free {
             self.is_full.store(false, Relaxed);
         }
-        if marks.reserve / 2 <= free {
+        if thresholds.reserve / 2 <= free {
             self.renew_allowance();
         }
         Ok(())
     }
 
-    /// Counts a period of the owner, which may measure several times in one.
+    /// Counts one period of the broker's timer. The broker may measure several times in a period.
     pub fn tick(&self) {
         self.preallocated.expire();
-        let waits = &self.ticks_to_wait;
-        let _ = waits.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        let _ = self.ticks_to_wait.fetch_update(Relaxed, Relaxed, |ticks| ticks.checked_sub(1));
     }
 
-    /// Keeps `size` bytes of ballast, and at most half as much as the reserve. It grows only into free space. Blocks.
+    /// Keeps `size` bytes of ballast, but at most half of the reserve. The ballast grows only into free space. Blocks.
     pub fn keep_ballast(&self, size: u64) {
-        let reserve = self.marks().reserve;
+        let reserve = self.thresholds().reserve;
         let spare = if self.has_failed_lately() {
             0
         } else {
@@ -251,25 +251,26 @@ impl FileSystem {
         self.spend(grown);
     }
 
-    /// Would [`Self::admit`] let `size` bytes in?
+    /// Whether [`Self::admit`] would admit `size` bytes.
     pub fn fits(&self, purpose: Purpose, size: u64) -> bool {
-        let marks = self.marks();
+        let thresholds = self.thresholds();
         let left = self.free.load(Relaxed) - signed(size);
         match purpose {
-            Purpose::Produce => !self.is_full() && marks.reserve <= left,
-            Purpose::Move => !self.is_full() && marks.reserve + marks.margin <= left,
-            Purpose::Follow | Purpose::Compact(Class::Records) => marks.reserve / 2 <= left,
-            Purpose::Create => marks.reserve / 8 * 3 <= left,
-            Purpose::State => marks.reserve / 4 <= left || self.is_within_allowance(size),
-            Purpose::Compact(_) => marks.reserve / 16 <= left,
+            Purpose::Produce => !self.is_full() && thresholds.reserve <= left,
+            Purpose::Move => !self.is_full() && thresholds.reserve + thresholds.margin <= left,
+            Purpose::Follow | Purpose::Compact(Class::Records) => thresholds.reserve / 2 <= left,
+            Purpose::Create => thresholds.reserve / 8 * 3 <= left,
+            Purpose::State => thresholds.reserve / 4 <= left || self.is_within_allowance(size),
+            Purpose::Compact(_) => thresholds.reserve / 16 <= left,
         }
     }
 
-    /// May `size` bytes be written now? While space is ample, this costs three atomic loads.
+    /// Decides whether `size` bytes may be written now. While space is ample, this costs three atomic loads.
     #[inline]
     pub fn admit(&self, purpose: Purpose, size: u64) -> bool {
         let left = self.free.load(Relaxed) - signed(size);
-        self.low_mark.load(Relaxed) <= left && !self.is_full() || self.admit_if_low(purpose, size)
+        self.low_threshold.load(Relaxed) <= left && !self.is_full()
+            || self.admit_if_low(purpose, size)
     }
 
     /// Adds the bytes of a removed file, for a caller that needs them before the next measurement.
@@ -280,7 +281,8 @@ impl FileSystem {
     /// Subtracts bytes that were written.
     fn spend(&self, size: u64) {
         let free = self.free.fetch_sub(signed(size), Relaxed) - signed(size);
-        if free < self.low_mark.load(Relaxed) && !self.is_low.load(Relaxed) && self.note_low() {
+        if free < self.low_threshold.load(Relaxed) && !self.is_low.load(Relaxed) && self.note_low()
+        {
             self.wake();
         }
     }
@@ -288,44 +290,45 @@ impl FileSystem {
     #[cold]
     fn admit_if_low(&self, purpose: Purpose, size: u64) -> bool {
         let fits = self.fits(purpose, size);
-        let is_below_mark = || self.free.load(Relaxed) - signed(size) < self.marks().reserve / 4;
-        let mut has_news = false;
+        let is_below_threshold =
+            || self.free.load(Relaxed) - signed(size) < self.thresholds().reserve / 4;
+        let mut must_wake = false;
         match purpose {
             // A batch that is larger than the headroom stops no other producer.
             Purpose::Produce if !fits && self.is_low() && !self.is_full() => {
                 self.refuse_producers(signed(size));
-                has_news = true;
+                must_wake = true;
             }
-            Purpose::State if !fits => has_news |= !self.is_exhausted.swap(true, Relaxed),
-            Purpose::State if is_below_mark() => {
+            Purpose::State if !fits => must_wake |= !self.is_exhausted.swap(true, Relaxed),
+            Purpose::State if is_below_threshold() => {
                 self.allowance.fetch_sub(signed(size), Relaxed);
             }
             _ => (),
         }
-        if has_news {
+        if must_wake {
             self.wake();
         }
         fits
     }
 
-    /// Returns whether the space was ample until now.
+    /// Notes that the space is low. Returns whether it was ample until now.
     fn note_low(&self) -> bool {
         let is_new = !self.is_low.swap(true, Relaxed);
         self.is_freeing.fetch_or(is_new, Relaxed);
         is_new
     }
 
-    /// The refusal lasts until the batch of `size` bytes fits too, or its retry would begin the next one.
+    /// Refuses producers until the refused batch of `size` bytes fits too. Otherwise its retry would begin the next refusal.
     fn refuse_producers(&self, size: i64) {
-        let marks = self.marks();
-        let margin = marks.margin.max(size.min(marks.headroom));
-        self.resume_mark.store(marks.reserve + margin, Relaxed);
+        let thresholds = self.thresholds();
+        let margin = thresholds.margin.max(size.min(thresholds.headroom));
+        self.resume_threshold.store(thresholds.reserve + margin, Relaxed);
         self.is_full.store(true, Relaxed);
     }
 
-    /// The kernel has refused a write, so another program has taken the space since the last measurement.
+    /// Notes that the kernel has refused a write, which means that another program has taken the space since the last measurement.
     fn note_failure(&self) {
-        (self.ticks_to_wait).store(TICKS_AFTER_FAILURE, Relaxed);
+        self.ticks_to_wait.store(TICKS_AFTER_FAILURE, Relaxed);
         self.free.fetch_min(0, Relaxed);
         if !self.is_full() {
             self.refuse_producers(0);
@@ -337,9 +340,9 @@ impl FileSystem {
         0 < self.ticks_to_wait.load(Relaxed)
     }
 
-    /// The allowance lets groups and transactions go on for a while after another program has taken the reserve.
+    /// Resets the allowance, which lets groups and transactions continue for a while after another program has taken the reserve.
     fn renew_allowance(&self) {
-        self.allowance.store(self.marks().reserve / 16, Relaxed);
+        self.allowance.store(self.thresholds().reserve / 16, Relaxed);
         self.is_exhausted.store(false, Relaxed);
     }
 
@@ -350,22 +353,20 @@ impl FileSystem {
     }
 
     fn wake(&self) {
-        if let Some(Wake(wake)) = self.on_low.get() {
+        if let Some(WakeCallback(wake)) = self.on_low.get() {
             wake();
         }
     }
 
-    fn marks(&self) -> Marks {
-        Marks::of(self.total.load(Relaxed), self.configured_reserve)
+    fn thresholds(&self) -> SpaceThresholds {
+        SpaceThresholds::of(self.total.load(Relaxed), self.configured_reserve)
     }
 
-    /// XFS gives a growing segment up to its size again in advance. That space is free, and is counted once it matters.
-    ///
-    /// XFS gives and takes it back at any moment, so the count and the reported space only bound the free space. Between these bounds
-    /// `expected` holds, which is the last measurement less the writes since.
+    /// Reads the free space, including the [preallocated](preallocation) bytes. Those make the result a range. Within that range `expected`
+    /// holds, which is the last measurement less the writes since.
     fn read_space(&self, expected: u64) -> io::Result<Space> {
         let reported = self.reported_space()?;
-        let low = Marks::of(reported.total, self.configured_reserve).low();
+        let low = SpaceThresholds::of(reported.total, self.configured_reserve).low();
         let roots = self.roots.iter().map(PathBuf::as_path);
         let report_again = || self.reported_space();
         let free = self.preallocated.free_bytes(&*self.disk, roots, reported, low, report_again)?;
@@ -375,14 +376,14 @@ impl FileSystem {
     fn reported_space(&self) -> io::Result<Space> {
         let mut space = Err(io::ErrorKind::NotFound.into());
         for root in &self.roots {
-            space = space.or_else(|_| self.disk.space(existing(&*self.disk, root)));
+            space = space.or_else(|_| self.disk.space(nearest_existing(&*self.disk, root)));
         }
         space
     }
 }
 
 impl Volume {
-    /// Fails if there is no room to begin the log `name`. Internal topics always begin: their partitions are few.
+    /// Fails if there is no room to create the log `name`. The logs of internal topics are always admitted, because they are few.
     pub(super) fn admit_log(&self, name: &str) -> Result<(), Error> {
         match &self.file_system {
             Some(file_system) if self.disk.class_of(name) == Class::Records => {
@@ -397,7 +398,7 @@ impl Volume {
     }
 }
 
-impl Marks {
+impl SpaceThresholds {
     fn of(total: u64, configured_reserve: Option<u64>) -> Self {
         let reserve = match configured_reserve {
             _ if total == 0 => 0,
@@ -416,7 +417,7 @@ impl Marks {
     }
 }
 
-impl fmt::Debug for Wake {
+impl fmt::Debug for WakeCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Wake")
     }
@@ -426,8 +427,8 @@ pub(crate) fn is_out_of_space(err: &io::Error) -> bool {
     matches!(err.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The path, or the nearest directory above it if it has not been created yet.
-fn existing<'a>(disk: &dyn Disk, path: &'a Path) -> &'a Path {
+/// Returns the path, or its nearest existing ancestor if it has not been created yet.
+fn nearest_existing<'a>(disk: &dyn Disk, path: &'a Path) -> &'a Path {
     let is_missing = |it| (disk.size(it)).is_err_and(|err| err.kind() == io::ErrorKind::NotFound);
     match path.ancestors().find(|it| !is_missing(it)) {
         Some(found) => found,
@@ -436,7 +437,7 @@ fn existing<'a>(disk: &dyn Disk, path: &'a Path) -> &'a Path {
     }
 }
 
-/// Sums and differences of a few such numbers cannot overflow.
+/// Converts a size, and caps it so that sums and differences of a few sizes cannot overflow.
 fn signed(bytes: u64) -> i64 {
     bytes.min(1 << 60).cast_signed()
 }

@@ -12,7 +12,7 @@ impl Directory {
         !lock(&self.strays).is_empty()
     }
 
-    /// The path and the size (bytes) of each stray log that is still there. Blocks.
+    /// Returns the path and the size in bytes of each stray log that still exists. Blocks.
     pub fn strays(&self) -> Vec<(PathBuf, u64)> {
         let disk = &*self.volume.disk;
         let known = lock(&self.strays).clone();
@@ -35,7 +35,7 @@ impl Directory {
     /// Renames a stray log to a deleted one, and returns the new name. `None` if it is gone.
     pub fn delete_stray(&self, folder: &str) -> Result<Option<String>, Error> {
         self.volume.check()?;
-        self.volume.release(folder)?;
+        self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let from = self.path().join(folder);
         let deleted = State::Deleted.name_of(live_name(folder));

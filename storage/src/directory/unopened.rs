@@ -13,18 +13,17 @@ use crate::{
     properties::{self, Identity},
 };
 
-/// Makes a log directory that is not there yet, with the directories above it.
+/// Creates a log directory and its parents, unless it exists.
 pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     match disk.size(path) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => (),
         _ => return Ok(()),
     }
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
-    let parent = parent.unwrap_or(Path::new("."));
+    let parent = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if parent != path {
         create(disk, parent)?;
     }
-    // Without the sync, a power cut can take the directory with all that was synced in it.
+    // Without the sync, a power cut can remove the directory with all that was synced in it.
     let created = disk.create_dir(path).and_then(|()| match disk.sync_dir(parent) {
         // Only a readable directory can be opened for a sync.
         Err(err) if err.kind() == io::ErrorKind::PermissionDenied => Ok(()),
@@ -33,15 +32,15 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     created.map_err(|source| Error::Io { op: "create", path: path.to_owned(), source })
 }
 
-/// Has another process locked the log directory at `path`?
+/// Whether another process has locked the log directory at `path`.
 pub fn is_in_use(disk: &dyn Disk, path: &Path) -> bool {
     let path = path.join(LOCK);
-    // To lock one that is not there would make it.
+    // Taking the lock would create a missing lock file.
     disk.size(&path).is_ok()
         && disk.lock(&path).is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
 }
 
-/// May the log directory at `path` have records that only [`Directory::open`](super::Directory::open) puts into its segments?
+/// Whether the log directory at `path` may have records that only [`Directory::open`](super::Directory::open) puts into its segments.
 pub fn has_journal(disk: &dyn Disk, path: &Path) -> bool {
     FILES.iter().any(|name| disk.size(&path.join(name)).is_ok())
 }
@@ -71,17 +70,17 @@ pub fn has_blank_meta(disk: &dyn Disk, path: &Path) -> bool {
     read_meta(disk, path).is_ok_and(|it| it.is_some_and(|it| properties::is_blank(&it)))
 }
 
-/// The cluster that the log directory at `path` belongs to, if it is there and belongs to one.
+/// Reads the cluster id of the log directory at `path`, if the directory exists and belongs to a cluster.
 pub fn cluster_id(disk: &dyn Disk, path: &Path) -> Result<Option<String>, Error> {
-    Ok(read_meta(disk, path)?.and_then(|it| properties::cluster_id(&it)))
+    Ok(read_meta(disk, path)?.and_then(|meta| properties::cluster_id(&meta)))
 }
 
-/// The `directory.id` of the log directory at `path`, if it is formatted and has a valid one. Takes no lock.
+/// Reads the `directory.id` of the log directory at `path`, if it is formatted and has a valid one. Takes no lock.
 pub fn id(disk: &dyn Disk, path: &Path) -> Result<Option<Uuid>, Error> {
-    Ok(read_meta(disk, path)?.and_then(|it| properties::directory_id(&it)))
+    Ok(read_meta(disk, path)?.and_then(|meta| properties::directory_id(&meta)))
 }
 
-/// The node that the log directory at `path` belongs to. `None` also if it cannot be read, which opening it reports.
+/// Reads the node id of the log directory at `path`. A read error also gives `None`, and is reported when the directory is opened.
 pub fn node_id(disk: &dyn Disk, path: &Path) -> Option<i32> {
     properties::node_id(&read_meta(disk, path).ok()??)
 }

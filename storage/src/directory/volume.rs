@@ -1,4 +1,4 @@
-//! What the logs of a directory share with it: the disk, the open files, and the end of both when a call fails.
+//! The state that all logs of a directory share: the disk, the open files, and the offline flag that a failed call sets.
 
 use std::{
     collections::HashMap,
@@ -14,45 +14,45 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    META, call_counters::Calls, flusher::Flusher, group_commit::Journal, names::is_live,
-    positions::Positions, space::FileSystem,
+    META, call_counters::CallCounters, flusher::Flusher, group_commit::CommitJournal,
+    names::is_live, positions::LogPositions, space::FileSystem,
 };
 use crate::{
     checkpoint,
     disk::{self, Disk, Lock, Mode},
     error::Error,
-    files::{Files, Place, read_small},
+    files::{FileCache, Place, read_small},
     log::Log,
     mutex::lock,
     properties::{self, Identity},
     tail_cache::TailCache,
 };
 
-/// In the lock file, where the page cache is not to be believed.
+/// The note in the lock file while the next start must not trust the page cache.
 pub(super) const NO_NOTE: &str = "";
 
-/// What a log needs of the directory it is in.
+/// The part of a log directory that its logs use.
 pub(crate) struct Volume {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
     pub(crate) file_system: Option<Arc<FileSystem>>,
-    pub(crate) files: Files,
+    pub(crate) files: FileCache,
     pub(crate) tail_cache: TailCache,
-    /// Since the directory was last asked for it (µs).
-    longest_append: AtomicU64,
-    offline: AtomicBool,
+    /// The duration of the slowest append since the value was last taken, in microseconds.
+    longest_append_us: AtomicU64,
+    is_offline: AtomicBool,
     lock: OnceLock<Weak<dyn Lock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
     pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
     cannot_preallocate: Once,
-    pub(super) positions: Mutex<Positions>,
-    /// Held by whoever writes a checkpoint of them.
-    pub(super) writing: Mutex<()>,
+    pub(super) positions: Mutex<LogPositions>,
+    /// A thread holds this lock while it writes a checkpoint file.
+    pub(super) checkpoint_writer: Mutex<()>,
     pub(super) flusher: Flusher,
-    pub(super) journal: Journal,
-    pub(super) calls: Calls,
-    logs: Mutex<Logs>,
-    /// Logs that may have work for a timer. No other lock is taken under this one.
+    pub(super) journal: CommitJournal,
+    pub(super) calls: CallCounters,
+    logs: Mutex<OpenedLogs>,
+    /// The logs that may have work for a timer. No other lock is taken under this one.
     pending: Mutex<Vec<Weak<Log>>>,
 }
 
@@ -62,31 +62,31 @@ impl fmt::Debug for Volume {
     }
 }
 
-/// The logs that were opened and not removed, by the names of their directories.
+/// The logs that were opened and not removed, by the names of their folders.
 #[derive(Default)]
-pub(super) struct Logs {
-    by_name: HashMap<String, Known>,
-    /// How many of the names have no suffix.
+pub(super) struct OpenedLogs {
+    by_name: HashMap<String, OpenedLog>,
+    /// The number of names that have no suffix.
     live_count: usize,
 }
 
-impl Logs {
-    pub(super) fn insert(&mut self, name: &str, known: Known) {
-        let is_new = self.by_name.insert(name.to_owned(), known).is_none();
+impl OpenedLogs {
+    pub(super) fn insert(&mut self, name: &str, opened: OpenedLog) {
+        let is_new = self.by_name.insert(name.to_owned(), opened).is_none();
         self.live_count += usize::from(is_new && is_live(name));
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<Known> {
-        let known = self.by_name.remove(name)?;
+    pub(super) fn remove(&mut self, name: &str) -> Option<OpenedLog> {
+        let opened = self.by_name.remove(name)?;
         self.live_count -= usize::from(is_live(name));
-        Some(known)
+        Some(opened)
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Known> {
+    pub(super) fn get(&self, name: &str) -> Option<&OpenedLog> {
         self.by_name.get(name)
     }
 
-    pub(super) fn values(&self) -> impl Iterator<Item = &Known> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &OpenedLog> {
         self.by_name.values()
     }
 
@@ -96,10 +96,10 @@ impl Logs {
 }
 
 /// A log that was opened.
-pub(super) struct Known {
+pub(super) struct OpenedLog {
     pub(super) log: Weak<Log>,
-    /// Its segments, which know their place, may be in use for longer.
-    pub(super) place: Weak<Place>,
+    /// The log's segments hold the folder, and may outlive the log.
+    pub(super) folder: Weak<Place>,
 }
 
 impl Volume {
@@ -108,33 +108,37 @@ impl Volume {
             file_system: disk.file_system(&root),
             disk,
             root,
-            files: Files::new(files_max),
+            files: FileCache::new(files_max),
             tail_cache: TailCache::default(),
-            longest_append: AtomicU64::new(0),
-            offline: AtomicBool::new(false),
+            longest_append_us: AtomicU64::new(0),
+            is_offline: AtomicBool::new(false),
             lock: OnceLock::new(),
             on_offline: OnceLock::new(),
             on_suspect: OnceLock::new(),
             cannot_preallocate: Once::new(),
             positions: Mutex::default(),
-            writing: Mutex::default(),
+            checkpoint_writer: Mutex::default(),
             flusher: Flusher::default(),
-            journal: Journal::default(),
-            calls: Calls::default(),
+            journal: CommitJournal::default(),
+            calls: CallCounters::default(),
             logs: Mutex::default(),
             pending: Mutex::default(),
         }
     }
 
-    /// For one log by itself.
+    /// Creates the volume of a single log that is not in a directory.
+    // RENAME: standalone
     pub(crate) fn lone(disk: Arc<dyn Disk>, root: PathBuf) -> Volume {
         const FILES_MAX: usize = 16;
-        Volume { positions: Mutex::new(Positions::lone()), ..Volume::new(disk, root, FILES_MAX) }
+        Volume {
+            positions: Mutex::new(LogPositions::standalone()),
+            ..Volume::new(disk, root, FILES_MAX)
+        }
     }
 
-    /// In `lock` a note is left when the directory fails.
+    /// Sets the directory's lock, whose note is erased when the directory fails.
     pub(super) fn set_lock(&self, lock: &Arc<dyn Lock>) {
-        // Just begun: it cannot be set.
+        // The volume is new, so no lock is set yet.
         let _ = self.lock.set(Arc::downgrade(lock));
     }
 
@@ -143,12 +147,12 @@ impl Volume {
     }
 
     /// Takes the log of this name out of the journal, before another log gets its files or its name.
-    pub(super) fn release(&self, name: &str) -> Result<(), Error> {
-        let log = self.logs().by_name.get(name).and_then(|it| it.log.upgrade());
-        log.filter(|it| it.is_in_journal()).map_or(Ok(()), |it| it.leave_journal_now())
+    pub(super) fn leave_journal(&self, name: &str) -> Result<(), Error> {
+        let log = self.logs().by_name.get(name).and_then(|opened| opened.log.upgrade());
+        log.filter(|log| log.is_in_journal()).map_or(Ok(()), |log| log.leave_journal_now())
     }
 
-    /// Has `wake` called when a failure takes the directory offline; at once if one has already.
+    /// Registers `wake`, which is called when a failure takes the directory offline, or at once if it is offline already.
     pub(super) fn when_offline(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.on_offline.set(Box::new(wake));
         if let (Err(_), Some(wake)) = (self.check(), self.on_offline.get()) {
@@ -157,48 +161,52 @@ impl Volume {
     }
 
     /// Fails if a failure has taken the directory offline.
+    // RENAME: check_online
     pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.offline.load(Ordering::Acquire) {
+        if self.is_offline.load(Ordering::Acquire) {
             let dir = self.root.clone();
             return Err(Error::Offline { dir });
         }
         Ok(())
     }
 
-    /// Runs an append's calls to the disk. An append that makes none, such as a duplicate, says nothing about a [hang](super::call_counters).
+    /// Runs the disk calls of an append, and counts them to detect a [hang](super::call_counters). An append that makes no call, such as a
+    /// duplicate, must not count.
+    // RENAME: watch_for_hang
     pub(crate) fn watched<T>(&self, calls: impl FnOnce() -> T) -> T {
         self.calls.appends.count(calls)
     }
 
     /// Runs an append, and notes how long it takes.
+    // RENAME: time_append
     pub(crate) fn timed<T>(&self, append: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let appended = append();
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         // Nearly all appends only read, so their cores do not contend for the value.
-        if self.longest_append.load(Ordering::Relaxed) < micros {
-            self.longest_append.fetch_max(micros, Ordering::Relaxed);
+        if self.longest_append_us.load(Ordering::Relaxed) < micros {
+            self.longest_append_us.fetch_max(micros, Ordering::Relaxed);
         }
         appended
     }
 
     pub(super) fn take_longest_append(&self) -> Duration {
-        Duration::from_micros(self.longest_append.swap(0, Ordering::Relaxed))
+        Duration::from_micros(self.longest_append_us.swap(0, Ordering::Relaxed))
     }
 
-    /// Opens a file, at the cost of others that are open if there is no descriptor for it: that is not
-    /// the disk's fault.
+    /// Opens a file. If the process has no descriptor left, this closes cached files and tries again, because the disk is not at fault.
     pub(crate) fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn disk::File>> {
         match self.disk.open(path, mode) {
             Err(err) if is_out_of_descriptors(&err) => {
-                self.files.relieve();
+                self.files.evict_half();
                 self.disk.open(path, mode)
             }
             opened => opened,
         }
     }
 
-    /// The result of a system call. A failure takes the directory offline.
+    /// Checks the result of a system call. A failure takes the directory offline.
+    // RENAME: check_io
     pub(crate) fn done<T>(
         &self,
         op: &'static str,
@@ -209,10 +217,11 @@ impl Volume {
     }
 
     /// Takes the directory offline.
+    // RENAME: go_offline
     pub(crate) fn fail(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
-        if !self.offline.swap(true, Ordering::AcqRel) {
+        if !self.is_offline.swap(true, Ordering::AcqRel) {
             if may_have_lost_writes(op, &source) {
-                self.disown_page_cache();
+                self.distrust_page_cache();
             }
             tracing::error!(
                 op,
@@ -228,7 +237,7 @@ impl Volume {
         Error::Io { op, path: path.to_owned(), source }
     }
 
-    /// `preallocate` is a wish: a file system that cannot grant it is no failure. Said once, not for each segment.
+    /// Warns once for the directory that `preallocate` has no effect. The setting is only a hint, so this is not a failure.
     pub(crate) fn cannot_preallocate(&self, err: &io::Error) {
         self.cannot_preallocate.call_once(|| {
             tracing::warn!(
@@ -239,9 +248,8 @@ impl Volume {
         });
     }
 
-    /// The next start is to take what was not synced for what a power cut has left, though the machine may
-    /// stay up.
-    pub(super) fn disown_page_cache(&self) {
+    /// Erases the note in the lock file. The next start then checks all unsynced data as after a power cut, even if the machine stays up.
+    pub(super) fn distrust_page_cache(&self) {
         let Some(lock) = self.held_lock() else {
             return;
         };
@@ -254,24 +262,20 @@ impl Volume {
         }
     }
 
-    pub(super) fn identify(&self, identity: &Identity, now: i64) -> Result<Uuid, Error> {
+    pub(super) fn read_or_create_id(&self, identity: &Identity, now: i64) -> Result<Uuid, Error> {
         let path = self.root.join(META);
+        let create_id = || {
+            let id = properties::new_directory_id();
+            self.replace(&path, properties::meta(identity, id, now).as_bytes()).map(|()| id)
+        };
         let found = self.done("read", &path, read_small(&*self.disk, &path))?;
         let Some(found) = found else {
-            let id = properties::new_directory_id();
-            let content = properties::meta(identity, id, now);
-            self.replace(&path, content.as_bytes())?;
-            return Ok(id);
+            return create_id();
         };
         match properties::check_meta(&path, &found, identity)? {
             Some(id) => Ok(id),
-            // Written before directories had ids.
-            None => {
-                let id = properties::new_directory_id();
-                let content = properties::meta(identity, id, now);
-                self.replace(&path, content.as_bytes())?;
-                Ok(id)
-            }
+            // The file was written before directories had ids.
+            None => create_id(),
         }
     }
 
@@ -281,17 +285,18 @@ impl Volume {
         self.done("write", path, done)
     }
 
+    // RENAME: pending_logs
     pub(crate) fn pending(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
         lock(&self.pending)
     }
 
-    pub(super) fn logs(&self) -> MutexGuard<'_, Logs> {
+    pub(super) fn logs(&self) -> MutexGuard<'_, OpenedLogs> {
         lock(&self.logs)
     }
 }
 
-/// Whether a failed call says that what was written before may not reach the disk. A file system without
-/// space, or a file that is not there, says nothing about others.
+/// Whether a failed call means that earlier writes may not reach the disk. A full file system or a missing file says nothing about other
+/// writes.
 fn may_have_lost_writes(op: &str, err: &io::Error) -> bool {
     let harmless = matches!(
         err.kind(),

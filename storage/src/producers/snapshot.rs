@@ -15,7 +15,7 @@ use super::{Producer, Producers, Remembered};
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const TRAILER: &[u8] = b"SRD1";
-const SECTOR: usize = 512;
+const SECTOR_SIZE: usize = 512;
 
 impl Producers {
     /// Encodes the state as a `.snapshot` file.
@@ -23,9 +23,9 @@ impl Producers {
         let mut bytes = Vec::from(VERSION.to_be_bytes());
         bytes.resize(CRC_END, 0);
         // Memory runs out long before the count overflows.
-        let count = i32::try_from(self.known.len()).unwrap_or(i32::MAX);
+        let count = i32::try_from(self.by_id.len()).unwrap_or(i32::MAX);
         bytes.extend(count.to_be_bytes());
-        for (id, producer) in &self.known {
+        for (id, producer) in &self.by_id {
             bytes.extend(id.to_be_bytes());
             bytes.extend(producer.epoch.to_be_bytes());
             let last = producer.batches.back();
@@ -40,7 +40,7 @@ impl Producers {
             let first = producer.current_txn_first_offset.unwrap_or(-1);
             bytes.extend(first.to_be_bytes());
         }
-        if !self.known.is_empty() {
+        if !self.by_id.is_empty() {
             self.encode_trailer(&mut bytes);
         }
         let crc = crc32c::crc32c(&bytes[CRC_END..]);
@@ -50,20 +50,20 @@ impl Producers {
 
     /// Decodes a `.snapshot` file, with or without the trailer.
     pub fn decode(bytes: &[u8]) -> Result<Producers, &'static str> {
-        Self::parse(Reader::checked(bytes)?)
+        Self::parse(SnapshotReader::checked(bytes)?)
     }
 
-    /// Whether a file that cannot be decoded looks as a power cut leaves one: it ends early, or a sector was never written.
+    /// Whether a file that cannot be decoded looks torn by a power cut: it ends early, or a sector was never written.
     pub(crate) fn is_torn(bytes: &[u8]) -> bool {
         let is_blank = |sector: &[u8]| sector.iter().all(|it| *it == 0);
         let content = bytes.get(CRC_END..).unwrap_or_default();
-        bytes.chunks(SECTOR).any(is_blank) || Self::parse(Reader(content)).is_err()
+        bytes.chunks(SECTOR_SIZE).any(is_blank) || Self::parse(SnapshotReader(content)).is_err()
     }
 
-    fn parse(mut reader: Reader<'_>) -> Result<Producers, &'static str> {
+    fn parse(mut reader: SnapshotReader<'_>) -> Result<Producers, &'static str> {
         let mut entries = reader.entries()?;
         let mut producers = Producers::default();
-        if let Some(mut trailer) = reader.0.strip_prefix(TRAILER).map(Reader) {
+        if let Some(mut trailer) = reader.0.strip_prefix(TRAILER).map(SnapshotReader) {
             producers.leader_epoch = trailer.i32()?;
             producers.leader_epoch_start = trailer.i64()?;
             for (_, producer) in &mut entries {
@@ -77,7 +77,7 @@ impl Producers {
             if let Some(first) = producer.current_txn_first_offset {
                 producers.ongoing.insert(first, id);
             }
-            producers.known.insert(id, producer);
+            producers.by_id.insert(id, producer);
         }
         Ok(producers)
     }
@@ -86,7 +86,7 @@ impl Producers {
         bytes.extend(TRAILER);
         bytes.extend(self.leader_epoch.to_be_bytes());
         bytes.extend(self.leader_epoch_start.to_be_bytes());
-        for producer in self.known.values() {
+        for producer in self.by_id.values() {
             bytes.extend(producer.last_seen.to_be_bytes());
             // Neither `apply` nor `decode` gives a producer more batches than a byte counts.
             bytes.push(u8::try_from(producer.batches.len()).unwrap_or(u8::MAX));
@@ -97,9 +97,9 @@ impl Producers {
     }
 }
 
-/// The producers in Apache Kafka's part of a `.snapshot` file with their ids, in the file's order. Each has only its last batch.
+/// Decodes the producers in Apache Kafka's part of a `.snapshot` file with their ids, in the file's order. Each has only its last batch.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static str> {
-    Reader::checked(bytes)?.entries()
+    SnapshotReader::checked(bytes)?.entries()
 }
 
 fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
@@ -110,10 +110,10 @@ fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
 }
 
 /// The unread rest of a snapshot.
-struct Reader<'a>(&'a [u8]);
+struct SnapshotReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
-    /// Checks the whole file, and begins after its CRC.
+impl<'a> SnapshotReader<'a> {
+    /// Checks the version and the CRC of the whole file, and returns a reader that begins after the CRC.
     fn checked(bytes: &'a [u8]) -> Result<Self, &'static str> {
         let mut reader = Self(bytes);
         if reader.i16()? != VERSION {

@@ -13,24 +13,27 @@ use crate::{
     error::{Error, WRONG_EPOCH},
 };
 
-/// What a log knows of a segment's batches without reading them.
+/// The facts that a log knows about a segment's batches without reading them, and against which they are checked.
 #[derive(Debug, Clone)]
+// RENAME: BatchConstraints
 pub(crate) struct Expected {
-    /// No batch extends beyond it.
+    /// No batch extends beyond this offset.
     pub(crate) end_offset: i64,
     pub(crate) epochs: Epochs,
 }
 
-/// The bytes between two intact batches.
+/// The damaged bytes between two intact batches.
 #[derive(Debug, Clone)]
+// RENAME: DamagedRange
 pub(crate) struct Damage {
     pub(crate) positions: Range<u64>,
     pub(crate) offsets: Range<i64>,
-    /// Set if they are one batch, of which only the leader epoch is in doubt.
+    /// The header, if the bytes are a single batch of which only the leader epoch is in doubt.
     pub(crate) header: Option<Header>,
 }
 
-/// A part of a segment's file.
+/// A part of a segment's file: an intact batch with its position, or a damaged range.
+// RENAME: SegmentPart
 pub(crate) enum Part {
     Intact(u64, Header),
     Damaged(Damage),
@@ -59,7 +62,7 @@ impl Walk<'_> {
         Err(self.segment.corrupt(at, reason))
     }
 
-    /// The next batch if it passes every check, or else all bytes up to one that does.
+    /// Returns the next batch if it passes every check, or else all bytes up to a batch that does.
     pub(crate) fn next_part(&mut self, expected: &Expected) -> Result<Option<Part>, Error> {
         let start = self.position;
         let first_offset = self.next_offset();
@@ -67,15 +70,15 @@ impl Walk<'_> {
         let mut end_offset = expected.end_offset;
         while self.position < self.end {
             let at = self.position;
-            let checked = self
-                .next()
-                .and_then(|it| it.map_or(Ok(()), |(_, header)| self.check(at, &header, expected)));
-            let header = self.last.map(|(_, it)| it);
+            let checked = self.next().and_then(|batch| {
+                batch.map_or(Ok(()), |(_, header)| self.check(at, &header, expected))
+            });
+            let header = self.last.map(|(_, header)| header);
             match (checked, header) {
                 (Ok(()), Some(header)) if at == start => return Ok(Some(Part::Intact(at, header))),
-                (Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(it)) if at == start => {
+                (Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(batch)) if at == start => {
                     let positions = at..self.position;
-                    let offsets = it.base_offset..it.next_offset();
+                    let offsets = batch.base_offset..batch.next_offset();
                     return Ok(Some(Part::Damaged(Damage { positions, offsets, header })));
                 }
                 (Ok(()) | Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(header)) => {
@@ -87,7 +90,7 @@ impl Walk<'_> {
                 (Ok(()) | Err(Error::Corrupt { .. }), _) => self.last = before,
                 (Err(err), _) => return Err(err),
             }
-            // A search could take a record's value for a batch, so the length counts if a header follows it.
+            // A search could mistake a record's value for a batch, so the batch's length is trusted if a header follows it.
             if self.position == at || self.header_at(self.position)?.is_none() {
                 self.resume(at + 1)?;
             }
@@ -123,7 +126,7 @@ impl Walk<'_> {
         epochs: &Epochs,
     ) -> Result<bool, Error> {
         if !epochs.contradict(last)
-            || self.header_at(self.position)?.is_some_and(|it| epochs.contradict(&it))
+            || self.header_at(self.position)?.is_some_and(|next| epochs.contradict(&next))
         {
             return Ok(false);
         }
@@ -132,6 +135,6 @@ impl Walk<'_> {
         while let Some((_, header)) = walk.next_whole()? {
             before = Some(header);
         }
-        Ok(before.is_none_or(|it| !epochs.contradict(&it)))
+        Ok(before.is_none_or(|previous| !epochs.contradict(&previous)))
     }
 }

@@ -1,11 +1,11 @@
-//! Copies of what recovery or a follower cuts off, beside the log: nothing is thrown away before somebody could look at it.
+//! Copies of the records that recovery or a follower truncates. They are kept beside the log, so that an operator can examine them.
 //!
 //! ```text
 //! 00000000000000000042.8192-1700000000000.cut     from byte 8192 of the segment 42 on; cut at this time (ms)
 //! ```
 //!
-//! Neither this broker nor Apache Kafka reads such a file. It holds batches as a segment does, from the first one on that was
-//! cut off. It goes when the topic's retention would have deleted its records, or with the log.
+//! Neither this broker nor Apache Kafka reads such a file. It holds batches as a segment does, from the first truncated one on. It is
+//! removed when the topic's retention would have deleted its records, or together with the log.
 
 use std::{
     io::{self, IoSlice},
@@ -25,15 +25,16 @@ use crate::{
 
 const SUFFIX: &str = ".cut";
 
-/// Copied at a time.
-const CHUNK: usize = 1 << 20;
+/// The number of bytes that are copied at a time.
+const CHUNK_SIZE: usize = 1 << 20;
 
-/// What is cut off of a segment.
+/// The part of a segment that is truncated.
 #[derive(Debug, Clone, Copy)]
+// RENAME: CutPart
 pub(crate) enum Part {
-    /// The segment leaves the log.
+    /// The whole segment leaves the log.
     Whole,
-    /// The log goes on in this segment, at this position.
+    /// The segment stays in the log, and is truncated at this position.
     From(u64),
 }
 
@@ -41,52 +42,52 @@ fn name(segment: &Segment, position: u64, now: i64) -> String {
     file_name(segment.base_offset, &format!("{position}-{now}{SUFFIX}"))
 }
 
-pub(crate) fn is_one(name: &str) -> bool {
+pub(crate) fn is_copy(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 
-/// The name of a copy with the time at which it was made (ms). `None` if it is none.
-pub(super) fn dated(name: String) -> Option<(i64, String)> {
+/// Pairs the name of a copy with its creation time in ms. `None` if the name is not that of a copy.
+pub(super) fn with_creation_time(name: String) -> Option<(i64, String)> {
     let (_, time) = name.strip_suffix(SUFFIX)?.rsplit_once('-')?;
     Some((time.parse().ok()?, name))
 }
 
-/// Copies the segment's file from `position` on. `None` if there is nothing but zeros, which were reserved and not written.
+/// Copies the segment's file from `position` on, and returns the copy's name. `None` if that part has only preallocated zeros.
 ///
-/// A full disk is no reason to leave the log out of service: then there is no copy, and the log says so.
+/// A full disk must not keep the log out of service. In that case no copy is made, and a warning is logged.
 pub(super) fn keep_end(
     segment: &Segment,
     position: u64,
     now: i64,
 ) -> Result<Option<String>, Error> {
-    let place = &segment.place;
+    let folder = &segment.place;
     let name = name(segment, position, now);
-    let path = segment.log.path(place);
-    let from = segment.log.get(place)?;
-    let to = place.path(&name);
-    match copy(&place.volume, &**from, position, &to) {
+    let path = segment.log.path(folder);
+    let from = segment.log.get(folder)?;
+    let to = folder.path(&name);
+    match copy(&folder.volume, &**from, position, &to) {
         Ok(any) => Ok(any.then_some(name)),
         Err(("write", err)) if is_out_of_space(&err) => {
             tracing::warn!(path = %path.display(), position, "no space for a copy of the records that are cut off; they are lost");
-            place.remove(&name)?;
+            folder.remove(&name)?;
             Ok(None)
         }
-        Err(("read", err)) => place.volume.done("read", &path, Err(err)),
-        Err((op, err)) => place.volume.done(op, &to, Err(err)),
+        Err(("read", err)) => folder.volume.done("read", &path, Err(err)),
+        Err((op, err)) => folder.volume.done(op, &to, Err(err)),
     }
 }
 
-/// Makes a copy of the segment itself: it is in the log no more.
+/// Turns a segment that has left the log into a copy, by renaming its file.
 pub(super) fn keep_whole(segment: &Segment, now: i64) -> Result<String, Error> {
-    let place = &segment.place;
+    let folder = &segment.place;
     let name = name(segment, 0, now);
-    segment.log.close(place);
-    place.rename_file(&segment.log.name(), &name)?;
+    segment.log.close(folder);
+    folder.rename_file(&segment.log.name(), &name)?;
     segment.remove()?;
     Ok(name)
 }
 
-/// Keeps what an open log cuts off. A whole segment is renamed, and counts as deleted from then on.
+/// Keeps the part of a segment that an open log truncates. A whole segment is renamed, and counts as deleted from then on.
 ///
 /// A failure is only logged. The log does not need the copy, so its directory stays online.
 pub(crate) fn try_keep(segment: &Segment, part: Part, now: i64) -> Option<String> {
@@ -97,36 +98,36 @@ pub(crate) fn try_keep(segment: &Segment, part: Part, now: i64) -> Option<String
     if segment.size() <= position {
         return None;
     }
-    let place = &segment.place;
+    let folder = &segment.place;
     let name = name(segment, position, now);
     let kept = match part {
-        Part::Whole => segment.log.give_away(&name, place).map(|()| true),
-        Part::From(_) => try_copy(segment, position, &place.path(&name)),
+        Part::Whole => segment.log.rename_aside(&name, folder).map(|()| true),
+        Part::From(_) => try_copy(segment, position, &folder.path(&name)),
     };
     if let Err(err) = &kept {
-        let path = segment.log.path(place);
+        let path = segment.log.path(folder);
         tracing::warn!(path = %path.display(), position, %err, "cannot keep the records that are cut off; they are lost");
     }
     kept.ok()?.then_some(name)
 }
 
 fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
-    let place = &segment.place;
+    let folder = &segment.place;
     // If the copy filled the disk, the next append to any log would take the directory offline.
     let needed = 2 * (segment.size() - position);
-    let reported = place.disk().space(&place.dir())?;
-    if !preallocation::has_room(place.disk(), [place.volume.root.as_path()], reported, needed) {
+    let reported = folder.disk().space(&folder.dir())?;
+    if !preallocation::has_room(folder.disk(), [folder.volume.root.as_path()], reported, needed) {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let from = place.volume.open(&segment.log.path(place), Mode::Open)?;
-    copy(&place.volume, &*from, position, to).map_err(|(_, err)| {
+    let from = folder.volume.open(&segment.log.path(folder), Mode::Open)?;
+    copy(&folder.volume, &*from, position, to).map_err(|(_, err)| {
         // The file may not have been created.
-        let _ = place.disk().remove_file(to);
+        let _ = folder.disk().remove_file(to);
         err
     })
 }
 
-/// Returns whether there was anything but zeros. An error names the call that has failed.
+/// Copies a file from `position` on. Returns whether it had anything but zeros. An error names the call that has failed.
 fn copy(
     volume: &Volume,
     from: &dyn File,
@@ -134,7 +135,7 @@ fn copy(
     path: &Path,
 ) -> Result<bool, (&'static str, io::Error)> {
     let failed = |op: &'static str| move |err: io::Error| (op, err);
-    let mut buffer = vec![0; CHUNK];
+    let mut buffer = vec![0; CHUNK_SIZE];
     let mut to = None;
     let mut at = position;
     while let Some(next) = from.next_data(at).map_err(failed("read"))? {

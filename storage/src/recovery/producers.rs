@@ -1,4 +1,4 @@
-//! Producer state of a log: the newest snapshot that can be used, and the batches after it.
+//! Loads the producer state of a log from the newest usable snapshot and the batches after it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,10 +19,10 @@ use crate::{
     segment::Segment,
 };
 
-/// Producer state at `end_offset`: the newest usable snapshot and the batches after it. Aborted
-/// transactions that end on the way are added to their index, should a crash have lost them.
+/// Returns the producer state at `end_offset`. Aborted transactions that end in the replayed batches are added to their index, in case a
+/// crash has lost them.
 pub(crate) fn load_producers(
-    place: &Place,
+    folder: &Place,
     segments: &BTreeMap<i64, Arc<Segment>>,
     snapshots: &mut BTreeSet<i64>,
     end_offset: i64,
@@ -30,12 +30,12 @@ pub(crate) fn load_producers(
     now: i64,
 ) -> Result<Producers, Error> {
     let mut producers = Producers::default();
-    // Batches below the log start offset count too: their producers go on after DeleteRecords.
+    // Batches below the log start offset count too, because their producers continue after DeleteRecords.
     let mut from = segments.keys().next().copied().unwrap_or(end_offset);
     while let Some(offset) = snapshots.range(..=end_offset).next_back().copied() {
-        let path = place.path(&file_name(offset, SNAPSHOT));
-        let read = read_small(place.disk(), &path);
-        let bytes = place.volume.done("read", &path, read)?.unwrap_or_default();
+        let path = folder.path(&file_name(offset, SNAPSHOT));
+        let read = read_small(folder.disk(), &path);
+        let bytes = folder.volume.done("read", &path, read)?.unwrap_or_default();
         match Producers::decode(&bytes) {
             Ok(decoded) => {
                 producers = decoded;
@@ -44,7 +44,7 @@ pub(crate) fn load_producers(
             }
             Err(reason) => {
                 tracing::warn!(path = %path.display(), reason, "cannot use producer snapshot");
-                place.remove(&file_name(offset, SNAPSHOT))?;
+                folder.remove(&file_name(offset, SNAPSHOT))?;
                 snapshots.remove(&offset);
             }
         }
@@ -56,19 +56,19 @@ pub(crate) fn load_producers(
         if end_offset <= from.max(segment.base_offset) {
             break;
         }
-        // Some of it may lie below the recovery point, where no flush comes by again.
+        // The index is synced here, because the segment may lie below the recovery point, where no later flush reaches.
         let created = replay(segment, from..end_offset, &mut producers, now)?;
         segment.sync_aborted()?;
         if created {
-            place.sync_dir()?;
+            folder.sync_dir()?;
         }
     }
     Ok(producers)
 }
 
-/// Applies the batches of a segment that end within `offsets`. True if an index of aborted transactions was created.
+/// Applies the batches of a segment that end within `offsets`. Returns whether an index of aborted transactions was created.
 ///
-/// Damaged batches are passed over: the producers of the others can go on.
+/// Damaged batches are skipped, so that the producers of the other batches can continue.
 fn replay(
     segment: &Segment,
     offsets: Range<i64>,
@@ -85,7 +85,7 @@ fn replay(
     };
     let mut created = false;
     segment.walk(start, size, 4096, |walk| {
-        let pass = |walk: &mut Walk<'_>| {
+        let skip_damage = |walk: &mut Walk<'_>| {
             let position = walk.pass_damage()?;
             segment.place.suspect(segment.base_offset);
             tracing::warn!(
@@ -100,7 +100,7 @@ fn replay(
                 Ok(Some(next)) => next,
                 Ok(None) => return Ok(created),
                 Err(Error::Corrupt { .. }) => {
-                    pass(walk)?;
+                    skip_damage(walk)?;
                     continue;
                 }
                 Err(err) => return Err(err),
@@ -113,7 +113,7 @@ fn replay(
                 match Batch::parse(bytes) {
                     Ok(batch) => Marker::of(&batch)?,
                     Err(_) => {
-                        pass(walk)?;
+                        skip_damage(walk)?;
                         continue;
                     }
                 }

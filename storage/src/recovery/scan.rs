@@ -1,8 +1,7 @@
-//! Reading a segment again: up to its last whole batch, completing what is derived from batches on the way.
+//! Scans a segment up to its last intact batch, and rebuilds its index entries and leader epochs on the way.
 //!
-//! What is not whole is cut off only if the crash can have done it. That is what was written last before a kill, and what
-//! was not flushed before a power cut. Other damage stays in the log, whatever follows it is served, and the log says which
-//! offsets are concerned.
+//! A damaged batch is truncated only if the crash can explain it: it is the last write before a kill, or it was not flushed before a power
+//! cut. Other damage stays in the log, the records after it are served, and an error is logged with the affected offsets.
 
 use std::{ops::Range, sync::Arc};
 
@@ -12,60 +11,60 @@ use crate::{
     epochs::Epochs,
     error::Error,
     files::{Place, read_small},
-    index::{OffsetEntry, TimeEntry, decode_ascending},
+    index::{Entry, OffsetEntry, SparseIndex, decode_ascending},
     read::Walk,
     segment::{Active, NO_TIMESTAMP, Segment},
 };
 
-/// How far the headers of batches are read ahead when a whole segment is walked.
-const SCAN_CHUNK: usize = 1 << 20;
+/// The read-ahead in bytes when all batches of a segment are checked.
+const SCAN_CHUNK_SIZE: usize = 1 << 20;
 
-/// Reads segments again and completes what is derived from them.
-pub(super) struct Scan<'a> {
-    pub(super) place: &'a Arc<Place>,
+/// The state of a scan through the segments of one log.
+pub(super) struct RecoveryScan<'a> {
+    pub(super) folder: &'a Arc<Place>,
     pub(super) config: &'a Config,
     pub(super) start: Start,
     pub(super) now: i64,
     pub(super) epochs: Epochs,
-    /// As the file has them.
+    /// The epochs as the checkpoint has them.
     pub(super) checkpointed: Epochs,
     pub(super) epochs_lost: bool,
-    /// The epochs from the first batch scanned on were dropped, to be found again.
+    /// The epochs from the first scanned batch on have been dropped, so that the scan rebuilds them.
     pub(super) epochs_cut: bool,
-    /// Copies that were made of what was cut off.
+    /// The names of the copies of truncated records.
     pub(super) copies: Vec<String>,
-    /// Records were found to be damaged, and are kept.
+    /// The scan has found damaged records, and has kept them.
     pub(super) is_damaged: bool,
 }
 
-/// Which of its two index files a segment has.
+/// The number of a segment's two index files that exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Indexes {
+pub(super) enum IndexFiles {
     Both,
     One,
-    /// As a segment has before its first entries are written out.
+    /// This is the normal state of a segment before its first entries are written.
     Neither,
 }
 
-/// Where to begin with a segment: a position, and the least offset that the batch there may have.
+/// The position at which the scan of a segment begins, and the lowest offset that the batch there may have.
 #[derive(Debug, Clone, Copy)]
-struct Begin {
+struct ScanStart {
     position: u64,
     offset: i64,
 }
 
-impl Scan<'_> {
-    /// The segment up to its end, and the offset after that. Its end is the last whole batch, or the end of the file if
-    /// what is damaged there had been written in good order. `successor` is the next segment, if there is one.
-    pub(super) fn segment(
+impl RecoveryScan<'_> {
+    /// Scans a segment, and returns its writer and its end offset. The segment ends with its last intact batch, or with its file if no
+    /// crash explains the damage there. `successor` is the next segment, if there is one.
+    pub(super) fn scan_segment(
         &mut self,
         segment: &Arc<Segment>,
         successor: Option<&Segment>,
-        indexes: Indexes,
+        indexes: IndexFiles,
     ) -> Result<(Active, i64), Error> {
         let file_size = segment.size();
         let mut active = Active::resume(Arc::clone(segment), self.config, self.now);
-        let trusted = if indexes != Indexes::Both || self.epochs_lost {
+        let trusted = if indexes != IndexFiles::Both || self.epochs_lost {
             None
         } else {
             match self.start.shutdown {
@@ -73,26 +72,26 @@ impl Scan<'_> {
                 Shutdown::PowerLost => Some(self.start.recovery_point),
             }
         };
-        let clean = self.start.shutdown == Shutdown::Clean && trusted.is_some();
+        let is_clean = self.start.shutdown == Shutdown::Clean && trusted.is_some();
         let from = match trusted {
-            Some(_) if clean => self.last_indexed(segment, file_size)?,
+            Some(_) if is_clean => self.last_indexed(segment, file_size)?,
             Some(below) => self.trust_index(segment, file_size, below)?,
-            // Creating two files would take longer than all the rest. They are created at the next clean stop.
-            None if indexes == Indexes::Neither && self.start.shutdown == Shutdown::Killed => {
+            // Creating the two files would take longer than the rest of the scan. They are created at the next clean shutdown.
+            None if indexes == IndexFiles::Neither && self.start.shutdown == Shutdown::Killed => {
                 segment.offsets.note_missing();
                 segment.times.note_missing();
-                Begin::start_of(segment)
+                ScanStart::start_of(segment)
             }
             None => self.drop_index(segment)?,
         };
         active.size = from.position;
-        let end_offset = self.batches(&mut active, from.offset, successor, !clean)?;
+        let end_offset = self.index_batches(&mut active, from.offset, successor, !is_clean)?;
         if active.size < file_size {
-            self.cut(&active, file_size, end_offset)?;
+            self.truncate_file(&active, file_size, end_offset)?;
         }
         match self.start.shutdown {
-            // The index may have reached the disk when its batches have not, and what was cut from
-            // it may be back. What is dropped, loading the producers finds again.
+            // The index of aborted transactions may have reached the disk without its batches, and truncated entries may be back. Loading
+            // the producers restores the entries that are dropped here.
             Shutdown::PowerLost => {
                 segment.truncate_aborted(end_offset.min(self.start.recovery_point))?;
             }
@@ -103,7 +102,7 @@ impl Scan<'_> {
             active.seal()?;
         }
         tracing::debug!(
-            path = %segment.log.path(self.place).display(),
+            path = %segment.log.path(self.folder).display(),
             from = from.position,
             size = active.size,
             end_offset,
@@ -112,10 +111,15 @@ impl Scan<'_> {
         Ok((active, end_offset))
     }
 
-    /// Cuts the file off where the segment ends.
-    fn cut(&mut self, active: &Active, file_size: u64, end_offset: i64) -> Result<(), Error> {
+    /// Truncates the file at the end of the segment, and keeps a copy of the rest.
+    fn truncate_file(
+        &mut self,
+        active: &Active,
+        file_size: u64,
+        end_offset: i64,
+    ) -> Result<(), Error> {
         let segment = &active.segment;
-        let path = segment.log.path(self.place);
+        let path = segment.log.path(self.folder);
         if let Some(copy) = copies::keep_end(segment, active.size, self.now)? {
             tracing::warn!(
                 path = %path.display(),
@@ -128,33 +132,33 @@ impl Scan<'_> {
             );
             self.copies.push(copy);
         }
-        let done = segment.log.get(self.place)?.set_size(active.size);
-        self.place.volume.done("truncate", &path, done)?;
+        let done = segment.log.get(self.folder)?.set_size(active.size);
+        self.folder.volume.done("truncate", &path, done)?;
         segment.set_size(active.size);
         if self.start.shutdown == Shutdown::PowerLost {
-            // What follows may be whole. Another power cut must not bring it back behind what is
-            // written there now.
+            // The truncated part may have intact batches. Another power cut must not bring them back behind the records that are written
+            // next.
             segment.sync(false)?;
         }
         Ok(())
     }
 
-    /// Indexes the batches from `active.size` on, up to where the segment ends. Returns the offset after the last.
-    fn batches(
+    /// Indexes the batches from `active.size` to the end of the segment. Returns the offset after the last batch.
+    fn index_batches(
         &mut self,
         active: &mut Active,
         from_offset: i64,
         successor: Option<&Segment>,
-        check: bool,
+        checks_batches: bool,
     ) -> Result<i64, Error> {
         let segment = Arc::clone(&active.segment);
         let end = segment.size();
-        let next_base = successor.map(|it| it.base_offset);
+        let next_base = successor.map(|next| next.base_offset);
         let power_lost = self.start.shutdown == Shutdown::PowerLost;
         let mut end_offset = from_offset;
-        let chunk = if check { SCAN_CHUNK } else { 4096 };
+        let chunk = if checks_batches { SCAN_CHUNK_SIZE } else { 4096 };
         let mut leader_epoch = i32::MIN;
-        // Where damage begins that stays in the log, and the first offset in it.
+        // This holds the position and the first offset of damage that stays in the log.
         let mut damage: Option<(u64, i64)> = None;
         let mut walk = Walk::new(&segment, active.size, end, chunk)?.after(from_offset);
         loop {
@@ -162,15 +166,15 @@ impl Scan<'_> {
                 Ok(Some((at, mut header))) => {
                     // No CRC covers the epoch and the base offset. The checkpoints know them, except for the last writes before a crash.
                     let flushed = self.start.recovery_point;
-                    let is_noted =
+                    let is_checkpointed =
                         header.next_offset() <= flushed || !power_lost && walk.position() < end;
-                    if is_noted && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
+                    if is_checkpointed && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
                         header.leader_epoch =
                             self.checkpointed.of(&header).unwrap_or(header.leader_epoch);
-                        self.place.suspect(segment.base_offset);
+                        self.folder.suspect(segment.base_offset);
                     }
                     // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
-                    if is_noted
+                    if is_checkpointed
                         && let Some(&(epoch, first)) = self.checkpointed.entries().first()
                         && header.base_offset < first
                     {
@@ -181,32 +185,32 @@ impl Scan<'_> {
                         && walk.position() == end
                         && next_base.is_none()
                         && end_offset < header.base_offset;
-                    // Epochs never descend. Believing a raised one would put the log ahead of the cluster's metadata.
-                    let noted = self.checkpointed.of(&header);
+                    // Epochs never descend. Trusting a raised one would put the log ahead of the cluster's metadata.
+                    let checkpointed_epoch = self.checkpointed.of(&header);
                     let mut has_raised_epoch = false;
-                    if !is_noted
+                    if !is_checkpointed
                         && leader_epoch < header.leader_epoch
-                        && noted != Some(header.leader_epoch)
+                        && checkpointed_epoch != Some(header.leader_epoch)
                         && let Some(next) = epoch_at(&segment, walk.position()..end, successor)?
                         && (leader_epoch.max(0)..header.leader_epoch).contains(&next)
                     {
                         // Within a segment, the next batch may be a leftover instead, so neither can be trusted.
                         has_raised_epoch = walk.position() < end;
-                        header.leader_epoch = noted.unwrap_or(next).clamp(leader_epoch, next);
-                        self.place.suspect(segment.base_offset);
+                        header.leader_epoch =
+                            checkpointed_epoch.unwrap_or(next).clamp(leader_epoch, next);
+                        self.folder.suspect(segment.base_offset);
                     }
-                    // Batches of an older epoch, or with offsets that were there before, are leftovers of what was cut
-                    // off once.
+                    // A batch with an older epoch, or with offsets that came before, is left over from an earlier truncation.
                     let fits = header.base_offset >= end_offset
                         && !is_raised
                         && !has_raised_epoch
                         && !walk.has_raised_offsets(&header)?
                         && (header.leader_epoch >= leader_epoch || !power_lost)
                         && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
-                    // A damaged header must not give the log another end.
+                    // A damaged header must not change the end offset of the log.
                     let is_sparse = header.record_count <= header.last_offset_delta;
-                    let is_whole =
-                        fits && (!check && !is_sparse || walk.is_whole(at, header.size)?);
+                    let is_whole = fits
+                        && (!checks_batches && !is_sparse || walk.is_whole(at, header.size)?);
                     if !is_whole {
                         walk.reject(at);
                     }
@@ -223,9 +227,9 @@ impl Scan<'_> {
                 let is_torn = match self.start.shutdown {
                     _ if was_flushed => false,
                     Shutdown::PowerLost => true,
-                    // Only the last write can be.
-                    Shutdown::Killed => next_base.is_none() && !walk.is_followed(next)?,
-                    // Something was reserved and not written.
+                    // Only the last write can be torn.
+                    Shutdown::Killed => next_base.is_none() && !walk.has_intact_batch_from(next)?,
+                    // Only a preallocated end that was never written is truncated.
                     Shutdown::Clean => next_base.is_none() && walk.is_blank(position)?,
                 };
                 if is_torn {
@@ -237,17 +241,17 @@ impl Scan<'_> {
                 walk.resume(next)?;
                 damage.get_or_insert((position, offset));
                 end_offset = offset;
-                active.pass(walk.position());
+                active.skip_damage(walk.position());
                 continue;
             };
             if let Some((position, offset)) = damage.take() {
                 self.keep_damage(&segment, position..at, offset..header.base_offset);
             }
-            // What the checkpoint says of here on may be from a future that the power cut undid.
-            if check && !std::mem::replace(&mut self.epochs_cut, true) {
+            // The checkpoint's later entries may describe writes that the power cut has undone.
+            if checks_batches && !std::mem::replace(&mut self.epochs_cut, true) {
                 self.epochs.truncate_from_end(header.base_offset);
             }
-            // The scan begins a little before what the checkpoint does not know.
+            // The scan begins a little before the first epoch that the checkpoint lacks.
             if self.epochs.latest().is_none_or(|latest| latest < header.leader_epoch) {
                 self.epochs.assign(header.leader_epoch, header.base_offset);
             }
@@ -256,8 +260,7 @@ impl Scan<'_> {
             end_offset = header.next_offset();
         }
         if let Some((position, offset)) = damage {
-            // How many records were at the end of the log, only the recovery point can tell. No offset is given out
-            // twice.
+            // Only the recovery point shows how many records the damaged end of the log had. No offset may be assigned twice.
             let known = next_base.unwrap_or(self.start.recovery_point);
             end_offset = known.max(end_offset).max(offset + 1);
             self.keep_damage(&segment, position..end, offset..end_offset);
@@ -267,7 +270,7 @@ impl Scan<'_> {
 
     fn keep_damage(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
         self.is_damaged = true;
-        self.place.suspect(segment.base_offset);
+        self.folder.suspect(segment.base_offset);
         // Only the checkpoint knows the epochs that begin in the damage. A repair takes no batch of another epoch.
         for &(epoch, first) in self.checkpointed.entries() {
             if offsets.contains(&first) && self.epochs.latest() < Some(epoch) {
@@ -275,7 +278,7 @@ impl Scan<'_> {
             }
         }
         tracing::error!(
-            path = %segment.log.path(self.place).display(),
+            path = %segment.log.path(self.folder).display(),
             position = positions.start,
             bytes = positions.end - positions.start,
             from_offset = offsets.start,
@@ -285,12 +288,12 @@ impl Scan<'_> {
         );
     }
 
-    /// Where the last index entry points, of a segment that was closed.
-    fn last_indexed(&self, segment: &Segment, file_size: u64) -> Result<Begin, Error> {
-        segment.offsets.trim(self.place)?;
-        segment.times.trim(self.place)?;
-        let Some(entry) = segment.offsets.last(self.place)? else {
-            return Ok(Begin::start_of(segment));
+    /// Returns the batch of the last index entry, for a segment that was closed cleanly.
+    fn last_indexed(&self, segment: &Segment, file_size: u64) -> Result<ScanStart, Error> {
+        segment.offsets.trim(self.folder)?;
+        segment.times.trim(self.folder)?;
+        let Some(entry) = segment.offsets.last(self.folder)? else {
+            return Ok(ScanStart::start_of(segment));
         };
         match batch_at(segment, file_size, entry)? {
             Some(from) => Ok(from),
@@ -298,22 +301,24 @@ impl Scan<'_> {
         }
     }
 
-    /// Keeps the index entries below an offset that agree with the log; returns where to go on.
-    fn trust_index(&self, segment: &Segment, file_size: u64, below: i64) -> Result<Begin, Error> {
-        // An entry that does not point to its batch condemns those around it less and less likely.
+    /// Keeps the index entries below an offset that agree with the log. Returns the batch at which the scan continues.
+    fn trust_index(
+        &self,
+        segment: &Segment,
+        file_size: u64,
+        below: i64,
+    ) -> Result<ScanStart, Error> {
+        // This many entries that do not point to their batches are dropped from the end. After that, the whole index is rebuilt.
         const TRIES: usize = 16;
         let base_offset = segment.base_offset;
-        let bytes = read_small(self.place.disk(), &segment.offsets.handle.path(self.place));
-        let path = segment.offsets.handle.path(self.place);
-        let bytes = self.place.volume.done("read", &path, bytes)?;
-        let mut entries: Vec<OffsetEntry> = decode_ascending(&bytes.unwrap_or_default());
+        let mut entries = self.read_entries(&segment.offsets)?;
         entries.retain(|entry| base_offset + i64::from(entry.relative_offset) < below);
         if self.start.shutdown == Shutdown::PowerLost
             && let Some(last) = entries.last().copied()
         {
-            // The index is not synced with its batches. What was written last may be there in part,
-            // and a torn entry can look like one: so much is read at once anyway.
-            let reread = i64::try_from(SCAN_CHUNK).unwrap_or(0);
+            // The index is not synced with its batches. Its last write may be incomplete, and a torn entry can look valid. The entries for
+            // the last chunk are therefore dropped, which costs little because a chunk is read at once anyway.
+            let reread = i64::try_from(SCAN_CHUNK_SIZE).unwrap_or(0);
             let whole = i64::from(last.position) - reread;
             entries.retain(|entry| i64::from(entry.position) < whole);
         }
@@ -329,32 +334,36 @@ impl Scan<'_> {
         let Some(from) = batch_at(segment, file_size, last)? else {
             return self.drop_index(segment);
         };
-        let path = segment.times.handle.path(self.place);
-        let bytes = read_small(self.place.disk(), &path);
-        let bytes = self.place.volume.done("read", &path, bytes)?;
-        let mut times: Vec<TimeEntry> = decode_ascending(&bytes.unwrap_or_default());
+        let mut times = self.read_entries(&segment.times)?;
         times.retain(|entry| entry.relative_offset <= last.relative_offset);
-        segment.offsets.resume(self.place, &entries)?;
-        segment.times.resume(self.place, &times)?;
+        segment.offsets.resume(self.folder, &entries)?;
+        segment.times.resume(self.folder, &times)?;
         segment.reread_newest(from.position)?;
         Ok(from)
     }
 
-    fn drop_index(&self, segment: &Segment) -> Result<Begin, Error> {
-        segment.offsets.resume(self.place, &[])?;
-        segment.times.resume(self.place, &[])?;
+    fn read_entries<E: Entry>(&self, index: &SparseIndex<E>) -> Result<Vec<E>, Error> {
+        let path = index.handle.path(self.folder);
+        let bytes =
+            self.folder.volume.done("read", &path, read_small(self.folder.disk(), &path))?;
+        Ok(decode_ascending(&bytes.unwrap_or_default()))
+    }
+
+    fn drop_index(&self, segment: &Segment) -> Result<ScanStart, Error> {
+        segment.offsets.resume(self.folder, &[])?;
+        segment.times.resume(self.folder, &[])?;
         segment.set_newest((NO_TIMESTAMP, segment.base_offset));
-        Ok(Begin::start_of(segment))
+        Ok(ScanStart::start_of(segment))
     }
 }
 
-impl Begin {
-    fn start_of(segment: &Segment) -> Begin {
-        Begin { position: 0, offset: segment.base_offset }
+impl ScanStart {
+    fn start_of(segment: &Segment) -> ScanStart {
+        ScanStart { position: 0, offset: segment.base_offset }
     }
 }
 
-/// The leader epoch of the first batch in the `rest` of a segment, or else in its successor. `None` unless that batch is whole.
+/// Returns the leader epoch of the first batch in the `rest` of a segment, or else in its successor. `None` unless that batch is intact.
 fn epoch_at(
     segment: &Segment,
     rest: Range<u64>,
@@ -372,8 +381,12 @@ fn epoch_at(
     })
 }
 
-/// The batch to which an index entry points, if it is there.
-fn batch_at(segment: &Segment, file_size: u64, entry: OffsetEntry) -> Result<Option<Begin>, Error> {
+/// Checks that an index entry points to its batch, and returns that batch as a start for the scan.
+fn batch_at(
+    segment: &Segment,
+    file_size: u64,
+    entry: OffsetEntry,
+) -> Result<Option<ScanStart>, Error> {
     let Ok(position) = u64::try_from(entry.position) else {
         return Ok(None);
     };
@@ -382,7 +395,7 @@ fn batch_at(segment: &Segment, file_size: u64, entry: OffsetEntry) -> Result<Opt
         Ok(Some((_, header))) => {
             let last_offset = segment.base_offset + i64::from(entry.relative_offset);
             let offset = header.base_offset;
-            Ok((header.last_offset() == last_offset).then_some(Begin { position, offset }))
+            Ok((header.last_offset() == last_offset).then_some(ScanStart { position, offset }))
         }
         Ok(None) | Err(Error::Corrupt { .. }) => Ok(None),
         Err(err) => Err(err),

@@ -1,4 +1,4 @@
-//! The index of aborted transactions: which of them end in the segment.
+//! A segment's index of aborted transactions, which lists those whose markers lie in the segment.
 
 use std::{
     io::IoSlice,
@@ -16,10 +16,10 @@ use crate::{
 
 /// The content of a segment's index.
 pub(crate) struct AbortedIndex {
-    /// Up to the first one that is damaged or torn.
+    /// The entries up to the first one that is damaged or torn.
     pub(crate) entries: Vec<Aborted>,
     pub(crate) fails_checksum: bool,
-    /// Each of `entries` has one.
+    /// Each of `entries` has a checksum.
     pub(crate) has_checksums: bool,
     size: usize,
 }
@@ -29,14 +29,14 @@ impl AbortedIndex {
         !self.fails_checksum && self.size == self.entries.len() * ENTRY_SIZE
     }
 
-    /// The place of the next entry, and the offset of the last marker. A damaged entry stays, so that readers notice it.
+    /// Returns the index of the next entry, and the offset of the last marker. A damaged entry stays, so that readers notice it.
     fn end(&self) -> (usize, i64) {
         let count = if self.fails_checksum {
             (self.size / ENTRY_SIZE).max(self.entries.len() + 1)
         } else {
             self.entries.len()
         };
-        (count, self.entries.last().map_or(-1, |it| it.last_offset))
+        (count, self.entries.last().map_or(-1, |entry| entry.last_offset))
     }
 }
 
@@ -45,7 +45,7 @@ impl Segment {
         self.has_txns.load(Ordering::Acquire)
     }
 
-    /// Aborted transactions whose marker lies in this segment.
+    /// Returns the aborted transactions whose markers lie in this segment.
     pub(crate) fn aborted(&self) -> Result<Vec<Aborted>, Error> {
         let index = self.read_aborted()?;
         if index.fails_checksum { Err(self.wrong_aborted()) } else { Ok(index.entries) }
@@ -69,8 +69,9 @@ impl Segment {
         let mut entries = aborted::decode_all(&bytes);
         let damaged = aborted::first_damaged(&bytes, &checksums);
         entries.truncate(damaged.unwrap_or(usize::MAX));
-        let known =
-            checksums.chunks_exact(CHECKSUM_SIZE).take_while(|it| *it != [0; CHECKSUM_SIZE]);
+        let known = checksums
+            .chunks_exact(CHECKSUM_SIZE)
+            .take_while(|checksum| *checksum != [0; CHECKSUM_SIZE]);
         Ok(AbortedIndex {
             has_checksums: entries.len() <= known.count(),
             fails_checksum: damaged.is_some(),
@@ -79,8 +80,8 @@ impl Segment {
         })
     }
 
-    /// Adds to `found` the aborted transactions with records in `from..to` whose marker lies in this segment. True if
-    /// no marker after it ends one that begins before `to`.
+    /// Adds to `found` the aborted transactions that have records in `from..to` and their markers in this segment. Returns `true` if no
+    /// later marker ends a transaction that begins before `to`.
     pub(crate) fn aborted_within(
         &self,
         from: i64,
@@ -92,12 +93,18 @@ impl Segment {
             return self.aborted().map(|_| false);
         };
         let checksums = self.open_checksums()?;
-        let done = aborted::within(&**file, checksums.as_deref().map(|it| &**it), from, to, found);
+        let done = aborted::collect_within(
+            &**file,
+            checksums.as_deref().map(|open| &**open),
+            from,
+            to,
+            found,
+        );
         self.txns.done(&self.place, "read", done)?.ok_or_else(|| self.wrong_aborted())
     }
 
-    /// Adds an aborted transaction, unless it is there: recovery comes by a second time. True if
-    /// that has created the file, whose name is on the disk when the directory is synced.
+    /// Adds an aborted transaction, unless the index has it already, as it may during recovery. Returns whether the file was created, in
+    /// which case its name is durable only after the folder is synced.
     pub(crate) fn add_aborted(&self, entry: &Aborted) -> Result<bool, Error> {
         let mut end = lock(&self.txns_end);
         let (count, last_offset) = match *end {
@@ -121,11 +128,11 @@ impl Segment {
             return Ok(());
         }
         self.write_aborted(0, entries)?;
-        // Recovery does not make them again for a compacted segment, so a torn one would count as damage.
+        // Recovery does not rebuild the checksums of a compacted segment, so a torn one would count as damage.
         self.sync_file(&self.txn_checksums)
     }
 
-    /// Forgets aborted transactions whose marker is at or after `end`.
+    /// Drops the aborted transactions whose markers are at or after `end`.
     pub(crate) fn truncate_aborted(&self, end: i64) -> Result<(), Error> {
         let index = self.read_aborted()?;
         let kept = index.entries.partition_point(|entry| entry.last_offset < end);
@@ -137,10 +144,10 @@ impl Segment {
         self.keep_aborted(&index.entries[..kept])
     }
 
-    /// Cuts the index off after these entries.
+    /// Truncates the index after these entries.
     pub(crate) fn keep_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
         *lock(&self.txns_end) =
-            Some((entries.len(), entries.last().map_or(-1, |it| it.last_offset)));
+            Some((entries.len(), entries.last().map_or(-1, |entry| entry.last_offset)));
         for (handle, file, entry_size) in [
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
             (&self.txns, self.open_aborted()?, ENTRY_SIZE),
@@ -157,9 +164,10 @@ impl Segment {
         Ok(())
     }
 
-    /// They need no sync, because a missing checksum is harmless.
+    /// Writes the checksums of entries from the index `at` on. They need no sync, because a missing checksum is harmless.
     pub(crate) fn write_checksums(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
-        let bytes = Vec::from_iter(entries.iter().flat_map(|it| aborted::checksum(&it.encode())));
+        let bytes =
+            Vec::from_iter(entries.iter().flat_map(|entry| aborted::checksum(&entry.encode())));
         self.write_to(&self.txn_checksums, at * CHECKSUM_SIZE, &bytes)?;
         self.has_txn_checksums.store(true, Ordering::Release);
         Ok(())

@@ -1,4 +1,4 @@
-//! The newest segment of a log, for its one writer.
+//! The writer's side of the newest segment of a log.
 
 use std::{io::IoSlice, sync::Arc};
 
@@ -11,58 +11,59 @@ use crate::{
     disk::write_all,
     error::Error,
     files::{Kind, Place, file_name},
-    index::{OffsetEntry, TimeEntry},
+    index::{Entry, OffsetEntry, TimeEntry},
 };
 
-/// Index entries are written out at least this often: after a kill, batches after the last that is
-/// in the file are checked, and a thousand logs are to be open again in half a second.
-const SPILL_INTERVAL: u64 = 512 << 10;
+/// Index entries are written to their files at least once in this many bytes of the log. After a kill, the batches after the last written
+/// entry are checked, and a thousand logs should open within half a second.
+const SPILL_INTERVAL_BYTES: u64 = 512 << 10;
 
-/// The newest segment, from the writer's side.
+/// The newest segment of a log, with the state that only its single writer needs.
 #[derive(Debug)]
+// RENAME: ActiveSegment
 pub(crate) struct Active {
     pub(crate) segment: Arc<Segment>,
     pub(crate) size: u64,
     bytes_since_index: u64,
     bytes_since_spill: u64,
-    /// The entry for the last batch of a compacted log, unless the index has it. Sealing adds it, so that a cut of the file shows.
+    /// The entry for the last batch of a compacted log, unless the index has it. Sealing adds it, so that a truncated file can be detected.
     last_entry: Option<OffsetEntry>,
-    /// The largest time of the first batch: rolling by age counts from it. Read when first needed.
+    /// The largest timestamp of the first batch, from which the segment's age counts. It is read when it is first needed.
     first_timestamp: Option<i64>,
-    created: i64,
-    /// It had records at that time.
+    created_ms: i64,
+    /// The segment already had records at `created_ms`.
     is_resumed: bool,
     jitter_ms: i64,
-    /// The file is longer than what was written: see `preallocate`.
+    /// The file is longer than its content, because of the setting `preallocate`.
     preallocated: bool,
 }
 
 impl Active {
     /// Creates the files of a new segment.
     pub(crate) fn create(
-        place: &Arc<Place>,
+        folder: &Arc<Place>,
         base_offset: i64,
         config: &Config,
         now: i64,
     ) -> Result<Active, Error> {
-        let segment = Segment::new(place, base_offset);
-        let file = segment.log.create(place)?;
-        // A leftover of the same name is emptied; a new file is not, because ext4 takes a truncated
-        // file for one being replaced and writes it out when it is closed.
+        let segment = Segment::new(folder, base_offset);
+        let file = segment.log.create(folder)?;
+        // A leftover file of the same name is emptied. A new file is not, because ext4 treats a truncated file as one that is being
+        // replaced, and writes it to the disk when it is closed.
         let done = file.size().and_then(|size| match size {
             0 => Ok(()),
             _ => file.set_size(0),
         });
-        segment.log.done(place, "create", done)?;
-        // The indexes come with their first entries: most partitions are idle.
-        for kind in Kind::ALL.into_iter().filter(|it| *it != Kind::Log) {
-            place.remove(&file_name(base_offset, kind.suffix()))?;
+        segment.log.done(folder, "create", done)?;
+        // The index files are created with their first entries, because most partitions are idle.
+        for kind in Kind::ALL.into_iter().filter(|kind| *kind != Kind::Log) {
+            folder.remove(&file_name(base_offset, kind.suffix()))?;
         }
         if config.preallocate {
-            // As Apache Kafka does: the file has its full length, and blocks only where it was written. Where that
-            // cannot be had, it grows as it is written.
+            // The file has its full length, but blocks only where it was written, as in Apache Kafka. If the file system cannot do that,
+            // the file grows as it is written.
             if let Err(err) = file.set_size(u64::from(config.segment_bytes)) {
-                place.volume.cannot_preallocate(&err);
+                folder.volume.cannot_preallocate(&err);
             }
         }
         let mut active = Active::resume(Arc::new(segment), config, now);
@@ -70,21 +71,21 @@ impl Active {
         Ok(active)
     }
 
-    /// Creates the files of a compacted copy, called `.cleaned`.
+    /// Creates the files of a compacted copy, with the suffix `.cleaned`.
     pub(crate) fn create_cleaned(
-        place: &Arc<Place>,
+        folder: &Arc<Place>,
         base_offset: i64,
         config: &Config,
         now: i64,
     ) -> Result<Active, Error> {
-        let segment = Segment::cleaned(place, base_offset);
-        // What an attempt before has left.
+        let segment = Segment::cleaned(folder, base_offset);
+        // An earlier attempt may have left files.
         segment.remove()?;
-        segment.log.create(place)?;
+        segment.log.create(folder)?;
         Ok(Active::resume(Arc::new(segment), config, now))
     }
 
-    /// Goes on writing at the end of a segment.
+    /// Continues writing at the end of a segment.
     pub(crate) fn resume(segment: Arc<Segment>, config: &Config, now: i64) -> Active {
         Active {
             size: segment.size(),
@@ -92,7 +93,7 @@ impl Active {
             bytes_since_spill: 0,
             last_entry: None,
             first_timestamp: None,
-            created: now,
+            created_ms: now,
             is_resumed: 0 < segment.size(),
             jitter_ms: jitter(&segment, config),
             preallocated: false,
@@ -100,7 +101,8 @@ impl Active {
         }
     }
 
-    /// Whether batches of `size` bytes up to `last_offset` belong into a new segment.
+    /// Whether the log must roll before it appends batches of `size` bytes that end at `last_offset`.
+    // RENAME: should_roll
     pub(crate) fn is_full(
         &mut self,
         size: usize,
@@ -117,63 +119,63 @@ impl Active {
             return Ok(true);
         }
         let index_bytes = config.segment_index_bytes as usize;
-        if segment.offsets.count(&segment.place)? >= index_bytes / 8
-            // One is kept for the entry that sealing adds.
-            || segment.times.count(&segment.place)? >= (index_bytes / 12).saturating_sub(1)
+        if segment.offsets.count(&segment.place)? >= index_bytes / OffsetEntry::SIZE
+            // One entry is reserved for the one that sealing adds.
+            || segment.times.count(&segment.place)? >= (index_bytes / TimeEntry::SIZE).saturating_sub(1)
         {
             return Ok(true);
         }
         Ok(self.size > 0
-            && self.waited(max_timestamp, now)? > config.roll_ms().saturating_sub(self.jitter_ms))
+            && self.age_ms(max_timestamp, now)? > config.roll_ms().saturating_sub(self.jitter_ms))
     }
 
-    /// Whether its first record is older than `lag_ms`. Records that are written with old timestamps do not make every segment overdue.
+    /// Whether the first record is older than `lag_ms`. Records that are written with old timestamps do not make every segment overdue.
     pub(crate) fn is_overdue(&mut self, lag_ms: i64, now: i64) -> Result<bool, Error> {
-        let may_be_old = self.is_resumed || lag_ms < now.saturating_sub(self.created);
-        Ok(0 < self.size && may_be_old && lag_ms < self.waited(now, now)?)
+        let may_be_old = self.is_resumed || lag_ms < now.saturating_sub(self.created_ms);
+        Ok(0 < self.size && may_be_old && lag_ms < self.age_ms(now, now)?)
     }
 
-    /// How long the segment has been written to, by its records' time if they have one.
-    pub(crate) fn waited(&mut self, timestamp: i64, now: i64) -> Result<i64, Error> {
+    /// Returns the age of the segment, by the timestamps of its records if they have any.
+    pub(crate) fn age_ms(&mut self, timestamp: i64, now: i64) -> Result<i64, Error> {
         if self.first_timestamp.is_none() && self.size > 0 {
-            // The first that is whole: damage must not keep anybody from writing.
+            // Damaged batches are skipped, because damage must not block appends.
             let first = self.segment.walk(0, self.size, 0, |walk| walk.next_whole())?;
             self.first_timestamp = first.map(|(_, header)| header.max_timestamp);
         }
         Ok(match self.first_timestamp {
             Some(first) if first >= 0 => timestamp.saturating_sub(first),
-            _ => now.saturating_sub(self.created),
+            _ => now.saturating_sub(self.created_ms),
         })
     }
 
-    /// Writes batches at the end, in one call, and indexes them. `headers` are those of the batches
-    /// in `parts`, with the offsets they get.
+    /// Writes batches at the end of the file in one call, and indexes them. `headers` are those of the batches in `parts`, with their
+    /// assigned offsets.
     ///
-    /// Readers do not see them yet: [`Segment::set_size`] publishes.
+    /// Readers do not see the batches until [`Segment::set_size`] publishes them.
     pub(crate) fn append(
         &mut self,
         parts: &mut [IoSlice<'_>],
         headers: impl Iterator<Item = Header>,
         config: &Config,
     ) -> Result<(), Error> {
-        let place = &self.segment.place;
-        let file = self.segment.log.get(place)?;
+        let folder = &self.segment.place;
+        let file = self.segment.log.get(folder)?;
         let done = write_all(&**file, parts, self.size);
         if let Err(err) = &done {
-            // Cut back what was written of them (the disk is full, say), so that the file ends
-            // with a whole batch whoever reads it next. If that fails too, recovery will do it.
+            // The write may be partial, for example on a full disk. It is undone, so that the file ends with a complete batch for the next
+            // reader. If that fails too, recovery truncates the file.
             let is_cut = file.set_size(self.size).is_ok();
             // The kernel has refused the bytes before it took them, so nothing that was written earlier is in doubt.
-            if is_cut && is_out_of_space(err) && place.volume.file_system.is_some() {
-                return Err(Error::no_room(&place.volume.root));
+            if is_cut && is_out_of_space(err) && folder.volume.file_system.is_some() {
+                return Err(Error::no_room(&folder.volume.root));
             }
         }
-        self.segment.log.done(place, "write", done)?;
+        self.segment.log.done(folder, "write", done)?;
         drop(file);
         for header in headers {
             self.index(&header, config)?;
         }
-        if self.bytes_since_spill > SPILL_INTERVAL {
+        if self.bytes_since_spill > SPILL_INTERVAL_BYTES {
             self.spill()?;
         }
         Ok(())
@@ -182,7 +184,7 @@ impl Active {
     /// Accounts for a batch at the end of the file.
     pub(crate) fn index(&mut self, header: &Header, config: &Config) -> Result<(), Error> {
         let segment = &self.segment;
-        let place = &segment.place;
+        let folder = &segment.place;
         let last_offset = header.last_offset();
         segment.note_batch(header);
         if self.size == 0 {
@@ -199,8 +201,8 @@ impl Active {
         {
             let entry = OffsetEntry { relative_offset, position };
             if self.bytes_since_index > u64::from(config.index_interval_bytes) {
-                segment.offsets.push(place, entry)?;
-                self.index_newest(newest)?;
+                segment.offsets.push(folder, entry)?;
+                self.index_max_timestamp(newest)?;
                 self.bytes_since_index = 0;
             } else if config.compact && 0 < position {
                 self.last_entry = Some(entry);
@@ -212,15 +214,14 @@ impl Active {
         Ok(())
     }
 
-    /// Passes over what is damaged, up to `position`. The batch there is indexed, so that who looks for it or for one after
-    /// it does not come by the damage.
-    pub(crate) fn pass(&mut self, position: u64) {
+    /// Skips damaged bytes up to `position`. The batch there gets an index entry, so that lookups from there on avoid the damage.
+    pub(crate) fn skip_damage(&mut self, position: u64) {
         self.size = position;
         self.bytes_since_index = u64::from(u32::MAX) + 1;
     }
 
-    /// Adds the largest timestamp to the time index, if it is larger than the last there.
-    fn index_newest(&self, (timestamp, offset): (i64, i64)) -> Result<(), Error> {
+    /// Adds the largest timestamp to the time index, if it is larger than that of the last entry.
+    fn index_max_timestamp(&self, (timestamp, offset): (i64, i64)) -> Result<(), Error> {
         let segment = &self.segment;
         let last = segment.times.last(&segment.place)?;
         if last.is_none_or(|last| last.timestamp < timestamp)
@@ -233,20 +234,20 @@ impl Active {
         Ok(())
     }
 
-    /// Writes out what the indexes hold in memory, so that a crash of the process finds it there.
+    /// Writes the buffered index entries, so that they survive a crash of the process.
     pub(crate) fn spill(&mut self) -> Result<(), Error> {
         self.bytes_since_spill = 0;
         self.segment.offsets.spill(&self.segment.place)?;
         self.segment.times.spill(&self.segment.place)
     }
 
-    /// Completes the files: from now on nothing is added to the segment.
+    /// Completes the files. Nothing is appended to the segment afterwards.
     pub(crate) fn seal(&mut self) -> Result<(), Error> {
         if std::mem::take(&mut self.preallocated) {
             let log = &self.segment.log;
-            let place = &self.segment.place;
-            let done = log.get(place)?.set_size(self.size);
-            log.done(place, "truncate", done)?;
+            let folder = &self.segment.place;
+            let done = log.get(folder)?.set_size(self.size);
+            log.done(folder, "truncate", done)?;
         }
         if let Some(entry) = self.last_entry.take()
             && self.segment.offsets.last(&self.segment.place)? != Some(entry)
@@ -254,21 +255,20 @@ impl Active {
             self.segment.offsets.push(&self.segment.place, entry)?;
         }
         // The last entry of a time index is the segment's largest timestamp.
-        self.index_newest(self.segment.newest()?)?;
+        self.index_max_timestamp(self.segment.newest()?)?;
         self.spill()?;
-        // Empty or not, a segment that is done has both: Kafka takes a missing one for damage.
+        // A sealed segment has both index files, even empty ones, because Kafka treats a missing one as damage.
         self.segment.offsets.handle.create(&self.segment.place)?;
         self.segment.times.handle.create(&self.segment.place)?;
         Ok(())
     }
 }
 
-/// A fixed part of `segment.jitter.ms` for each segment, so that partitions created together do
-/// not all roll together.
+/// Returns the segment's fixed share of `segment.jitter.ms`, so that partitions that were created together do not all roll together.
 fn jitter(segment: &Segment, config: &Config) -> i64 {
-    let most = config.segment_jitter_ms.min(config.segment_ms);
-    if most <= 0 {
+    let max_jitter_ms = config.segment_jitter_ms.min(config.segment_ms);
+    if max_jitter_ms <= 0 {
         return 0;
     }
-    (segment.spread >> 1).cast_signed() % most
+    (segment.path_hash >> 1).cast_signed() % max_jitter_ms
 }

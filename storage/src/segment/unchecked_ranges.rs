@@ -6,29 +6,32 @@ use std::{ops::Range, sync::Mutex};
 
 use crate::mutex::lock;
 
-/// Each consumer of a backlog splits one range. Further consumers check some batches twice.
+/// The limit on the number of ranges. Each consumer of a backlog splits one range. At the limit no range is split, so further consumers
+/// check some batches twice.
 const RANGES_MAX: usize = 32;
 
-/// Ranges of positions, in no order.
+/// The unchecked ranges of positions, in no order.
 #[derive(Debug, Default)]
-pub(crate) struct Unchecked(Mutex<Vec<Range<u64>>>);
+pub(crate) struct UncheckedRanges(Mutex<Vec<Range<u64>>>);
 
-impl Unchecked {
-    /// The first `size` bytes are unchecked again.
+impl UncheckedRanges {
+    /// Marks the first `size` bytes as unchecked again.
     pub(crate) fn reset(&self, size: u64) {
         *lock(&self.0) = Vec::from_iter((0 < size).then_some(0..size));
     }
 
     pub(crate) fn touches(&self, range: &Range<u64>) -> bool {
-        lock(&self.0).iter().any(|it| it.start < range.end && range.start < it.end)
+        lock(&self.0)
+            .iter()
+            .any(|unchecked| unchecked.start < range.end && range.start < unchecked.end)
     }
 
     pub(crate) fn remove(&self, checked: Range<u64>) {
         let mut ranges = lock(&self.0);
-        let parts = ranges.iter().flat_map(|it| {
-            [it.start..it.end.min(checked.start), it.start.max(checked.end)..it.end]
+        let parts = ranges.iter().flat_map(|range| {
+            [range.start..range.end.min(checked.start), range.start.max(checked.end)..range.end]
         });
-        let left = Vec::from_iter(parts.filter(|it| !it.is_empty()));
+        let left = Vec::from_iter(parts.filter(|part| !part.is_empty()));
         if left.len() <= RANGES_MAX && !checked.is_empty() {
             *ranges = left;
         }
@@ -41,7 +44,7 @@ mod tests {
 
     #[test]
     fn only_checked_ranges_are_removed_and_their_number_is_bounded() {
-        let unchecked = Unchecked::default();
+        let unchecked = UncheckedRanges::default();
         unchecked.reset(1000);
         (0..100).for_each(|it| unchecked.remove(10 * it..10 * it + 5));
         assert!(!unchecked.touches(&(10..15)) && unchecked.touches(&(10..16)));

@@ -15,30 +15,31 @@ use std::{
 use super::Segment;
 use crate::{config::Config, directory::ENTRY_MAX};
 
-/// Bytes that a segment grows by between two write-backs.
-const STEP: u64 = 1 << 20;
+/// The number of bytes that a segment grows by between two write-backs.
+const STEP_BYTES: u64 = 1 << 20;
 
-/// The same for a log in the journal. A sync of the journal waits behind all that the disk is writing, so little may pile up.
-const JOURNALED_STEP: u64 = 128 << 10;
+/// The step for a log in the journal. A sync of the journal waits behind all other writes to the disk, so few may pile up.
+const JOURNALED_STEP_BYTES: u64 = 128 << 10;
 
-/// A step can end at so many places, all at the end of a page.
+/// The number of different positions within a step at which a segment's steps can end. All are page boundaries.
 const SHIFTS: u64 = 16;
 
 /// Larger writes seldom meet a locked page. The kernel writes them at its own pace, or never if retention deletes them first.
-const WRITE_MAX: u64 = 64 << 10;
+const WRITE_BYTES_MAX: u64 = 64 << 10;
 
 impl Segment {
     /// Queues the segment for write-back if the write at these positions completes a step.
+    // RENAME: note_written
     pub(crate) fn has_written(self: &Arc<Self>, positions: Range<u64>, config: &Config) {
         let Range { start, end } = positions;
         let step = match (config.flushes(), end - start) {
-            (true, ..=ENTRY_MAX) => JOURNALED_STEP,
-            (false, ..=WRITE_MAX) => STEP,
-            // It is synced when the log rolls, and appends wait for that.
-            _ if config.compact => STEP,
+            (true, ..=ENTRY_MAX) => JOURNALED_STEP_BYTES,
+            (false, ..=WRITE_BYTES_MAX) => STEP_BYTES,
+            // A compacted log syncs the segment when it rolls, and appends wait for that.
+            _ if config.compact => STEP_BYTES,
             _ => return,
         };
-        let shift = self.spread % SHIFTS * (step / SHIFTS);
+        let shift = self.path_hash % SHIFTS * (step / SHIFTS);
         let step_end = ((end + shift) / step * step).saturating_sub(shift);
         if start < step_end && self.writeback_end.swap(step_end, Ordering::AcqRel) == 0 {
             self.place.volume.write_back(Arc::downgrade(self));
@@ -50,7 +51,7 @@ impl Segment {
         if let Some(size) = NonZero::new(self.writeback_end.swap(0, Ordering::AcqRel))
             && let Ok(file) = self.log.get(&self.place)
         {
-            // A hint. A write that fails is reported by the next sync.
+            // This is only a hint. A write that fails is reported by the next sync.
             let _ = file.start_writeback_below(size);
         }
     }

@@ -27,13 +27,13 @@ use super::{
 
 const VERSION_KEY: &[u8] = b"v";
 
-/// Any change of the rows needs another version. An index of another version is built again.
+/// The format version of the rows, which any change of them must raise. An index of another version is rebuilt.
 const VERSION: &[u8] = &[1];
 
-/// Also holds the tables' indexes and filters, so memory does not grow with the number of segments.
+/// The size of the block cache. It also holds the tables' indexes and filters, so memory does not grow with the number of segments.
 const BLOCK_CACHE_BYTES: usize = 16 << 20;
 
-/// There are at most two write buffers.
+/// The size of a write buffer. There are at most two.
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
 
 const OPEN_FILES_MAX: i32 = 32;
@@ -41,13 +41,13 @@ const OPEN_FILES_MAX: i32 = 32;
 /// The store writes nothing while its disk has less free space. Both write buffers fit into it.
 const FREE_BYTES_MIN: u64 = 2 * WRITE_BUFFER_BYTES as u64;
 
-/// More than RocksDB writes to its `LOG` file when a store opens.
+/// The size of the trial write, which is more than RocksDB writes to its `LOG` file when a store opens.
 const TRIAL_BYTES: usize = 64 << 10;
 
 /// A store in memory refuses writes when its compressed tables have this size.
 const MEMORY_BYTES_MAX: usize = 256 << 20;
 
-struct Rocks {
+struct RocksStore {
     db: DB,
     is_in_memory: bool,
 }
@@ -55,26 +55,26 @@ struct Rocks {
 /// Opens the store, and creates it if there is none.
 pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
     check_disk(dir, 0)?;
-    let db = DB::open(&options(), dir).map_err(failed)?;
-    match db.get(VERSION_KEY).map_err(failed)? {
+    let db = DB::open(&options(), dir).map_err(to_error)?;
+    match db.get(VERSION_KEY).map_err(to_error)? {
         Some(version) if version == VERSION => {}
         None if db.iterator(IteratorMode::Start).next().is_none() => {
             let mut batch = WriteBatch::default();
             batch.put(VERSION_KEY, VERSION);
-            db.write_without_wal(batch).map_err(failed)?;
+            db.write_without_wal(batch).map_err(to_error)?;
         }
         _ => return Err(Error("its format has another version".to_owned())),
     }
-    Ok(Box::new(Rocks { db, is_in_memory: false }))
+    Ok(Box::new(RocksStore { db, is_in_memory: false }))
 }
 
 /// Creates an empty store that uses no disk.
 pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
     let mut options = options();
-    options.set_env(&Env::mem_env().map_err(failed)?);
+    options.set_env(&Env::mem_env().map_err(to_error)?);
     // The crate creates this directory on the real disk, so it must exist already. Nothing is written there.
-    let db = DB::open(&options, "/dev").map_err(failed)?;
-    Ok(Box::new(Rocks { db, is_in_memory: true }))
+    let db = DB::open(&options, "/dev").map_err(to_error)?;
+    Ok(Box::new(RocksStore { db, is_in_memory: true }))
 }
 
 /// Checks that files can be written in `dir`, and that there is room for a store of `size_bytes`. Creates `dir`.
@@ -105,11 +105,11 @@ fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
     }
 }
 
-/// Creates an empty store in the place of whatever `dir` holds.
+/// Replaces the content of `dir` with an empty store.
 pub(super) fn create(dir: &Path) -> Result<Box<dyn Store>, Error> {
     // A store that has filled its disk would fill it again.
     let space = check_space(dir, 0);
-    // `CURRENT` goes first: without it, RocksDB ignores the files that a crash in here leaves behind.
+    // `CURRENT` is removed first. Without it, RocksDB ignores the files that a crash during the removal leaves behind.
     let _ = fs::remove_file(dir.join("CURRENT"));
     match fs::remove_dir_all(dir) {
         Err(err) if err.kind() != io::ErrorKind::NotFound => {
@@ -164,7 +164,7 @@ fn options() -> Options {
     options
 }
 
-impl Store for Rocks {
+impl Store for RocksStore {
     fn snapshot(&self) -> Box<dyn Snapshot + '_> {
         Box::new(self.db.snapshot())
     }
@@ -173,12 +173,10 @@ impl Store for Rocks {
         if writes.is_empty() {
             return Ok(());
         }
-        match self.is_in_memory {
-            true if scaled(MEMORY_BYTES_MAX) as u64 <= self.size_bytes() => {
-                return Err(super::memory_is_full());
-            }
-            true => {}
-            false => check_space(self.db.path(), 0)?,
+        if !self.is_in_memory {
+            check_space(self.db.path(), 0)?;
+        } else if scaled(MEMORY_BYTES_MAX) as u64 <= self.size_bytes() {
+            return Err(super::memory_is_full());
         }
         // The write buffer is a skip list, which searches from the place of the last insertion.
         writes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -189,11 +187,11 @@ impl Store for Rocks {
                 None => batch.delete(key),
             }
         }
-        self.db.write_without_wal(batch).map_err(failed)
+        self.db.write_without_wal(batch).map_err(to_error)
     }
 
     fn flush(&self) -> Result<(), Error> {
-        if self.is_in_memory { Ok(()) } else { self.db.flush().map_err(failed) }
+        if self.is_in_memory { Ok(()) } else { self.db.flush().map_err(to_error) }
     }
 
     fn size_bytes(&self) -> u64 {
@@ -204,7 +202,7 @@ impl Store for Rocks {
 
 impl Snapshot for rocksdb::Snapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let value = self.get_opt(key, ReadOptions::default()).map_err(failed)?;
+        let value = self.get_opt(key, ReadOptions::default()).map_err(to_error)?;
         Ok(value.map(Bytes::from))
     }
 
@@ -220,10 +218,10 @@ impl Snapshot for rocksdb::Snapshot<'_> {
             rows.next();
         }
         // A failed read also ends the loop.
-        rows.status().map_err(failed)
+        rows.status().map_err(to_error)
     }
 }
 
-fn failed(err: rocksdb::Error) -> Error {
+fn to_error(err: rocksdb::Error) -> Error {
     Error(err.into_string())
 }

@@ -1,15 +1,15 @@
-//! The bytes of the journal's files (pure). Numbers are big-endian.
+//! The format of the journal's files (pure). Numbers are big-endian.
 //!
 //! ```text
 //! frame   crc u32 | size u32 | generation u64 | salt u64 | entries | zeros up to a whole block
 //! entry   name size u16 | name | base offset i64 | position u64 | size u32 | bytes
 //! ```
 //!
-//! A frame is one commit. It begins a block, so that a torn write damages no earlier frame. Its size and its CRC-32C cover the bytes
-//! after the size, without the zeros. The frames of a file are those with the salt of the first.
+//! A frame holds one commit. It begins at a block boundary, so that a torn write damages no earlier frame. Its size and its CRC-32C cover
+//! the bytes after the size, without the zeros. Only frames with the salt of the file's first frame are valid.
 //!
-//! An entry holds bytes of the segment with that base offset, in the log of that name. They begin up to [`OVERLAP`] bytes before `position`, with
-//! bytes that were durable already. An entry without bytes revokes the earlier entries of its log.
+//! An entry holds bytes of the segment with that base offset, in the log of that name. They begin up to [`OVERLAP`] bytes before
+//! `position`, with bytes that were durable already. An entry without bytes revokes the earlier entries of its log.
 
 use std::ops::Range;
 
@@ -28,10 +28,11 @@ const ENTRY_HEADER: usize = 22;
 
 /// A frame that is being filled.
 #[derive(Default)]
+// RENAME: CommitFrame
 pub(crate) struct Frame(Vec<u8>);
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Entry<'a> {
+pub(super) struct CommitEntry<'a> {
     pub(super) log: &'a str,
     pub(super) base_offset: i64,
     pub(super) position: u64,
@@ -46,8 +47,8 @@ impl Frame {
         self.0.resize(FRAME_HEADER, 0);
     }
 
-    /// Adds the bytes of a segment from `position` to `end`, if the frame then still fits into `room`. `read` fills a buffer from a position, or
-    /// returns `None`.
+    /// Adds the bytes of a segment from `position` to `end`, if the frame then still fits into `room` bytes. `read` fills a buffer from a
+    /// position in the segment, or returns `None`.
     pub(crate) fn add(
         &mut self,
         (log, base_offset): (&str, i64),
@@ -75,7 +76,7 @@ impl Frame {
         self.put_header(log, 0, 0, 0);
     }
 
-    /// The whole blocks to write. [`Self::clear`] must follow.
+    /// Completes the frame, and returns the whole blocks to write. [`Self::clear`] must follow.
     pub(super) fn seal(&mut self, generation: u64, salt: u64) -> &[u8] {
         // A frame is smaller than its file.
         let size = u32::try_from(self.0.len() - CHECKED_FROM).unwrap_or(u32::MAX);
@@ -99,24 +100,24 @@ impl Frame {
     }
 }
 
-impl Entry<'_> {
+impl CommitEntry<'_> {
     pub(super) fn is_revocation(&self) -> bool {
         self.bytes.is_empty()
     }
 }
 
-/// The generation that a file's first bytes claim. 0 for a retired file.
+/// Returns the generation in a file's first bytes, without checking them. It is 0 for a retired file.
 pub(super) fn generation(file: &[u8]) -> u64 {
     file.get(CHECKED_FROM..).and_then(|mut it| it.try_get_u64().ok()).unwrap_or(0)
 }
 
-/// Shows the entries of a file's valid frames to `visit`, with one frame in memory at a time. `read` fills a buffer from a position.
+/// Passes the entries of a file's valid frames to `visit`, with one frame in memory at a time. `read` fills a buffer from a position.
 ///
-/// Returns whether a frame is invalid although a later one is valid. It had been synced, so no crash explains that.
+/// Returns whether an invalid frame precedes a valid one. Such a frame had been synced, so it is damaged and not just torn by a crash.
 pub(super) fn scan<E>(
     file_size: u64,
     read: impl Fn(&mut [u8], u64) -> Result<(), E>,
-    mut visit: impl FnMut(&Entry<'_>) -> Result<(), E>,
+    mut visit: impl FnMut(&CommitEntry<'_>) -> Result<(), E>,
 ) -> Result<bool, E> {
     let mut header = [0; FRAME_HEADER];
     let mut frame = Vec::new();
@@ -139,7 +140,7 @@ pub(super) fn scan<E>(
             frame.resize(size, 0);
             read(&mut frame, at)?;
         }
-        let Some(frame) = checked(&frame) else {
+        let Some(frame) = valid_frame(&frame) else {
             at += BLOCK as u64;
             has_skipped = true;
             continue;
@@ -152,16 +153,17 @@ pub(super) fn scan<E>(
     Ok(is_damaged)
 }
 
-/// The frame at the start of `bytes`, if it is whole.
-fn checked(bytes: &[u8]) -> Option<&[u8]> {
+/// Returns the frame at the start of `bytes`, if it is complete and passes its CRC check.
+fn valid_frame(bytes: &[u8]) -> Option<&[u8]> {
     let mut header = bytes;
     let crc = header.try_get_u32().ok()?;
     let size = header.try_get_u32().ok()?;
-    let frame = bytes.get(..CHECKED_FROM + size as usize).filter(|it| FRAME_HEADER <= it.len())?;
+    let frame =
+        bytes.get(..CHECKED_FROM + size as usize).filter(|frame| FRAME_HEADER <= frame.len())?;
     (crc32c::crc32c(&frame[CHECKED_FROM..]) == crc).then_some(frame)
 }
 
-fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
+fn entry<'a>(rest: &mut &'a [u8]) -> Option<CommitEntry<'a>> {
     let name_size = rest.try_get_u16().ok()?;
     let log = str::from_utf8(rest.split_off(..usize::from(name_size))?).ok()?;
     let base_offset = rest.try_get_i64().ok()?;
@@ -170,7 +172,7 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
     let (overlap, bytes) = rest
         .split_off(..size as usize)?
         .split_at_checked(usize::try_from(position.min(OVERLAP)).ok()?)?;
-    Some(Entry { log, base_offset, position, overlap, bytes })
+    Some(CommitEntry { log, base_offset, position, overlap, bytes })
 }
 
 #[cfg(test)]
@@ -190,11 +192,11 @@ mod tests {
     }
 
     /// Returns whether the file is damaged.
-    fn each(file: &[u8], mut visit: impl FnMut(&Entry<'_>)) -> bool {
+    fn each(file: &[u8], mut visit: impl FnMut(&CommitEntry<'_>)) -> bool {
         let read = |buffer: &mut [u8], at: u64| {
             std::io::Read::read_exact(&mut &file[usize::try_from(at).unwrap()..], buffer)
         };
-        let visit = |entry: &Entry<'_>| {
+        let visit = |entry: &CommitEntry<'_>| {
             visit(entry);
             Ok(())
         };
@@ -210,8 +212,13 @@ mod tests {
     #[test]
     fn an_entry_has_its_bytes_and_those_before() {
         let file = frame(5, (2, 4));
-        let entry =
-            Entry { log: "t-0", base_offset: 7, position: 2, overlap: &[0, 1], bytes: &[2, 3] };
+        let entry = CommitEntry {
+            log: "t-0",
+            base_offset: 7,
+            position: 2,
+            overlap: &[0, 1],
+            bytes: &[2, 3],
+        };
         each(&file, |found| assert_eq!(*found, entry));
         assert_eq!((positions(&file).0, generation(&file)), (vec![2], 1));
     }

@@ -1,6 +1,6 @@
-//! Recovery from the journal that the last process has left.
+//! Replays the journal that the previous process has left.
 //!
-//! A journal is replayed however that process seems to have ended, and removed only if all of it is in the segments then.
+//! A journal is replayed however that process seems to have stopped. It is removed only if the segments then have all of its entries.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,27 +11,27 @@ use std::{
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
-use super::format::{self, BLOCK, Entry, FILES};
+use super::format::{self, BLOCK, CommitEntry, FILES};
 use crate::{
-    directory::{Volume, names::found, space::Class},
+    directory::{Volume, names::parse_folder_name, space::Class},
     disk::{File, Lock, Mode, write_all},
     error::Error,
     files::{Kind, file_name},
     log::Shutdown,
 };
 
-/// What a replay finds in a segment. Later states are worse.
+/// The state in which a replay finds a segment. Later variants are worse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Found {
-    Whole,
-    /// It lacked bytes of the journal, and has them now.
-    Short,
-    /// It has other records, or the journal is damaged.
+enum ReplayOutcome {
+    Complete,
+    /// The segment lacked bytes that the journal has, and has them now.
+    Restored,
+    /// The segment has other records, or the journal is damaged.
     Unrestored,
 }
 
-/// Makes the journal's entries durable in the segments. No log may be open. Returns how the directory was left, now that the segments
-/// have been compared with the journal.
+/// Makes the journal's entries durable in the segments. No log may be open. Returns the kind of the last shutdown, corrected by the
+/// comparison of the segments with the journal.
 pub(in crate::directory) fn recover(
     volume: &Volume,
     lock: &dyn Lock,
@@ -43,21 +43,21 @@ pub(in crate::directory) fn recover(
         return Ok(shutdown);
     }
     let order = if generations[0] < generations[1] { [0, 1] } else { [1, 0] };
-    let found = replay(volume, lock, order, shutdown)?;
+    let outcome = replay(volume, lock, order, shutdown)?;
     volume.done("sync", &volume.root, lock.sync_filesystem())?;
-    match found {
-        Found::Whole | Found::Short => remove(volume, order)?,
-        Found::Unrestored => {
+    match outcome {
+        ReplayOutcome::Complete | ReplayOutcome::Restored => remove(volume, order)?,
+        ReplayOutcome::Unrestored => {
             volume.forget_registration()?;
-            keep(volume, order, now)?;
+            set_aside(volume, order, now)?;
         }
     }
-    let has_lost_page_cache = shutdown == Shutdown::Killed && found != Found::Whole;
+    let has_lost_page_cache = shutdown == Shutdown::Killed && outcome != ReplayOutcome::Complete;
     Ok(if has_lost_page_cache { Shutdown::PowerLost } else { shutdown })
 }
 
-/// As [`remove`], but the files only get other names.
-fn keep(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
+/// Renames the files instead of [removing](remove) them, so that an operator can examine them.
+fn set_aside(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
     for name in order.map(|at| FILES[at]) {
         let path = volume.root.join(name);
         let kept = volume.root.join(format!("{name}.kept-{now}"));
@@ -71,7 +71,7 @@ fn keep(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
     Ok(())
 }
 
-/// `order` has the older file first. The newer one may revoke its entries, and so must outlast it.
+/// Removes the files in `order`, which has the older one first. The newer one may revoke its entries, and so must outlast it.
 pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
     for path in order.map(|at| volume.root.join(FILES[at])) {
         match volume.disk.remove_file(&path) {
@@ -83,7 +83,7 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
     Ok(())
 }
 
-/// `None` if the file is not there.
+/// Reads the generation of a journal file. `None` if the file does not exist.
 fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     let path = volume.root.join(FILES[at]);
     let mut first = [0; BLOCK];
@@ -93,14 +93,14 @@ fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     }
 }
 
-/// Reads the journal twice, because a later entry may revoke an earlier one.
+/// Writes the journal's entries into the segments. It reads the journal twice, because a later entry may revoke an earlier one.
 fn replay(
     volume: &Volume,
     lock: &dyn Lock,
     order: [usize; 2],
     shutdown: Shutdown,
-) -> Result<Found, Error> {
-    // By log, the number of its last revocation.
+) -> Result<ReplayOutcome, Error> {
+    // This maps each log to the number of its last revoking entry.
     let mut revoked: HashMap<String, u64> = HashMap::new();
     let damaged = each_entry(volume, order, |number, entry| {
         if entry.is_revocation() {
@@ -112,36 +112,36 @@ fn replay(
         tracing::error!(path = %path.display(), "the journal is damaged, so synced records may be lost unless other replicas have them");
     }
 
-    // For each segment its state, and the base offset of the next one.
-    let mut segments: BTreeMap<PathBuf, (Found, i64)> = BTreeMap::new();
+    // This maps each segment to its state, and to the base offset of the next segment.
+    let mut segments: BTreeMap<PathBuf, (ReplayOutcome, i64)> = BTreeMap::new();
     each_entry(volume, order, |number, entry| {
-        let is_log = !entry.log.contains('/') && found(entry.log.to_owned()).is_some();
+        let is_log = !entry.log.contains('/') && parse_folder_name(entry.log.to_owned()).is_some();
         let path =
             volume.root.join(entry.log).join(file_name(entry.base_offset, Kind::Log.suffix()));
         let is_revoked = revoked.get(entry.log).is_some_and(|last| number <= *last);
         let known = segments.get(&path).copied();
-        if !is_log || is_revoked || matches!(known, Some((Found::Unrestored, _))) {
+        if !is_log || is_revoked || matches!(known, Some((ReplayOutcome::Unrestored, _))) {
             return Ok(());
         }
         let file = match volume.open(&path, Mode::Open) {
-            // Retention has deleted it. The controller learns of a log that is lost in other ways.
+            // Retention has deleted the segment. If the whole log is lost, the controller learns that in other ways.
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
             opened => volume.done("open", &path, opened)?,
         };
         let (before, end_offset) = match known {
             Some(known) => known,
-            None => (Found::Whole, next_base_offset(volume, &path, entry.base_offset)?),
+            None => (ReplayOutcome::Complete, next_base_offset(volume, &path, entry.base_offset)?),
         };
-        let found = restore(volume, &*file, entry, end_offset, shutdown);
-        let found = volume.done("write", &path, found)?;
-        if found == Found::Unrestored {
+        let outcome =
+            volume.done("write", &path, restore(volume, &*file, entry, end_offset, shutdown))?;
+        if outcome == ReplayOutcome::Unrestored {
             tracing::warn!(
                 path = %path.display(),
                 position = entry.position,
                 "a segment has changed since the power cut, so the journal's records are not written to it"
             );
         }
-        segments.insert(path, (found.max(before), end_offset));
+        segments.insert(path, (outcome.max(before), end_offset));
         Ok(())
     })?;
     for path in segments.keys().filter(|_| !lock.reports_failed_writes()) {
@@ -149,23 +149,26 @@ fn replay(
         volume.done("fsync", path, file.sync())?;
     }
     tracing::info!(dir = %volume.root.display(), segments = segments.len(), "replayed the journal");
-    let found = segments.into_values().map(|(found, _)| found);
-    Ok(found.chain(damaged.iter().map(|_| Found::Unrestored)).max().unwrap_or(Found::Whole))
+    let outcome = segments.into_values().map(|(outcome, _)| outcome);
+    Ok(outcome
+        .chain(damaged.iter().map(|_| ReplayOutcome::Unrestored))
+        .max()
+        .unwrap_or(ReplayOutcome::Complete))
 }
 
-/// `i64::MAX` if the segment is the last of its log.
+/// Returns the base offset of the next segment, or `i64::MAX` if this one is the last of its log.
 fn next_base_offset(volume: &Volume, segment: &Path, base_offset: i64) -> Result<i64, Error> {
     let log = segment.parent().unwrap_or(segment);
     let files = volume.done("list", log, volume.disk.list(log))?.into_iter();
-    let offsets = files.filter_map(|it| it.name.strip_suffix(".log")?.parse().ok());
-    Ok(offsets.filter(|it| base_offset < *it).min().unwrap_or(i64::MAX))
+    let offsets = files.filter_map(|file| file.name.strip_suffix(".log")?.parse().ok());
+    Ok(offsets.filter(|offset| base_offset < *offset).min().unwrap_or(i64::MAX))
 }
 
-/// Shows the entries of both files to `visit`, each with its number. Returns the files that are damaged.
+/// Passes the entries of both files to `visit`, each with its number. Returns the files that are damaged.
 fn each_entry(
     volume: &Volume,
     order: [usize; 2],
-    mut visit: impl FnMut(u64, &Entry<'_>) -> Result<(), Error>,
+    mut visit: impl FnMut(u64, &CommitEntry<'_>) -> Result<(), Error>,
 ) -> Result<Vec<PathBuf>, Error> {
     let mut number = 0;
     let mut damaged = Vec::new();
@@ -190,13 +193,13 @@ fn each_entry(
 fn restore(
     volume: &Volume,
     file: &dyn File,
-    entry: &Entry<'_>,
+    entry: &CommitEntry<'_>,
     end_offset: i64,
     shutdown: Shutdown,
-) -> io::Result<Found> {
+) -> io::Result<ReplayOutcome> {
     let is_there = read(file, entry.position, entry.bytes.len())? == entry.bytes;
     if !is_there && !continues(file, entry, end_offset)? {
-        return Ok(Found::Unrestored);
+        return Ok(ReplayOutcome::Unrestored);
     }
     // After a failed sync the bytes may be in the page cache alone.
     if !is_there || shutdown == Shutdown::PowerLost {
@@ -207,27 +210,29 @@ fn restore(
             None => write()?,
         }
     }
-    Ok(if is_there { Found::Whole } else { Found::Short })
+    Ok(if is_there { ReplayOutcome::Complete } else { ReplayOutcome::Restored })
 }
 
-/// False if Apache Kafka, an older release or an operator has put other records there, knowing nothing of the journal.
-fn continues(file: &dyn File, entry: &Entry<'_>, end_offset: i64) -> io::Result<bool> {
+/// Whether the entry continues the segment. It does not if Apache Kafka, an older release or an operator has put other records there
+/// without replaying the journal.
+fn continues(file: &dyn File, entry: &CommitEntry<'_>, end_offset: i64) -> io::Result<bool> {
     let overlap = entry.overlap;
     let ours = Header::parse(entry.bytes);
     if read(file, entry.position - overlap.len() as u64, overlap.len())? != overlap
-        || ours.as_ref().is_ok_and(|it| end_offset <= it.base_offset)
+        || ours.as_ref().is_ok_and(|header| end_offset <= header.base_offset)
     {
         return Ok(false);
     }
-    let there = Header::parse(&read(file, entry.position, HEADER_SIZE)?);
-    let (Ok(ours), Ok(there)) = (ours, there) else {
+    let existing = Header::parse(&read(file, entry.position, HEADER_SIZE)?);
+    let (Ok(ours), Ok(existing)) = (ours, existing) else {
         return Ok(true);
     };
-    let is_other = there.crc != ours.crc && entry.position + there.size as u64 <= file.size()?;
-    Ok(!is_other || Batch::parse(read(file, entry.position, there.size)?.into()).is_err())
+    let is_other =
+        existing.crc != ours.crc && entry.position + existing.size as u64 <= file.size()?;
+    Ok(!is_other || Batch::parse(read(file, entry.position, existing.size)?.into()).is_err())
 }
 
-/// Fewer bytes at the end of the file.
+/// Reads `size` bytes, or fewer at the end of the file.
 fn read(file: &dyn File, position: u64, size: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; size];
     let count = file.read_at(&mut bytes, position)?;

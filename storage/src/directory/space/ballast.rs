@@ -1,7 +1,7 @@
-//! The ballast: a file in each log directory that holds space for the time when another program has filled the disk.
+//! The ballast: a file in each log directory that reserves space for the time when another program has filled the disk.
 //!
-//! Its blocks are allocated and never written, so it costs one sync. It is given up in small pieces, each for a write that has just
-//! failed: a program that keeps writing would take all of it at once. Apache Kafka ignores the file.
+//! Its blocks are allocated and never written, so it costs one sync. It is released in small pieces, each for a write that has just failed,
+//! because a program that keeps writing would take all released space at once. Apache Kafka ignores the file.
 
 use std::{
     io,
@@ -19,25 +19,25 @@ use crate::{
 
 const NAME: &str = ".sordini_ballast";
 
-/// The least that is given up or added at a time.
-pub(super) const PIECE: u64 = 64 << 10;
+/// The ballast grows and shrinks by multiples of this many bytes.
+pub(super) const PIECE_BYTES: u64 = 64 << 10;
 
 /// The ballast of all directories on a file system.
 #[derive(Debug)]
 pub(super) struct Ballast {
     disk: Arc<dyn Disk>,
-    files: Mutex<Vec<Share>>,
-    /// Of all files.
+    files: Mutex<Vec<BallastFile>>,
+    /// The size of all files together, in bytes.
     size: AtomicU64,
-    /// The largest `size` since the start, or since less is wanted.
+    /// The largest `size` since the start, or since the ballast was last shrunk to a lower target.
     full_size: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Share {
+struct BallastFile {
     path: PathBuf,
     size: u64,
-    /// By this process. A copy of the directory may have a file of the right size without blocks.
+    /// This process has allocated the file's blocks. A copy of the directory may have a file of the right size without blocks.
     is_allocated: bool,
     /// The file system cannot allocate blocks without writing them, and so has no ballast.
     is_unsupported: bool,
@@ -48,14 +48,14 @@ impl Ballast {
     pub(super) fn find(disk: &Arc<dyn Disk>, roots: &[PathBuf]) -> Self {
         let files = roots.iter().map(|root| {
             let path = root.join(NAME);
-            Share {
+            BallastFile {
                 size: disk.size(&path).unwrap_or(0),
                 path,
                 is_allocated: false,
                 is_unsupported: false,
             }
         });
-        let files: Vec<Share> = files.collect();
+        let files: Vec<BallastFile> = files.collect();
         let size = files.iter().map(|it| it.size).sum();
         Self {
             disk: Arc::clone(disk),
@@ -69,20 +69,20 @@ impl Ballast {
         self.size.load(Relaxed)
     }
 
-    /// The part that no log but the metadata log may use.
+    /// Returns the number of bytes that only the metadata log may use.
     pub(super) fn kept_for_metadata(&self) -> u64 {
         self.full_size.load(Relaxed) / 2
     }
 
-    /// Grows to `size` by at most `spare` bytes, or shrinks if it is far larger. Returns by how much it has grown.
+    /// Grows the ballast towards `size` by at most `spare` bytes, or shrinks it if it is far larger. Returns the number of bytes added.
     pub(super) fn keep(&self, size: u64, spare: u64) -> u64 {
         let mut files = lock(&self.files);
-        let each = size / files.len().max(1) as u64 / PIECE * PIECE;
+        let size_per_file = size / files.len().max(1) as u64 / PIECE_BYTES * PIECE_BYTES;
         let mut grown = 0;
         for file in files.iter_mut().filter(|it| !it.is_unsupported) {
-            let next = each.min(file.size + (spare - grown) / PIECE * PIECE);
-            if 2 * each < file.size {
-                if self.cut(file, each).is_ok() {
+            let next = size_per_file.min(file.size + (spare - grown) / PIECE_BYTES * PIECE_BYTES);
+            if 2 * size_per_file < file.size {
+                if self.shrink(file, size_per_file).is_ok() {
                     self.full_size.store(self.size(), Relaxed);
                 }
             } else if file.size < next || (0 < next && !file.is_allocated) {
@@ -101,42 +101,42 @@ impl Ballast {
     /// Frees space for a write of `size` bytes, unless less than `kept` bytes would be left. Returns whether it has freed any.
     pub(super) fn give_up(&self, size: u64, kept: u64) -> bool {
         let mut files = lock(&self.files);
-        let piece = size.max(1).next_multiple_of(PIECE);
+        let piece = size.max(1).next_multiple_of(PIECE_BYTES);
         if 0 < kept && self.size() < kept + piece {
             return false;
         }
         let mut left = files.iter_mut().filter(|it| 0 < it.size);
-        left.any(|file| self.cut(file, file.size.saturating_sub(piece)).is_ok())
+        left.any(|file| self.shrink(file, file.size.saturating_sub(piece)).is_ok())
     }
 
-    /// Some file systems reuse the blocks that were given up only after a commit.
+    /// Syncs the files, because some file systems reuse released blocks only after a commit.
     pub(super) fn commit(&self) {
         let files = lock(&self.files);
-        for share in files.iter() {
-            // The caller's next write tells whether it has helped.
-            let _ = self.disk.open(&share.path, Mode::Open).and_then(|it| it.sync());
+        for ballast_file in files.iter() {
+            // The caller's next write shows whether the sync has helped.
+            let _ = self.disk.open(&ballast_file.path, Mode::Open).and_then(|it| it.sync());
         }
     }
 
-    fn allocate(&self, share: &mut Share, size: u64) -> io::Result<()> {
-        let file = self.disk.open(&share.path, Mode::Create)?;
+    fn allocate(&self, ballast_file: &mut BallastFile, size: u64) -> io::Result<()> {
+        let file = self.disk.open(&ballast_file.path, Mode::Create)?;
         file.allocate(size)?;
-        self.size.fetch_add(size.saturating_sub(share.size), Relaxed);
-        share.size = share.size.max(size);
-        if let Some(dir) = share.path.parent().filter(|_| !share.is_allocated) {
+        self.size.fetch_add(size.saturating_sub(ballast_file.size), Relaxed);
+        ballast_file.size = ballast_file.size.max(size);
+        if let Some(dir) = ballast_file.path.parent().filter(|_| !ballast_file.is_allocated) {
             // The journal's replay after a power cut may need the room.
             file.sync()?;
             self.disk.sync_dir(dir)?;
         }
-        share.is_allocated = true;
+        ballast_file.is_allocated = true;
         Ok(())
     }
 
-    fn cut(&self, share: &mut Share, size: u64) -> io::Result<()> {
-        let file = self.disk.open(&share.path, Mode::Create)?;
+    fn shrink(&self, ballast_file: &mut BallastFile, size: u64) -> io::Result<()> {
+        let file = self.disk.open(&ballast_file.path, Mode::Create)?;
         file.set_size(size)?;
-        self.size.fetch_sub(share.size - size, Relaxed);
-        share.size = size;
+        self.size.fetch_sub(ballast_file.size - size, Relaxed);
+        ballast_file.size = size;
         Ok(())
     }
 }

@@ -10,35 +10,36 @@ use std::{
     sync::Arc,
 };
 
-use super::{Class, FileSystem, ballast::PIECE, existing, is_out_of_space};
+use super::{Class, FileSystem, ballast::PIECE_BYTES, is_out_of_space, nearest_existing};
 use crate::{
     directory::names::live_name,
     disk::{Disk, Entry, File, Lock, Mode, Space},
     recovery::copies,
 };
 
-/// What a new file or directory is taken to cost.
-const BLOCK: u64 = 4096;
+/// The assumed size of a new file or directory, in bytes.
+const BLOCK_BYTES: u64 = 4096;
 
-/// The free space that a change of a directory needs at once. XFS reserves about 180 KiB before it creates a file. A smaller piece of
-/// ballast would not help, and a program that keeps writing would take each piece before the next.
-const DIRECTORY_CHANGE: u64 = 256 << 10;
+/// The free bytes that a change of a directory needs at once. XFS reserves about 180 KiB before it creates a file. A smaller piece of
+/// ballast would not help, and a program that keeps writing would take each piece before the next is released.
+const DIRECTORY_CHANGE_BYTES: u64 = 256 << 10;
 
-/// A log of clients' records gets ballast only for writes up to this size, such as transaction markers.
+/// A log of clients' records gets ballast only for writes up to this many bytes, such as transaction markers.
 const SMALL_WRITE_MAX: u64 = 512;
 
 /// Gives the class of a log by its name, such as `orders-0`.
-type Classify = dyn Fn(&str) -> Class + Send + Sync;
+type LogClassifier = dyn Fn(&str) -> Class + Send + Sync;
 
-/// The file systems of a node's directories, as a [`Disk`].
+/// A [`Disk`] that counts the writes to each file system of a node's directories.
+// RENAME: MeteredDisk
 pub struct Spaces {
     disk: Arc<dyn Disk>,
     file_systems: Vec<Arc<FileSystem>>,
-    classify: Box<Classify>,
+    classify: Box<LogClassifier>,
 }
 
 #[derive(Debug)]
-struct CountedFile {
+struct MeteredFile {
     file: Box<dyn File>,
     file_system: Arc<FileSystem>,
     /// Files without records count as metadata: a directory goes offline if one of them cannot be written.
@@ -46,7 +47,7 @@ struct CountedFile {
 }
 
 #[derive(Debug)]
-struct CountedLock {
+struct MeteredLock {
     lock: Box<dyn Lock>,
     file_system: Arc<FileSystem>,
 }
@@ -57,12 +58,12 @@ impl Spaces {
         disk: Arc<dyn Disk>,
         roots: impl IntoIterator<Item = PathBuf>,
         reserve_bytes: Option<u64>,
-        classify: Box<Classify>,
+        classify: Box<LogClassifier>,
     ) -> Self {
         let mut groups: Vec<(Option<u64>, Vec<PathBuf>)> = Vec::new();
         for root in roots {
-            let device = disk.device(existing(&*disk, &root));
-            match groups.iter_mut().find(|it| device.is_some() && it.0 == device) {
+            let device = disk.device(nearest_existing(&*disk, &root));
+            match groups.iter_mut().find(|group| device.is_some() && group.0 == device) {
                 Some((_, roots)) => roots.push(root),
                 None => groups.push((device, vec![root])),
             }
@@ -75,17 +76,18 @@ impl Spaces {
         &self.file_systems
     }
 
-    /// One directory may be mounted inside another, so the longest root counts.
-    fn of(&self, path: &Path) -> Option<&Arc<FileSystem>> {
-        let all = self.file_systems.iter();
-        let roots = all.flat_map(|one| one.roots.iter().map(move |root| (root, one)));
-        let above = roots.filter(|(root, _)| path.starts_with(root));
-        let nearest = above.max_by_key(|(root, _)| root.as_os_str().len());
-        nearest.map(|(_, file_system)| file_system)
+    /// Returns the file system of `path`. One directory may be mounted inside another, so the longest root counts.
+    fn file_system_of(&self, path: &Path) -> Option<&Arc<FileSystem>> {
+        self.file_systems
+            .iter()
+            .flat_map(|file_system| file_system.roots.iter().map(move |root| (root, file_system)))
+            .filter(|(root, _)| path.starts_with(root))
+            .max_by_key(|(root, _)| root.as_os_str().len())
+            .map(|(_, file_system)| file_system)
     }
 
     fn class_of_file(&self, path: &Path) -> Class {
-        let has_records = |name: &str| name.contains(".log") || copies::is_one(name);
+        let has_records = |name: &str| name.contains(".log") || copies::is_copy(name);
         match (name_of(path), path.parent()) {
             (name, Some(log)) if has_records(name) => self.class_of(name_of(log)),
             _ => Class::Metadata,
@@ -93,24 +95,28 @@ impl Spaces {
     }
 
     fn retrying<T>(&self, path: &Path, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        match self.of(path) {
-            Some(file_system) => file_system.retrying(Class::Metadata, DIRECTORY_CHANGE, call),
+        match self.file_system_of(path) {
+            Some(file_system) => {
+                file_system.retrying(Class::Metadata, DIRECTORY_CHANGE_BYTES, call)
+            }
             None => call(),
         }
     }
 }
 
 impl FileSystem {
-    /// Makes a call that needs about `size` bytes, and that changes nothing if it fails.
+    /// Makes a call that needs about `size` bytes, and retries it with released ballast if the disk is full. A failed call must change
+    /// nothing.
     pub(in crate::directory) fn retrying<T>(
         &self,
         class: Class,
         size: u64,
         call: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
-        // The call is repeated right after a piece is given up, before another writer takes it. A commit comes only if that fails.
+        // The call is retried right after a piece is released, before another writer takes the space. The ballast is synced only if that
+        // fails.
         let mut is_uncommitted = false;
-        let mut piece = size.max(PIECE);
+        let mut piece = size.max(PIECE_BYTES);
         loop {
             match call() {
                 Err(err) if is_out_of_space(&err) && is_uncommitted => {
@@ -145,15 +151,15 @@ impl fmt::Debug for Spaces {
 
 impl Disk for Spaces {
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
-        let Some(file_system) = self.of(path) else {
+        let Some(file_system) = self.file_system_of(path) else {
             return self.disk.open(path, mode);
         };
         let open = || self.disk.open(path, mode);
-        let file = file_system.retrying(Class::Metadata, DIRECTORY_CHANGE, open)?;
+        let file = file_system.retrying(Class::Metadata, DIRECTORY_CHANGE_BYTES, open)?;
         if mode != Mode::Open {
-            file_system.spend(BLOCK);
+            file_system.spend(BLOCK_BYTES);
         }
-        Ok(Box::new(CountedFile {
+        Ok(Box::new(MeteredFile {
             file,
             file_system: Arc::clone(file_system),
             class: self.class_of_file(path),
@@ -203,8 +209,8 @@ impl Disk for Spaces {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let lock = self.retrying(path, || self.disk.lock(path))?;
-        Ok(match self.of(path).cloned() {
-            Some(file_system) => Box::new(CountedLock { lock, file_system }),
+        Ok(match self.file_system_of(path).cloned() {
+            Some(file_system) => Box::new(MeteredLock { lock, file_system }),
             None => lock,
         })
     }
@@ -230,7 +236,7 @@ impl Disk for Spaces {
     }
 
     fn file_system(&self, path: &Path) -> Option<Arc<FileSystem>> {
-        self.of(path).cloned()
+        self.file_system_of(path).cloned()
     }
 
     fn class_of(&self, log: &str) -> Class {
@@ -238,7 +244,7 @@ impl Disk for Spaces {
     }
 }
 
-impl File for CountedFile {
+impl File for MeteredFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.file.read_at(buffer, position)
     }
@@ -253,7 +259,7 @@ impl File for CountedFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         let resize = || self.file.set_size(size);
-        self.file_system.retrying(Class::Metadata, BLOCK, resize)
+        self.file_system.retrying(Class::Metadata, BLOCK_BYTES, resize)
     }
 
     fn size(&self) -> io::Result<u64> {
@@ -293,10 +299,10 @@ impl File for CountedFile {
     }
 }
 
-impl Lock for CountedLock {
+impl Lock for MeteredLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         let leave = || self.lock.leave_note(note);
-        self.file_system.retrying(Class::Metadata, BLOCK, leave)
+        self.file_system.retrying(Class::Metadata, BLOCK_BYTES, leave)
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {
@@ -309,6 +315,5 @@ impl Lock for CountedLock {
 }
 
 fn name_of(path: &Path) -> &str {
-    let name = path.file_name().and_then(|name| name.to_str());
-    name.unwrap_or_default()
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
