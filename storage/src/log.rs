@@ -12,25 +12,25 @@
 
 mod append;
 mod backlog;
-mod cache;
-mod compact;
+mod compaction_pass;
 mod flush;
 mod holes;
 mod invariants;
-mod journaling;
+mod journal_cursor;
 mod lookup;
+mod page_cache;
 mod pending;
-mod producers;
+mod producer_snapshots;
+mod producer_state;
 mod purges;
 mod read;
 mod repair;
+mod retention;
 mod room;
 mod scrub;
-mod snapshots;
 mod swap;
 mod tiered;
-mod trim;
-mod truncate;
+mod truncation;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -46,11 +46,11 @@ pub use self::{
     purges::{Purges, first_gap},
     read::Slice,
     repair::{Replica, Unrepaired},
+    retention::Postponed,
     scrub::Findings,
     tiered::{LocalSegment, LogState, SegmentFiles},
-    trim::Postponed,
 };
-use self::{journaling::Journaling, purges::MarksFile};
+use self::{journal_cursor::Journaling, purges::MarksFile};
 use crate::{
     config::Config,
     directory::{Volume, space::Class},
@@ -123,7 +123,7 @@ struct Writer {
     backlog: Option<Box<backlog::Backlog>>,
     /// Offsets for which there is a `.snapshot` file.
     snapshots: BTreeSet<i64>,
-    since_snapshot: snapshots::SinceSnapshot,
+    since_snapshot: producer_snapshots::SinceSnapshot,
     /// Sealed segments that are not on the disk yet.
     unsynced: Vec<Arc<Segment>>,
     /// Files were created or renamed since the directory was synced.
@@ -289,7 +289,7 @@ impl Log {
             in_flight: None,
             backlog: None,
             snapshots,
-            since_snapshot: snapshots::SinceSnapshot::default(),
+            since_snapshot: producer_snapshots::SinceSnapshot::default(),
             unsynced: rewritten,
             dir_changed: changed,
             created: changed,

@@ -11,7 +11,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use protocol::batch::HEADER_SIZE;
 
-use super::{Log, View, producers::aborted_in};
+use super::{Log, View, producer_state::aborted_in};
 use crate::{
     aborted::Aborted,
     error::Error,

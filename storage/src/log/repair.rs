@@ -7,14 +7,14 @@
 //! - No replica serves batches below the log start offset. If one of them is damaged, the copy omits them all, and the segment's snapshot
 //!   gets the producer state of another ISR member in their place.
 
-mod anew;
-mod copy;
+mod download;
+mod segment_copy;
 
 use std::{ops::Range, slice, sync::atomic::Ordering};
 
 use protocol::batch::{Batch, Header};
 
-use self::copy::Copy;
+use self::segment_copy::Copy;
 use super::{Findings, Log, Purges, Writer, first_gap};
 use crate::{
     aborted::Aborts,

@@ -8,6 +8,8 @@ use crate::{
     retention, segment::Segment,
 };
 
+const LOG: &str = "storage::log::trim";
+
 /// A segment that stays longer than `retention.ms`, because a record in it has a timestamp in the future.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Postponed {
@@ -224,6 +226,7 @@ impl Log {
         let by = local.as_ref().map_or("", |_| " from the disk only, by the local retention");
         for ((segment, candidate), reason) in deleted.iter().zip(&candidates).zip(&reasons) {
             tracing::info!(
+                target: LOG,
                 log = self.name(),
                 base_offset = segment.base_offset,
                 end_offset = candidate.end_offset,
@@ -362,7 +365,7 @@ struct Moved {
 impl Moved {
     fn say(&self, log: &Log, reason: &str) {
         let Moved { from, to, .. } = self;
-        tracing::info!(log = log.name(), from, to, "start offset moved: {reason}");
+        tracing::info!(target: LOG, log = log.name(), from, to, "start offset moved: {reason}");
     }
 }
 

@@ -12,7 +12,7 @@ use protocol::batch::Batch;
 
 use super::{
     Replica, Unrepaired,
-    copy::{Copy, check_room},
+    segment_copy::{Copy, check_room},
 };
 use crate::{
     aborted::Aborts,
