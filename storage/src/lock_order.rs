@@ -81,11 +81,16 @@ impl<G> RankedGuard<G> {
         RankedGuard { guard: lock(), _rank: rank }
     }
 
-    /// As [`Self::acquire`], for a lock whose wait can fail.
+    /// Works like [`Self::acquire`], for a lock whose wait can fail.
     #[track_caller]
     pub fn try_acquire<E>(rank: Rank, lock: impl FnOnce() -> Result<G, E>) -> Result<Self, E> {
         let rank = HeldRank::checked(rank);
         Ok(RankedGuard { guard: lock()?, _rank: rank })
+    }
+
+    /// Keeps the lock, but no longer counts its rank as held. The thread may then take any other lock.
+    pub(crate) fn into_unranked(self) -> G {
+        self.guard
     }
 }
 

@@ -1,4 +1,4 @@
-//! A log: batches in the order of their offsets, in segments, on one disk.
+//! A log: the batches of one partition in the order of their offsets, in segments on one disk.
 //!
 //! ```text
 //! start_offset <= flushed_offset (after a while) <= end_offset
@@ -7,233 +7,141 @@
 //!      | deleted before | only in the page cache after |
 //! ```
 //!
-//! One lock is the writer's, held over its calls into the page cache. Readers never take it: what
-//! they need to find a batch is under a second lock that is held for arithmetic only.
+//! One thread writes at a time, and holds the writer's lock during its calls into the page cache. A read finds its batches in the view,
+//! whose lock is held for arithmetic only. `lock_ranks` lists all locks in their order.
+//!
+//! [`Log`] only delegates, and `facade` has its methods by subject. The state is divided into parts:
+//!
+//! ```text
+//! writer                the active segment, and the parts that change with it
+//!   producer_state      the producers, with their `backlog`
+//!   producer_snapshots  the snapshot files
+//!   unsynced_files      the work of the next flush
+//!   deleted_segments    the segments that wait for `file.delete.delay.ms`
+//! view, tail            the offsets, segments and leader epochs that readers see
+//! producer_summary      the open transactions that readers see
+//! journal_cursor        the log's position in group commit
+//! epoch_file            `leader-epoch-checkpoint`
+//! purges                the marks that say which records compaction has removed
+//! kept_copies           the copies of truncated records
+//! ```
+//!
+//! A job borrows the log while it runs: `append`, `read`, `flush`, `retention`, `truncation`, `compaction_pass`, `scrub` and `repair`.
 
 mod append;
 mod backlog;
+mod compaction_control;
 mod compaction_pass;
+mod deleted_segments;
+mod epoch_file;
+mod facade;
 mod flush;
 mod holes;
-mod invariants;
 mod journal_cursor;
-mod lookup;
+mod kept_copies;
+mod lock_ranks;
 mod page_cache;
-mod pending;
 mod producer_snapshots;
 mod producer_state;
+mod producer_summary;
 mod purges;
 mod read;
+mod removal_guard;
 mod repair;
 mod retention;
-mod room;
 mod scrub;
+mod slice;
 mod swap;
+mod tail;
 mod tiered;
 mod truncation;
+mod unsynced_files;
+mod view;
+mod writer;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
+        Arc, RwLockReadGuard, RwLockWriteGuard, Weak,
+        atomic::{AtomicU64, Ordering},
     },
 };
 
 pub use self::{
     append::Appended,
     purges::{Purges, first_gap},
-    read::Slice,
     repair::{Replica, Unrepaired},
     retention::Postponed,
     scrub::Findings,
+    slice::Slice,
     tiered::{LocalSegment, LogState, SegmentFiles},
 };
-use self::{journal_cursor::Journaling, purges::MarksFile};
+use self::{
+    compaction_control::CompactionControl,
+    epoch_file::EpochFile,
+    flush::{FlushGuard, UnflushedBytes},
+    holes::HoleDetector,
+    journal_cursor::JournalCursor,
+    kept_copies::KeptCopies,
+    producer_snapshots::ProducerSnapshots,
+    producer_state::ProducerState,
+    producer_summary::ProducerSummary,
+    purges::MarksFile,
+    removal_guard::RemovalGuard,
+    retention::PostponementNotice,
+    scrub::DamageCounters,
+    tail::TailDemand,
+    tiered::TieredLog,
+    unsynced_files::UnsyncedFiles,
+    view::LogView,
+    writer::{LogWriter, WriterState},
+};
 use crate::{
     config::Config,
     directory::{Volume, space::Class},
     disk::Disk,
-    epochs::Epochs,
     error::Error,
     files::Place,
-    mutex::{lock, read_lock, write_lock},
-    producers::{InFlight, Ongoing, Producers},
+    lock_order::{RankedGuard, RankedMutex, RankedRwLock},
     recovery::{self, Opened},
-    segment::{Active, Located, Segment},
-    tail_cache::Cached,
 };
 pub use crate::{
     recovery::{Shutdown, Start},
     segment::TimestampOffset,
 };
 
+/// The log of one partition. All threads may use it at the same time.
 #[derive(Debug)]
 pub struct Log {
-    /// Unique in the process. Unlike an address, it sorts logs the same way in each run of a simulation.
+    /// A number that is unique in the process. Unlike an address, it sorts logs the same way in each run of a simulation.
     pub(crate) serial: u64,
-    place: Arc<Place>,
-    /// Dangles unless the log is in a directory.
-    own: Weak<Log>,
+    folder: Arc<Place>,
+    /// The log's entry for its directory's list of pending logs. It dangles unless the log is in a directory.
+    weak_self: Weak<Log>,
     class: Class,
-    config: RwLock<Arc<Config>>,
-    writer: Mutex<Writer>,
-    view: RwLock<View>,
-    transactions: Mutex<Transactions>,
-    /// Held by whoever flushes, so that a second one finds the work done.
-    flushing: Mutex<()>,
-    journaling: Journaling,
-    /// Held by whoever takes segments out of the log, until the directory says so on the disk. It is taken after `flushing`.
-    removing: Mutex<()>,
-    /// Held by whoever replaces the file of leader epochs: an append that begins an epoch, and a flush.
-    epochs_file: Mutex<()>,
-    /// Bytes appended since the last flush of the log's own files began.
-    unflushed: AtomicU64,
-    /// How many more writes go into the tail cache. Each read at the end of the log renews it.
-    writes_to_cache: AtomicU8,
-    /// The number of producers in the writer's state, for readers that must not wait for its lock.
-    producer_count: AtomicUsize,
-    /// Held by whoever compacts.
-    compacting: Mutex<()>,
-    /// No compacted segment replaces another any more.
-    is_compaction_ended: AtomicBool,
-    keeps_tombstones: AtomicBool,
+    config: RankedRwLock<Arc<Config>, { lock_ranks::CONFIG }>,
+
+    writer: RankedMutex<WriterState, { lock_ranks::WRITER }>,
+    view: RankedRwLock<LogView, { lock_ranks::VIEW }>,
+    tail_demand: TailDemand,
+    producer_summary: ProducerSummary,
+    epoch_file: EpochFile,
+
+    flush_lock: RankedMutex<(), { lock_ranks::FLUSH }>,
+    unflushed: UnflushedBytes,
+    journal_cursor: JournalCursor,
+
+    removal_lock: RankedMutex<(), { lock_ranks::REMOVAL }>,
+    postponement: PostponementNotice,
+    kept_copies: KeptCopies,
+    compaction: CompactionControl,
     marks: MarksFile,
-    /// The log has ended below its recovery point when it was opened, and the scrub has not counted that yet.
-    has_lost_end: AtomicBool,
-    repair_count: AtomicU64,
-    /// Copies of what recovery has cut off: when they were made (ms), and their names.
-    copies: Mutex<Vec<(i64, String)>>,
-    /// The base offset of the last segment of which [`Log::postponed`] has told; -1 if none.
-    told_postponed: AtomicI64,
-}
-
-static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
-
-/// What only the writer needs.
-#[derive(Debug)]
-struct Writer {
-    active: Active,
-    next_offset: i64,
-    /// Loaded when first needed, unless the log began here.
-    producers: Option<Producers>,
-    /// What the dropped producer state passes on to the one that is loaded next.
-    in_flight: Option<Box<InFlight>>,
-    backlog: Option<Box<backlog::Backlog>>,
-    /// Offsets for which there is a `.snapshot` file.
-    snapshots: BTreeSet<i64>,
-    since_snapshot: producer_snapshots::SinceSnapshot,
-    /// Sealed segments that are not on the disk yet.
-    unsynced: Vec<Arc<Segment>>,
-    /// Files were created or renamed since the directory was synced.
-    dir_changed: bool,
-    /// The directory itself may not be on the disk.
-    created: bool,
-    epochs_changed: bool,
-    /// The newest epoch has no batch yet, and may not be in the file.
-    epoch_begins: bool,
-    /// The last epoch in which this process has begun to lead, -1 before that.
-    led_epoch: i32,
-    /// Anything at all was written since the log was opened.
-    changed: bool,
-    /// When the oldest record that is not flushed was appended.
-    unflushed_since: Option<i64>,
-    /// Names of snapshots that newer ones have replaced. Removing a file can wait for the disk, so appends only rename it.
-    stale_snapshots: Vec<String>,
-    /// Segments called `.deleted`, and when they may be removed.
-    deleted: VecDeque<(i64, Arc<Segment>)>,
-    /// How often the end was cut off: a compacted copy from before is of what is gone.
-    truncations: u64,
-    /// The log is on its directory's list of logs with [pending] work.
-    is_listed: bool,
-}
-
-/// What readers need, and the writer publishes.
-#[derive(Debug)]
-struct View {
-    start_offset: i64,
-    end_offset: i64,
-    flushed_offset: i64,
-    /// Below it, the log's own files are on the disk. The records up to `flushed_offset` may be only in the journal.
-    recovery_point: i64,
-    /// By base offset; never empty, the last is the active one.
-    segments: BTreeMap<i64, Arc<Segment>>,
-    epochs: Epochs,
-    tail: Tail,
-}
-
-impl View {
-    fn first_base_offset(&self) -> i64 {
-        let first = self.segments.keys().next();
-        first.copied().unwrap_or(self.end_offset)
-    }
-}
-
-/// Where the last few batches begin. Consumers and followers at the end of the log, and the high
-/// watermark, are nearly always found here, without a look at the file.
-#[derive(Debug, Default)]
-struct Tail {
-    /// Of the active segment, ascending.
-    batches: VecDeque<Recent>,
-    /// The last write, if the directory's tail cache has taken it.
-    cached: Option<Cached>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Recent {
-    base_offset: i64,
-    next_offset: i64,
-    position: u64,
-}
-
-impl Tail {
-    const MAX: usize = 32;
-
-    fn push(&mut self, batch: Recent) {
-        if self.batches.len() == Tail::MAX {
-            self.batches.pop_front();
-        }
-        self.batches.push_back(batch);
-    }
-
-    /// The batch that holds `offset`, or the one after it where the leader's compaction has left
-    /// none; `None` too if that may lie before what is known here. `size` is the segment's.
-    fn locate(&self, offset: i64, size: u64) -> Option<Located> {
-        // From the end, where nearly all readers are.
-        let mut batches = self.batches.iter();
-        let before = batches.rposition(|batch| batch.base_offset <= offset)?;
-        let at = before + usize::from(self.batches[before].next_offset <= offset);
-        let position = self.batches.get(at)?.position;
-        let end = self.batches.get(at + 1).map_or(size, |next| next.position);
-        Some(Located {
-            position,
-            size: usize::try_from(end - position).ok()?,
-            floor: self.batches[at].base_offset,
-        })
-    }
-}
-
-/// Transactions that hold back a `read_committed` consumer.
-#[derive(Debug, Default)]
-struct Transactions {
-    /// Whether producer state has been loaded since opening or truncating.
-    known: bool,
-    oldest: Option<Ongoing>,
-    /// Ended, but the marker may not have passed the high watermark yet: first and last offset.
-    ended: Vec<(i64, i64)>,
-}
-
-impl Transactions {
-    fn forget_ended(&mut self, high_watermark: i64) {
-        self.ended.retain(|(_, last)| *last >= high_watermark);
-    }
+    damage: DamageCounters,
 }
 
 impl Log {
-    /// Opens the log in `dir`, or begins one. For a log that is not in a
-    /// [`crate::directory::Directory`], whose [`crate::directory::Directory::open_log`] knows how
-    /// each of its logs was left.
+    /// Opens the log in `dir`, or creates it. This is for a log outside a [`crate::directory::Directory`], because
+    /// [`crate::directory::Directory::open_log`] knows by itself how each of its logs was left.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -260,7 +168,7 @@ impl Log {
         volume.check()?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let class = volume.disk.class_of(&name);
-        let place = Arc::new(Place::new(volume, dir));
+        let folder = Arc::new(Place::new(volume, dir));
         let Opened {
             segments,
             active,
@@ -274,255 +182,213 @@ impl Log {
             copies,
             is_damaged,
             has_marks,
-        } = recovery::open(&place, &config, start, now)?;
-        let changed = start.shutdown != Shutdown::Clean
+        } = recovery::open(&folder, &config, start, now)?;
+        let has_changed = start.shutdown != Shutdown::Clean
             || active.size == 0
             || !rewritten.is_empty()
             || is_damaged;
-        // Nobody has produced to a log that begins: there is nothing to load.
-        let begins = active.size == 0 && segments.len() == 1 && snapshots.is_empty();
-        let journaling = Journaling::new((!changed).then_some(active.size));
-        let writer = Writer {
+        // A new log has no producers, so its producer state needs no load.
+        let is_new = active.size == 0 && segments.len() == 1 && snapshots.is_empty();
+        let journal_cursor = JournalCursor::new((!has_changed).then_some(active.size));
+        let unflushed_since = (flushed_offset < end_offset).then_some(now);
+        let view = LogView::new(segments, start_offset..end_offset, flushed_offset, epochs);
+        view.assert_ends_with(&active, end_offset);
+        let writer = WriterState::new(
             active,
-            next_offset: end_offset,
-            producers: begins.then(Producers::default),
-            in_flight: None,
-            backlog: None,
-            snapshots,
-            since_snapshot: producer_snapshots::SinceSnapshot::default(),
-            unsynced: rewritten,
-            dir_changed: changed,
-            created: changed,
-            epochs_changed: changed,
-            epoch_begins: false,
-            led_epoch: -1,
-            changed,
-            unflushed_since: (flushed_offset < end_offset).then_some(now),
-            stale_snapshots: Vec::new(),
-            deleted: VecDeque::new(),
-            truncations: 0,
-            is_listed: false,
-        };
+            end_offset,
+            if is_new { ProducerState::empty() } else { ProducerState::unloaded() },
+            ProducerSnapshots::new(snapshots),
+            UnsyncedFiles::new(rewritten, has_changed, unflushed_since),
+        );
         let may_be_compacted = config.compact || has_marks;
-        let mut log = Log {
-            marks: MarksFile::new(has_marks, if may_be_compacted { end_offset } else { 0 }),
-            has_lost_end: AtomicBool::new(false),
-            place,
-            own: Weak::new(),
+        let gaps_end = if may_be_compacted { end_offset } else { 0 };
+        let log = Log {
+            marks: MarksFile::new(Arc::clone(&folder), has_marks, gaps_end),
+            serial: next_serial(),
+            folder,
+            weak_self: Weak::new(),
             class,
-            producer_count: AtomicUsize::new(0),
-            config: RwLock::new(Arc::new(config)),
-            writer: Mutex::new(writer),
-            view: RwLock::new(View {
-                start_offset,
-                end_offset,
-                flushed_offset,
-                recovery_point: flushed_offset,
-                segments,
-                epochs,
-                tail: Tail::default(),
-            }),
-            transactions: Mutex::new(Transactions { known: begins, ..Transactions::default() }),
-            flushing: Mutex::new(()),
-            journaling,
-            removing: Mutex::new(()),
-            epochs_file: Mutex::new(()),
-            unflushed: AtomicU64::new(0),
-            writes_to_cache: AtomicU8::new(0),
-            is_compaction_ended: AtomicBool::new(false),
-            keeps_tombstones: AtomicBool::new(false),
-            repair_count: AtomicU64::new(0),
-            compacting: Mutex::new(()),
-            copies: Mutex::new(copies),
-            told_postponed: AtomicI64::new(-1),
-            serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
+            config: RankedRwLock::new(Arc::new(config)),
+            writer: RankedMutex::new(writer),
+            view: RankedRwLock::new(view),
+            tail_demand: TailDemand::default(),
+            producer_summary: ProducerSummary::new(is_new),
+            epoch_file: EpochFile::default(),
+            flush_lock: RankedMutex::default(),
+            unflushed: UnflushedBytes::default(),
+            journal_cursor,
+            removal_lock: RankedMutex::default(),
+            postponement: PostponementNotice::new(),
+            kept_copies: KeptCopies::new(copies),
+            compaction: CompactionControl::default(),
+            damage: DamageCounters::default(),
         };
-        if cfg!(debug_assertions)
-            && let (Ok(view), Ok(writer)) = (log.view.get_mut(), log.writer.get_mut())
-        {
-            view.assert_matches(writer);
-        }
-        log.note_lost_end(start.recovery_point)?;
+        HoleDetector::new(&log).report_lost_end(start.recovery_point)?;
         if start.shutdown != Shutdown::Clean {
-            log.note_unflushed(flushed_offset);
+            LogWriter::lock_unchecked(&log).adopt_unflushed_segments();
         }
         if log.config().tiering.is_some() {
-            log.note_start_offset();
+            LogWriter::lock_unchecked(&log).report_start_offset();
         }
         if epochs_changed {
-            // If this process is killed, the next one will not look as far back.
-            let mut writer = log.writer()?;
-            log.write_epochs(&mut writer)?;
+            // If this process is killed, the next recovery does not scan as far back.
+            log.writer()?.write_epochs()?;
         }
         if is_damaged {
-            // Above the recovery point, a power cut would be blamed for the damage: the log would be cut there.
+            // Recovery would blame a power cut for damage above the recovery point, and truncate the log there.
             log.flush()?;
         }
         Ok(log)
     }
 
-    /// What recovery left unflushed counts like what is appended.
-    fn note_unflushed(&mut self, flushed_offset: i64) {
-        let view = self.view.get_mut().unwrap_or_else(PoisonError::into_inner);
-        // One that ends at the flushed offset too: it may have been sealed after the flush.
-        let floor = view.segments.range(..flushed_offset).next_back();
-        let floor = floor.map_or(flushed_offset, |(base_offset, _)| *base_offset);
-        let mut unflushed: Vec<_> = view.segments.range(floor..).map(|(_, s)| s.clone()).collect();
-        let bytes = if flushed_offset < view.end_offset {
-            unflushed.iter().map(|segment| segment.size()).sum()
-        } else {
-            0
-        };
-        // The active one is synced with every flush.
-        unflushed.pop();
-        let writer = self.writer.get_mut().unwrap_or_else(PoisonError::into_inner);
-        for segment in unflushed {
-            let known = |other| Arc::ptr_eq(other, &segment);
-            if !writer.unsynced.iter().any(known) {
-                writer.unsynced.push(segment);
-            }
-        }
-        *self.unflushed.get_mut() = bytes;
-        self.place.volume.add_unflushed(bytes);
+    /// Puts the log into an `Arc`. Only such a log can be on its directory's list of pending logs.
+    // RENAME: into_shared
+    pub(crate) fn shared(mut self) -> Arc<Log> {
+        let log = Arc::new_cyclic(|weak_self| {
+            self.weak_self = weak_self.clone();
+            self
+        });
+        log.list_if_flushing();
+        log
     }
 
-    /// The directory it is in.
+    /// The folder with the log's files.
     pub fn dir(&self) -> PathBuf {
-        self.place.dir()
+        self.folder.dir()
     }
 
-    /// The directory's name: topic and partition.
+    /// The name of the log's folder, which consists of the topic and the partition.
     pub fn name(&self) -> String {
-        let dir = self.place.dir();
-        let name = dir.file_name().unwrap_or_default();
-        name.to_string_lossy().into_owned()
+        folder_name(&self.folder)
+    }
+
+    #[doc(hidden)]
+    pub fn class(&self) -> Class {
+        self.class
+    }
+
+    // RENAME: folder
+    pub(crate) fn place(&self) -> &Arc<Place> {
+        &self.folder
     }
 
     pub fn config(&self) -> Arc<Config> {
-        Arc::clone(&read_lock(&self.config))
+        Arc::clone(&self.config.read())
     }
 
     pub fn set_config(&self, config: Config) {
-        let is_switched = self.config().tiering.is_some() != config.tiering.is_some();
-        if is_switched && config.tiering.is_some() {
-            // Before the switch, so that nobody takes the higher start offset for that of a tiered log.
-            self.restore_start_offset();
+        let switches_tiering = self.config().tiering.is_some() != config.tiering.is_some();
+        if switches_tiering && config.tiering.is_some() {
+            // This precedes the switch, so that no thread takes the higher start offset for that of a tiered log.
+            TieredLog::new(self).restore_start_offset();
         }
-        *write_lock(&self.config) = Arc::new(config);
-        if is_switched {
-            // Fails only if the log is deleted or its directory is offline.
-            let _ = self.switch_tiering();
+        *self.config.write() = Arc::new(config);
+        if switches_tiering {
+            // This fails only if the log is deleted or its directory is offline.
+            let _ = TieredLog::new(self).apply_switch();
         }
         self.list_if_flushing();
     }
 
     /// The first offset of the log. In a tiered log it may be in remote storage: see [`Self::local_start_offset`].
     pub fn start_offset(&self) -> i64 {
-        self.view().start_offset
+        self.view().start_offset()
     }
 
-    /// Where the next batch goes.
+    /// The first offset that can be read from this disk. It differs from the start offset only in a tiered log.
+    pub fn local_start_offset(&self) -> i64 {
+        let view = self.view();
+        view.start_offset().max(view.first_base_offset())
+    }
+
+    /// The offset that the next batch gets.
     pub fn end_offset(&self) -> i64 {
-        self.view().end_offset
+        self.view().end_offset()
     }
 
-    /// What is below survives a power cut.
+    /// The offset below which all records survive a power cut.
     pub fn flushed_offset(&self) -> i64 {
-        self.view().flushed_offset
+        self.view().flushed_offset()
     }
 
-    /// Bytes in all segments.
+    /// The size of all segments in bytes.
     pub fn size(&self) -> u64 {
-        self.view().segments.values().map(|segment| segment.size()).sum()
+        self.view().segments().values().map(|segment| segment.size()).sum()
     }
 
     pub fn segment_count(&self) -> usize {
-        self.view().segments.len()
+        self.view().segments().len()
     }
 
-    /// Bytes appended since the last flush of the log's own files began.
-    pub fn unflushed_bytes(&self) -> u64 {
-        self.unflushed.load(Ordering::Relaxed)
-    }
-
-    /// Moves the log's directory.
+    /// Renames the log's folder, durably.
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
-        let _no_flush;
+        let flush_guard;
         let mut _writer = self.writer()?;
-        // Other logs need not wait for a flush in progress. The writer's lock keeps them out of the journal.
+        // A log outside the journal need not wait for a flush in progress, because the writer's lock keeps it from entering.
         if self.is_in_journal() {
             drop(_writer);
-            _no_flush = lock(&self.flushing);
-            self.leave_journal()?;
+            flush_guard = FlushGuard::lock(self);
+            flush_guard.leave_journal()?;
             _writer = self.writer()?;
         }
-        self.place.rename(to)?;
-        let root = &self.place.volume.root;
-        self.place.volume.done("fsync", root, self.place.disk().sync_dir(root))
+        self.folder.rename(to)?;
+        flush::sync_log_directory(&self.folder)
     }
 
-    pub(crate) fn place(&self) -> &Arc<Place> {
-        &self.place
-    }
-
-    /// The log's files are about to be removed: nothing of it is written, flushed or compacted any
-    /// more. Waits for those who do to see it.
+    /// Ends all writes, flushes and compactions, because the log's files are about to be removed. Waits for those in progress.
     pub(crate) fn abandon(&self) {
-        self.place.abandon();
-        let _no_compaction = self.keep_from_compaction();
-        let _alone = self.hold_segments();
-        let _no_append = lock(&self.writer);
-        self.forget_all_unflushed();
+        self.folder.abandon();
+        let _no_compaction = self.compaction.lock();
+        let _segments = self.lock_segments();
+        let _no_append = LogWriter::lock_unchecked(self);
+        self.unflushed.discard(&self.folder.volume);
     }
 
-    /// Waits for flushes and for retention, and keeps both off.
-    fn hold_segments(&self) -> [MutexGuard<'_, ()>; 2] {
-        [&self.flushing, &self.removing].map(lock)
-    }
-
-    /// As [`Self::hold_segments`], for a change that a replay of the journal must not undo.
-    fn hold_segments_to_rewrite(&self) -> Result<[MutexGuard<'_, ()>; 2], Error> {
-        let flushing = lock(&self.flushing);
-        self.leave_journal()?;
-        Ok([flushing, self.removing()])
-    }
-
-    fn removing(&self) -> MutexGuard<'_, ()> {
-        lock(&self.removing)
-    }
-
-    /// What was appended since the last flush is no reason to flush any more.
-    fn forget_all_unflushed(&self) {
-        let bytes = self.unflushed.swap(0, Ordering::Relaxed);
-        self.place.volume.flushed(bytes);
-    }
-
-    fn writer(&self) -> Result<MutexGuard<'_, Writer>, Error> {
-        self.place.volume.check()?;
-        let writer = lock(&self.writer);
-        if self.place.is_abandoned() {
-            let path = self.place.dir();
-            return Err(Error::Gone { path });
+    /// Lists the log as pending, because records from before the current configuration may be due for a flush.
+    fn list_if_flushing(&self) {
+        if self.config().flushes() {
+            LogWriter::lock_unchecked(self).list_as_pending();
         }
-        Ok(writer)
     }
 
-    fn view(&self) -> RwLockReadGuard<'_, View> {
-        read_lock(&self.view)
+    /// Waits for flushes and for retention, and excludes both.
+    fn lock_segments(&self) -> (FlushGuard<'_>, RemovalGuard<'_>) {
+        (FlushGuard::lock(self), RemovalGuard::lock(self))
     }
 
-    fn view_mut(&self) -> RwLockWriteGuard<'_, View> {
-        write_lock(&self.view)
+    /// Works like [`Self::lock_segments`], for a change that a replay of the journal must not undo.
+    fn lock_segments_outside_journal(&self) -> Result<(FlushGuard<'_>, RemovalGuard<'_>), Error> {
+        let flush_guard = FlushGuard::lock(self);
+        flush_guard.leave_journal()?;
+        Ok((flush_guard, RemovalGuard::lock(self)))
     }
 
-    fn transactions(&self) -> MutexGuard<'_, Transactions> {
-        lock(&self.transactions)
+    fn writer(&self) -> Result<LogWriter<'_>, Error> {
+        LogWriter::lock(self)
+    }
+
+    fn view(&self) -> RankedGuard<RwLockReadGuard<'_, LogView>> {
+        self.view.read()
+    }
+
+    fn view_mut(&self) -> RankedGuard<RwLockWriteGuard<'_, LogView>> {
+        self.view.write()
     }
 }
 
 impl Drop for Log {
-    /// The log of a deleted topic, as a rule. Nobody could flush it any more.
+    /// No flush can follow, so the directory must stop counting the log's unflushed bytes. Usually the topic was deleted.
     fn drop(&mut self) {
-        self.forget_all_unflushed();
+        self.unflushed.discard(&self.folder.volume);
     }
+}
+
+fn folder_name(folder: &Place) -> String {
+    folder.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Returns a number that is unique in the process.
+fn next_serial() -> u64 {
+    static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
+    NEXT_SERIAL.fetch_add(1, Ordering::Relaxed)
 }

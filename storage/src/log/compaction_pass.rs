@@ -1,17 +1,21 @@
-//! Compacting: what of the log is dirty, and a smaller copy in its place. See [`crate::compaction`].
+//! One compaction of a log: it finds the dirty part, and puts smaller copies in the place of its segments. See [`crate::compaction`].
 //!
 //! - Neither reads nor appends wait for compaction, because the active segment is never compacted.
 //! - `cleaner-offset-checkpoint` says how far each log is compacted. If the file is lost, the work is repeated. An offset that is too
 //!   high would let old records outlive their tombstones, so the offset is lowered before a log is truncated.
 
-use std::{
-    io::IoSlice,
-    sync::{Arc, MutexGuard, TryLockError, atomic::Ordering},
-};
+use std::{io::IoSlice, sync::Arc};
 
 use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
 
-use super::{Log, swap::Swap};
+use super::{
+    Log,
+    flush::FlushGuard,
+    holes::HoleDetector,
+    producer_snapshots::SnapshotFile,
+    removal_guard::RemovalGuard,
+    swap::{self, SourceSegments},
+};
 use crate::{
     compaction::{
         Compacted, Dirty, Flow, Pace, Settings,
@@ -23,59 +27,67 @@ use crate::{
     },
     config::Config,
     error::Error,
-    mutex::lock,
     producers::Marker,
     segment::{Active, Segment},
 };
 
-/// The disk begins to write a copy whenever it has grown by as much, so that the sync at its end waits for little.
-const WRITEBACK_INTERVAL: u64 = 32 << 20;
+/// Write-back of the copies starts each time they have grown by this many bytes, so that the sync at the end waits for little.
+const WRITEBACK_INTERVAL_BYTES: u64 = 32 << 20;
 
-/// Stopped, or of no use any more.
-struct Stopped;
-
-/// One compaction, from the log's side.
-struct Run<'a> {
+/// One compaction. It reads the log twice: first for the newest offset of each key, and then to copy the records that stay.
+pub(super) struct CompactionPass<'a> {
     log: &'a Log,
     config: Arc<Config>,
     dirty: &'a Dirty,
     settings: &'a Settings,
     time: Time,
     pace: Pace<'a>,
-    /// [`super::Writer::truncations`] at the start.
-    truncations: u64,
+    /// [`Log::truncations`] when the compaction began.
+    truncation_count: u64,
     keys: OffsetMap,
     newest: Option<Newest>,
-    /// Up to where `keys` knows the log.
+    /// The offset below which `keys` has the keys of the dirty records.
     keys_end: i64,
     /// The end of the last tombstone or marker that a copy lacks.
     purged_end: i64,
-    done: Compacted,
+    stats: Compacted,
 }
 
-impl Log {
-    /// What there is to compact. `cleaned` is how far the last compaction came.
-    pub fn dirty(
-        &self,
+/// The reason why a compaction ends early.
+enum Interruption {
+    /// The caller has stopped it, or the log has changed so that its copies are of no use.
+    Stopped,
+    Failed(Error),
+}
+
+impl From<Error> for Interruption {
+    fn from(err: Error) -> Self {
+        Self::Failed(err)
+    }
+}
+
+impl<'a> CompactionPass<'a> {
+    pub(super) fn find_dirty(
+        log: &Log,
         cleaned: Option<i64>,
         high_watermark: i64,
         now: i64,
     ) -> Result<Dirty, Error> {
-        self.place.volume.check()?;
-        let config = self.config();
-        let stable_offset = self.last_stable_offset(high_watermark, now)?;
-        let (start_offset, segments) = self.snapshot_of_segments();
-        let active = segments.len().saturating_sub(1);
+        log.folder.volume.check()?;
+        let config = log.config();
+        let stable_offset = log.last_stable_offset(high_watermark, now)?;
+        let (start_offset, segments) = log.view().sized_segments();
         let mut facts = Vec::with_capacity(segments.len());
-        for (at, (segment, size)) in segments.iter().enumerate() {
+        for (index, (segment, size)) in segments.iter().enumerate() {
             let mut fact =
                 Facts { base_offset: segment.base_offset, size: *size, ..Facts::default() };
-            let next = segments.get(at + 1).map(|(next, _)| next.base_offset);
+            // The active segment has no successor, so it is never dirty.
+            let next = segments.get(index + 1).map(|(next, _)| next.base_offset);
             let is_dirty = next.is_some_and(|next| cleaned.is_none_or(|cleaned| cleaned < next));
-            if at < active && is_dirty && config.min_compaction_lag_ms > 0 {
+            if is_dirty && config.min_compaction_lag_ms > 0 {
                 fact.largest_timestamp = segment.largest_timestamp()?;
             }
-            if at < active && is_dirty && config.max_compaction_lag_ms < i64::MAX {
+            if is_dirty && config.max_compaction_lag_ms < i64::MAX {
                 let first = segment.walk(0, *size, 0, |walk| walk.next())?;
                 fact.first_timestamp = first.map(|(_, header)| header.max_timestamp);
             }
@@ -83,7 +95,7 @@ impl Log {
         }
         let bounds = Bounds {
             start_offset,
-            end_offset: self.end_offset(),
+            end_offset: log.end_offset(),
             stable_offset,
             min_lag_ms: config.min_compaction_lag_ms,
             max_lag_ms: config.max_compaction_lag_ms,
@@ -92,196 +104,119 @@ impl Log {
         Ok(plan::dirty(cleaned, &facts, bounds))
     }
 
-    /// Closes the active segment if its first record is older than `max.compaction.lag.ms`. Otherwise only the next write would.
-    #[doc(hidden)]
-    pub fn roll_if_overdue(&self, now: i64) -> Result<(), Error> {
-        let config = self.config();
-        if config.max_compaction_lag_ms == i64::MAX {
-            return Ok(());
-        }
-        let mut writer = self.writer()?;
-        let end = writer.next_offset;
-        if writer.active.is_overdue(config.max_compaction_lag_ms, now)? {
-            self.roll(&mut writer, end, &config, now)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Compacts what [`Self::dirty`] has found, and notes how far it came. Takes its time: not for a
-    /// thread that serves others.
-    ///
-    /// Does nothing while another compacts the log or [`Self::keep_from_compaction`] holds.
-    ///
-    /// An error other than [`Error::Io`] and [`Error::Offline`] says that this log cannot be
-    /// compacted as it is. It is unchanged from where the error lies on.
-    pub fn compact(
-        &self,
-        dirty: &Dirty,
-        settings: &Settings,
+    pub(super) fn run(
+        log: &'a Log,
+        dirty: &'a Dirty,
+        settings: &'a Settings,
         now: i64,
-        pace: Pace<'_>,
+        pace: Pace<'a>,
     ) -> Result<Compacted, Error> {
-        let _one = match self.compacting.try_lock() {
-            Ok(one) => one,
-            Err(TryLockError::Poisoned(one)) => one.into_inner(),
-            Err(TryLockError::WouldBlock) => return Ok(Compacted::default()),
-        };
-        let truncations = {
-            let writer = self.writer()?;
-            // Truncated since somebody looked.
-            if writer.active.segment.base_offset < dirty.end {
-                return Ok(Compacted::default());
-            }
-            writer.truncations
-        };
-        // A truncation may also have taken the marker of an older transaction.
-        if self.last_stable_offset(dirty.end, now)? < dirty.end {
+        let Some(_lock) = log.compaction.try_lock() else {
             return Ok(Compacted::default());
-        }
-        // A repair since then may have brought back outdated records.
-        let cleaned = self.place.volume.cleaned_offset(&self.name());
-        if 0 < self.repair_count()
-            && cleaned.is_some_and(|it| it.max(self.start_offset()) < dirty.first_dirty)
-        {
+        };
+        let Some(truncation_count) = truncation_count_if_valid(log, dirty, now)? else {
             return Ok(Compacted::default());
-        }
-        self.prepare_swap(dirty.end)?;
-        self.sync_producers_at(dirty.end, now)?;
-        let config = self.config();
-        let records = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
-        let mut run = Run {
-            log: self,
+        };
+        swap::prepare(log, dirty.end)?;
+        sync_producers_at(log, dirty.end, now)?;
+        let config = log.config();
+        let record_count = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
+        let mut pass = CompactionPass {
+            log,
             dirty,
             settings,
             time: Time {
                 now,
                 delete_retention_ms: config.delete_retention_ms,
-                keeps_tombstones: self.keeps_tombstones.load(Ordering::Relaxed),
+                keeps_tombstones: log.compaction.keeps_tombstones(),
             },
             config,
             pace,
-            truncations,
+            truncation_count,
             keys: OffsetMap::new(
                 settings.map_bytes,
                 settings.map_load_factor,
                 dirty.first_dirty,
-                records,
+                record_count,
             ),
             newest: None,
             keys_end: dirty.first_dirty,
             purged_end: 0,
-            done: Compacted::default(),
+            stats: Compacted::default(),
         };
-        match run.go() {
-            Ok(Ok(())) => {
-                if self.note_cleaned(run.keys_end, truncations)? {
-                    run.done.cleaned = Some(run.keys_end);
-                }
-            }
-            // Retention has come first.
-            Ok(Err(Stopped)) | Err(Error::Gone { .. }) => (),
-            Err(err) => return Err(err),
+        match pass.compact() {
+            Ok(()) => pass.checkpoint_progress()?,
+            // A segment is gone if retention has come first.
+            Err(Interruption::Stopped | Interruption::Failed(Error::Gone { .. })) => (),
+            Err(Interruption::Failed(err)) => return Err(err),
         }
-        run.done.map_utilization = run.keys.utilization();
-        Ok(run.done)
+        pass.stats.map_utilization = pass.keys.utilization();
+        Ok(pass.stats)
     }
 
-    /// Waits for the compaction that is under way, and keeps off others. For who copies the log: a
-    /// copy must not have an old record from before a compaction and lack the tombstone that was
-    /// dropped by it.
-    pub fn keep_from_compaction(&self) -> MutexGuard<'_, ()> {
-        lock(&self.compacting)
-    }
-
-    /// Discards the result of a compaction that is under way, and of all later ones, so that the log keeps its size.
-    #[doc(hidden)]
-    pub fn end_compaction(&self) {
-        let _no_swap = self.removing();
-        self.is_compaction_ended.store(true, Ordering::Relaxed);
-    }
-
-    /// Compacted segments lack batches and markers, so recovery must not have to replay them for the producer state.
-    fn sync_producers_at(&self, base_offset: i64, now: i64) -> Result<(), Error> {
-        let _segments_stay = self.removing();
-        if self.view().segments.contains_key(&base_offset) {
-            self.ensure_snapshot(base_offset, now)?;
-            self.sync_snapshot(base_offset)?;
-        }
-        Ok(())
-    }
-
-    /// False if the log was truncated since.
-    fn note_cleaned(&self, cleaned: i64, truncations: u64) -> Result<bool, Error> {
-        // Keeps truncation out.
-        let _no_flush = lock(&self.flushing);
-        if self.writer()?.truncations != truncations {
-            return Ok(false);
-        }
-        self.place.volume.set_cleaned(self, cleaned)?;
-        Ok(true)
-    }
-}
-
-impl Run<'_> {
-    fn go(&mut self) -> Result<Result<(), Stopped>, Error> {
-        let segments: Vec<_> = {
+    fn compact(&mut self) -> Result<(), Interruption> {
+        let mut segments: Vec<_> = {
             let view = self.log.view();
-            let below = view.segments.range(..self.dirty.end);
-            below.map(|(_, segment)| Arc::clone(segment)).collect()
+            view.segments()
+                .range(..self.dirty.end)
+                .map(|(_, segment)| Arc::clone(segment))
+                .collect()
         };
-        let next_bases = segments.iter().skip(1).map(|it| it.base_offset);
-        for (segment, next_base) in segments.iter().zip(next_bases.chain([self.dirty.end])) {
-            self.log.check_end(segment, next_base)?;
+        for (segment, end_offset) in with_end_offsets(&segments, self.dirty.end) {
+            HoleDetector::new(self.log).check(segment, end_offset)?;
         }
-        if let Err(stopped) = self.note_keys(&segments)? {
-            return Ok(Err(stopped));
-        }
+        self.build_offset_map(&segments)?;
         self.newest = self.keys.newest(self.keys_end);
-        let segments: Vec<_> =
-            segments.into_iter().filter(|segment| segment.base_offset < self.keys_end).collect();
+        segments.retain(|segment| segment.base_offset < self.keys_end);
         let mut portions = Vec::with_capacity(segments.len());
         for segment in &segments {
-            let place = &segment.place;
+            let folder = &segment.place;
             portions.push(Portion {
                 base_offset: segment.base_offset,
                 size: segment.size(),
-                index_bytes: 8 * segment.offsets.count(place)? as u64,
-                time_index_bytes: 12 * segment.times.count(place)? as u64,
+                index_bytes: 8 * segment.offsets.count(folder)? as u64,
+                time_index_bytes: 12 * segment.times.count(folder)? as u64,
             });
         }
-        let room = Room {
+        let limits = Room {
             size: u64::from(self.config.segment_bytes),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
         let mut transactions = Transactions::default();
         let mut rest = &segments[..];
-        for count in plan::groups(&portions, room, self.dirty.end) {
+        for count in plan::groups(&portions, limits, self.dirty.end) {
             let (group, after) = rest.split_at(count);
             rest = after;
-            let end = rest.first().map_or(self.dirty.end, |next| next.base_offset);
-            if let Err(stopped) = self.group(group, end, &mut transactions)? {
-                return Ok(Err(stopped));
-            }
-        }
-        Ok(Ok(()))
-    }
-
-    fn paced(&mut self, bytes: usize) -> Result<(), Stopped> {
-        if self.log.place.is_abandoned() || (self.pace)(bytes) == Flow::Stop {
-            return Err(Stopped);
+            let end_offset = rest.first().map_or(self.dirty.end, |next| next.base_offset);
+            self.compact_group(group, end_offset, &mut transactions)?;
         }
         Ok(())
     }
 
-    /// The first pass: the newest offset of each key in what is dirty, or in as much of it as there
-    /// is memory for.
-    fn note_keys(&mut self, segments: &[Arc<Segment>]) -> Result<Result<(), Stopped>, Error> {
+    /// Writes `cleaner-offset-checkpoint`, unless the log was truncated meanwhile.
+    fn checkpoint_progress(&mut self) -> Result<(), Error> {
+        let _no_truncation = FlushGuard::lock(self.log);
+        if self.log.writer()?.truncation_count() == self.truncation_count {
+            self.log.folder.volume.set_cleaned(self.log, self.keys_end)?;
+            self.stats.cleaned = Some(self.keys_end);
+        }
+        Ok(())
+    }
+
+    /// Reports bytes that were read or written to the caller, which may wait or stop the compaction.
+    fn throttle(&mut self, bytes: usize) -> Result<(), Interruption> {
+        if self.log.folder.is_abandoned() || (self.pace)(bytes) == Flow::Stop {
+            return Err(Interruption::Stopped);
+        }
+        Ok(())
+    }
+
+    /// Finds the newest offset of each key in the dirty records, or in as many of them as the map has room for.
+    fn build_offset_map(&mut self, segments: &[Arc<Segment>]) -> Result<(), Interruption> {
         let first_dirty = self.dirty.first_dirty;
         let mut transactions = Transactions::default();
         let mut tags = Vec::new();
-        for (at, segment) in segments.iter().enumerate() {
-            let end = segments.get(at + 1).map_or(self.dirty.end, |next| next.base_offset);
+        for (segment, end) in with_end_offsets(segments, self.dirty.end) {
             if end <= first_dirty {
                 continue;
             }
@@ -294,44 +229,43 @@ impl Run<'_> {
             let mut source =
                 Source::new(segment, first.position, first.floor..end, self.settings.buffer_bytes);
             while let Some(batch) = source.next()? {
-                let read = source.take_read();
-                if read > 0 {
-                    self.done.map_bytes_read += read as u64;
-                    if let Err(stopped) = self.paced(read) {
-                        return Ok(Err(stopped));
-                    }
+                let bytes_read = source.take_read();
+                if bytes_read > 0 {
+                    self.stats.map_bytes_read += bytes_read as u64;
+                    self.throttle(bytes_read)?;
                 }
                 let header = batch.header();
                 if header.is_control() {
-                    transactions.control(header, control(&batch)?);
+                    transactions.control(header, control_batch(&batch)?);
                 } else if !transactions.records(header) {
-                    let noted = self.note_batch(&batch, &mut tags);
-                    if noted.map_err(|err| source.unreadable(err))?.is_err() {
-                        return self.no_more_keys();
+                    let added = self.add_keys(&batch, &mut tags);
+                    let is_map_full = added.map_err(|err| source.unreadable(err))?.is_err();
+                    if is_map_full {
+                        return Ok(self.check_progress()?);
                     }
                 }
                 self.keys_end = header.next_offset().max(self.keys_end);
             }
             self.keys_end = end;
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
-    /// `tags` is empty, and only lends its memory.
-    fn note_batch(
+    /// Puts the keys of a batch into the map. `tags` is empty, and only lends its memory.
+    fn add_keys(
         &mut self,
         batch: &Batch,
         tags: &mut Vec<(Tag, i64)>,
     ) -> Result<Result<(), Full>, BatchError> {
-        // The CPU looks up several keys at a time when it need not hash in between.
+        // This many keys are hashed before any is put into the map. The CPU looks up several at a time when it need not hash in between.
         const TAGS_MAX: usize = 1024;
         let hasher = self.keys.hasher();
         let first_dirty = self.dirty.first_dirty;
-        let mut noted = Ok(());
+        let mut added = Ok(());
         let mut put = |tags: &mut Vec<(Tag, i64)>| {
             let mut tags = tags.drain(..);
-            noted =
-                noted.and_then(|()| tags.try_for_each(|(tag, offset)| self.keys.put(tag, offset)));
+            added =
+                added.and_then(|()| tags.try_for_each(|(tag, offset)| self.keys.put(tag, offset)));
         };
         let hasher = |offset| (first_dirty <= offset).then(|| hasher.clone());
         Scanner::new(batch, self.settings.decompressed_max)?.scan(hasher, |record| {
@@ -341,75 +275,76 @@ impl Run<'_> {
             }
         })?;
         put(tags);
-        Ok(noted)
+        Ok(added)
     }
 
-    fn no_more_keys(&self) -> Result<Result<(), Stopped>, Error> {
+    /// Fails if the map is full before it has one whole batch.
+    fn check_progress(&self) -> Result<(), Error> {
         if self.keys_end <= self.dirty.first_dirty {
             return Err(Error::InvalidRecord {
                 reason: "one batch has more keys than there is memory for in a compaction",
             });
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
-    /// The second pass, for segments that become one.
-    fn group(
+    /// Replaces consecutive segments by one compacted copy.
+    fn compact_group(
         &mut self,
-        sources: &[Arc<Segment>],
-        end: i64,
+        segments: &[Arc<Segment>],
+        end_offset: i64,
         transactions: &mut Transactions,
-    ) -> Result<Result<(), Stopped>, Error> {
-        let Some(first) = sources.first() else {
-            return Ok(Ok(()));
+    ) -> Result<(), Interruption> {
+        let log = self.log;
+        let Some(first) = segments.first() else {
+            return Ok(());
         };
         let now = self.time.now;
-        let mut copy =
-            Active::create_cleaned(&self.log.place, first.base_offset, &self.config, now)?;
+        let mut copy = Active::create_cleaned(&log.folder, first.base_offset, &self.config, now)?;
         let segment = Arc::clone(&copy.segment);
-        let copied = self.copy(sources, end, &mut copy, transactions);
-        if !matches!(copied, Ok(Ok(()))) {
-            // The error tells more than what fails after it.
+        if let Err(interruption) = self.copy_group(segments, end_offset, &mut copy, transactions) {
             let removed = segment.remove();
-            return copied.and_then(|stopped| removed.map(|()| stopped));
+            // After a failure, the first error tells more than that of the removal.
+            if let Interruption::Stopped = interruption {
+                removed?;
+            }
+            return Err(interruption);
         }
         segment.set_size(copy.size);
         copy.seal()?;
         segment.sync(true)?;
-        self.log.note_compacted(self.dirty.end, self.purged_end)?;
-        let swap = Swap { sources, copies: &[segment], truncations: self.truncations };
-        Ok(self.log.swap(&swap, now)?.then_some(()).ok_or(Stopped))
+        log.marks.note_compacted(self.dirty.end, self.purged_end, &log.config())?;
+        let sources = SourceSegments { log, segments, truncation_count: self.truncation_count };
+        if sources.swap(&[segment], now)? { Ok(()) } else { Err(Interruption::Stopped) }
     }
 
-    fn copy(
+    /// Writes the records of `segments` that stay into `copy`.
+    fn copy_group(
         &mut self,
-        sources: &[Arc<Segment>],
-        end: i64,
+        segments: &[Arc<Segment>],
+        end_offset: i64,
         copy: &mut Active,
         transactions: &mut Transactions,
-    ) -> Result<Result<(), Stopped>, Error> {
+    ) -> Result<(), Interruption> {
         let producers = self.log.producer_state(self.time.now)?;
         let mut aborted = Vec::new();
-        let mut out = Out::default();
-        for (at, segment) in sources.iter().enumerate() {
-            let segment_end = sources.get(at + 1).map_or(end, |next| next.base_offset);
+        let mut buffer = WriteBuffer::default();
+        for (segment, end) in with_end_offsets(segments, end_offset) {
             let from = segment.base_offset;
-            transactions.announce(self.log.aborted(from, segment_end, self.time.now)?);
-            // The first pass has been there.
+            transactions.announce(self.log.aborted(from, end, self.time.now)?);
+            // These batches were checked when their keys were read.
             let checked = self.dirty.first_dirty..self.keys_end;
-            let mut source = Source::new(segment, 0, from..segment_end, self.settings.buffer_bytes)
-                .trusting(checked);
+            let mut source =
+                Source::new(segment, 0, from..end, self.settings.buffer_bytes).trusting(checked);
             while let Some(batch) = source.next()? {
-                let read = source.take_read();
-                if read > 0 {
-                    self.done.bytes_read += read as u64;
-                    if let Err(stopped) = self.paced(read) {
-                        return Ok(Err(stopped));
-                    }
+                let bytes_read = source.take_read();
+                if bytes_read > 0 {
+                    self.stats.bytes_read += bytes_read as u64;
+                    self.throttle(bytes_read)?;
                 }
                 let header = batch.header();
                 let obsolete = if header.is_control() {
-                    transactions.control(header, control(&batch)?)
+                    transactions.control(header, control_batch(&batch)?)
                 } else {
                     transactions.records(header)
                 };
@@ -426,55 +361,49 @@ impl Run<'_> {
                     self.settings.decompressed_max,
                     self,
                     &mut counts,
-                );
-                let left = left.map_err(|err| source.unreadable(err))?;
+                )
+                .map_err(|err| source.unreadable(err))?;
                 if counts.kept < counts.read && self.time.is_past_horizon(header) {
                     self.purged_end = header.next_offset();
                 }
-                self.done.records_read += counts.read;
-                self.done.records_written += counts.kept;
-                self.done.records_without_key += counts.keyless;
+                self.stats.records_read += counts.read;
+                self.stats.records_written += counts.kept;
+                self.stats.records_without_key += counts.keyless;
                 match left {
                     Left::Nothing => (),
                     // With outdated records left in, a deleted key would come back when its tombstone goes.
-                    Left::TooLarge => return Err(TOO_LARGE),
-                    Left::All => out.push(*header, batch.bytes()),
+                    Left::TooLarge => return Err(TOO_LARGE.into()),
+                    Left::All => buffer.push(*header, batch.bytes()),
                     Left::Part(bytes) => {
                         let header = Header::parse(&bytes)
                             .map_err(|_| source.corrupt("a filtered batch is not one"))?;
-                        out.push(header, &bytes);
+                        buffer.push(header, &bytes);
                     }
                 }
-                if out.bytes.len() >= self.settings.buffer_bytes
-                    && let Err(stopped) = self.write(&mut out, copy)?
-                {
-                    return Ok(Err(stopped));
+                if buffer.bytes.len() >= self.settings.buffer_bytes {
+                    self.write(&mut buffer, copy)?;
                 }
             }
             aborted.append(&mut transactions.take_kept());
         }
-        if let Err(stopped) = self.write(&mut out, copy)? {
-            return Ok(Err(stopped));
-        }
-        copy.segment.set_aborted(&aborted)?;
-        Ok(Ok(()))
+        self.write(&mut buffer, copy)?;
+        Ok(copy.segment.set_aborted(&aborted)?)
     }
 
-    fn write(&mut self, out: &mut Out, copy: &mut Active) -> Result<Result<(), Stopped>, Error> {
-        let size = out.bytes.len();
-        let parts = &mut [IoSlice::new(&out.bytes)];
-        copy.append(parts, out.headers.drain(..), &self.config)?;
-        out.bytes.clear();
-        let written_before = self.done.bytes_written;
-        self.done.bytes_written += size as u64;
-        if written_before / WRITEBACK_INTERVAL < self.done.bytes_written / WRITEBACK_INTERVAL {
+    fn write(&mut self, buffer: &mut WriteBuffer, copy: &mut Active) -> Result<(), Interruption> {
+        let size = buffer.bytes.len();
+        copy.append(&mut [IoSlice::new(&buffer.bytes)], buffer.headers.drain(..), &self.config)?;
+        buffer.bytes.clear();
+        let intervals_before = self.stats.bytes_written / WRITEBACK_INTERVAL_BYTES;
+        self.stats.bytes_written += size as u64;
+        if intervals_before < self.stats.bytes_written / WRITEBACK_INTERVAL_BYTES {
             copy.segment.start_writeback();
         }
-        Ok(self.paced(size))
+        self.throttle(size)
     }
 }
 
-impl Keys for Run<'_> {
+impl Keys for CompactionPass<'_> {
     fn hasher(&self, offset: i64) -> Option<KeyHasher> {
         let has_bit = self.newest.is_some() && self.dirty.first_dirty <= offset;
         (offset < self.keys_end && !has_bit).then(|| self.keys.hasher())
@@ -493,23 +422,58 @@ impl Keys for Run<'_> {
     }
 }
 
-/// Batches on their way into the copy.
+/// The batches for the next write into a copy.
 #[derive(Default)]
-struct Out {
+struct WriteBuffer {
     headers: Vec<Header>,
-    /// Copied: a batch that is left of many would hold all that was read with it in memory.
+    /// The bytes are copied, because a batch would keep the whole chunk in memory with which it was read.
     bytes: Vec<u8>,
 }
 
-impl Out {
+impl WriteBuffer {
     fn push(&mut self, header: Header, bytes: &[u8]) {
         self.headers.push(header);
         self.bytes.extend_from_slice(bytes);
     }
 }
 
-/// What a control batch holds; `None` if it is not of a transaction.
-fn control(batch: &Batch) -> Result<Option<ControlBatch>, Error> {
+/// Returns [`Log::truncations`], or `None` if the log has changed so that `dirty` no longer describes it.
+fn truncation_count_if_valid(log: &Log, dirty: &Dirty, now: i64) -> Result<Option<u64>, Error> {
+    let writer = log.writer()?;
+    let is_truncated = writer.active().segment.base_offset < dirty.end;
+    let truncation_count = writer.truncation_count();
+    drop(writer);
+    // A truncation may also have taken the marker of an older transaction.
+    if is_truncated || log.last_stable_offset(dirty.end, now)? < dirty.end {
+        return Ok(None);
+    }
+    // A repair may have brought back outdated records.
+    let cleaned = log.folder.volume.cleaned_offset(&log.name());
+    let is_repaired = 0 < log.repair_count()
+        && cleaned.is_some_and(|cleaned| cleaned.max(log.start_offset()) < dirty.first_dirty);
+    Ok((!is_repaired).then_some(truncation_count))
+}
+
+/// Makes the snapshot at `base_offset` durable. Compacted segments lack batches and markers, so recovery must not have to replay them.
+fn sync_producers_at(log: &Log, base_offset: i64, now: i64) -> Result<(), Error> {
+    let removal = RemovalGuard::lock(log);
+    if log.view().segments().contains_key(&base_offset) {
+        removal.ensure_snapshot(base_offset, now)?;
+        SnapshotFile::new(&log.folder, base_offset).sync()?;
+    }
+    Ok(())
+}
+
+/// Pairs each segment with the base offset of the next one, and the last with `end_offset`.
+fn with_end_offsets(
+    segments: &[Arc<Segment>],
+    end_offset: i64,
+) -> impl Iterator<Item = (&Arc<Segment>, i64)> {
+    segments.iter().zip(segments.iter().skip(1).map(|next| next.base_offset).chain([end_offset]))
+}
+
+/// Returns the content of a control batch, or `None` if it does not belong to a transaction.
+fn control_batch(batch: &Batch) -> Result<Option<ControlBatch>, Error> {
     if batch.header().record_count == 0 {
         return Ok(Some(ControlBatch::Empty));
     }

@@ -1,182 +1,158 @@
-//! Durability: what was appended survives a power cut, and a clean stop leaves nothing to recover.
+//! Flushes, which make a log's own files survive a power cut. Appends go on while the disk syncs.
 
-use std::{
-    path::Path,
-    sync::{Arc, TryLockError, atomic::Ordering},
+use std::sync::{
+    Arc, MutexGuard,
+    atomic::{AtomicU64, Ordering},
 };
 
-use super::{Log, Writer};
+use super::{Log, removal_guard::RemovalGuard};
 use crate::{
-    checkpoint, disk::Disk, error::Error, mutex::lock, recovery::EPOCHS, segment::Segment,
+    directory::Volume, error::Error, files::Place, lock_order::RankedGuard, segment::Segment,
 };
 
-impl Log {
-    /// Makes everything appended so far survive a power cut. Returns the offset below which it does.
-    pub fn flush(&self) -> Result<i64, Error> {
-        let _one = lock(&self.flushing);
-        let (flushed, active, size) = self.flush_files()?;
-        // A log that was deleted meanwhile has been flushed all the same.
-        if let Ok(writer) = self.writer()
-            && Arc::ptr_eq(&writer.active.segment, &active)
+/// While this guard exists, no other thread flushes or truncates the log.
+pub(super) struct FlushGuard<'a> {
+    log: &'a Log,
+    _lock: RankedGuard<MutexGuard<'a, ()>>,
+}
+
+/// The end of the log that a flush has made durable.
+struct FlushedEnd {
+    offset: i64,
+    /// The segment that was active when the flush began, and its size then.
+    segment: Arc<Segment>,
+    size: u64,
+}
+
+impl<'a> FlushGuard<'a> {
+    #[track_caller]
+    pub(super) fn lock(log: &'a Log) -> Self {
+        Self { log, _lock: log.flush_lock.lock() }
+    }
+
+    /// Syncs the files, and lets later appends use the journal. Returns the flushed offset.
+    pub(super) fn flush(&self) -> Result<i64, Error> {
+        let end = self.sync_files()?;
+        // The flush has succeeded even if the log was deleted meanwhile.
+        if let Ok(writer) = self.log.writer()
+            && Arc::ptr_eq(&writer.active().segment, &end.segment)
         {
-            self.journaling.allow(&writer, size);
+            self.log.journal_cursor.advance(&writer, end.size);
         }
-        Ok(flushed)
+        Ok(end.offset)
     }
 
-    /// Returns the flushed offset, and the segment that was active with its flushed size. The caller holds `flushing`.
-    pub(super) fn flush_files(&self) -> Result<(i64, Arc<Segment>, u64), Error> {
-        // A segment that retention has just taken out is not synced. It must not come back after a power cut.
-        let no_retention = self.removing();
-        let mut writer = self.writer()?;
-        let target = writer.next_offset;
-        let active = Arc::clone(&writer.active.segment);
-        let size = writer.active.size;
-        if self.view().recovery_point == target && !writer.dir_changed && !writer.epochs_changed {
-            return Ok((target, active, size));
+    /// Makes the log independent of the journal until its next flush. The caller must not hold the log's later locks.
+    pub(super) fn leave_journal(&self) -> Result<(), Error> {
+        let log = self.log;
+        log.journal_cursor.bar(&log.writer()?);
+        if log.is_in_journal() {
+            self.sync_files()?;
+            // This also waits for a commit in progress, which would raise the flushed offset after a truncation.
+            log.folder.volume.revoke(log)?;
+            log.journal_cursor.note_revoked();
         }
-        let sealed = std::mem::take(&mut writer.unsynced);
-        let dir_changed = std::mem::take(&mut writer.dir_changed);
-        let epochs_changed = std::mem::take(&mut writer.epochs_changed);
-        let created = std::mem::take(&mut writer.created);
-        let bytes = self.unflushed.swap(0, Ordering::Relaxed);
-        writer.unflushed_since = None;
-        drop((writer, no_retention));
+        Ok(())
+    }
 
-        // A failure takes the directory offline, so there is nothing to put back.
-        for segment in sealed {
-            self.unless_deleted(&segment, |it| it.sync(true))?;
+    fn sync_files(&self) -> Result<FlushedEnd, Error> {
+        let log = self.log;
+        // A segment that retention has just detached is not synced. Its removal must be on the disk, or a power cut could bring it back.
+        let no_removal = RemovalGuard::lock(log);
+        let mut writer = log.writer()?;
+        let end = FlushedEnd {
+            offset: writer.next_offset(),
+            segment: Arc::clone(&writer.active().segment),
+            size: writer.active().size,
+        };
+        if log.view().recovery_point() == end.offset && !writer.unsynced().has_metadata_changes() {
+            return Ok(end);
         }
-        self.unless_deleted(&active, |it| it.sync(false))?;
-        // Recovery does not look at batches below the flushed offset, so their epochs are written
-        // before it moves.
-        if epochs_changed {
-            self.replace_epochs(checkpoint::replace)?;
-        } else if dir_changed {
-            self.place.sync_dir()?;
+        let work = writer.unsynced_mut().take();
+        let bytes = log.unflushed.take();
+        drop(writer);
+        drop(no_removal);
+
+        for segment in work.sealed_segments {
+            self.sync_unless_deleted(&segment, |segment| segment.sync(true))?;
         }
-        if created {
-            let root = &self.place.volume.root;
-            let synced = self.place.disk().sync_dir(root);
-            self.place.volume.done("fsync", root, synced)?;
+        self.sync_unless_deleted(&end.segment, |segment| segment.sync(false))?;
+        // Recovery does not read the batches below the flushed offset, so their epochs are written before that offset moves.
+        if work.have_epochs_changed {
+            log.epoch_file.write_and_sync(log)?;
+        } else if work.has_folder_changed {
+            log.folder.sync_dir()?;
         }
-        self.place.volume.flushed(bytes);
-        // A truncation meanwhile has taken back what was flushed above it.
-        let mut view = self.view_mut();
-        view.recovery_point = view.recovery_point.max(target.min(view.end_offset));
-        view.flushed_offset = view.flushed_offset.max(view.recovery_point);
-        view.assert_invariants();
-        let recovery_point = view.recovery_point;
-        let flushed = view.flushed_offset;
+        if work.is_folder_new {
+            sync_log_directory(&log.folder)?;
+        }
+        log.folder.volume.flushed(bytes);
+
+        let mut view = log.view_mut();
+        view.advance_recovery_point(end.offset);
+        let recovery_point = view.recovery_point();
+        let offset = view.flushed_offset();
         drop(view);
-        self.place.volume.set_recovery_point(self, recovery_point);
-        Ok((flushed, active, size))
-    }
-
-    /// Whether a flush would have to wait for another thread. What that one syncs does not count as unflushed any more.
-    pub(crate) fn is_flushing(&self) -> bool {
-        matches!(self.flushing.try_lock(), Err(TryLockError::WouldBlock))
+        log.folder.volume.set_recovery_point(log, recovery_point);
+        Ok(FlushedEnd { offset, ..end })
     }
 
     /// Syncs a segment, unless retention deletes it before or meanwhile.
-    fn unless_deleted(
+    fn sync_unless_deleted(
         &self,
         segment: &Segment,
         sync: impl FnOnce(&Segment) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let is_deleted = || {
-            let _no_retention = self.removing();
-            !self.view().segments.contains_key(&segment.base_offset)
+            let _no_removal = RemovalGuard::lock(self.log);
+            !self.log.view().segments().contains_key(&segment.base_offset)
         };
         if is_deleted() {
             // Retention may have failed before its work was on the disk.
-            return self.place.volume.check();
+            return self.log.folder.volume.check();
         }
         match sync(segment) {
             Err(Error::Gone { .. }) if is_deleted() => Ok(()),
             synced => synced,
         }
     }
+}
 
-    /// Whether `flush.messages` or `flush.ms` ask for a flush.
-    pub fn flush_due(&self, now: i64) -> bool {
-        let config = self.config();
-        if !config.flushes() {
-            return false;
-        }
-        let (flushed, end) = {
-            let view = self.view();
-            (view.flushed_offset, view.end_offset)
-        };
-        if flushed == end {
-            return false;
-        }
-        if end - flushed >= config.flush_messages {
-            return true;
-        }
-        let writer = lock(&self.writer);
-        writer.unflushed_since.is_some_and(|since| now.saturating_sub(since) >= config.flush_ms)
+/// The bytes that were appended since the last flush of the log's own files began. The directory keeps the sum over its logs.
+///
+/// While the log is in use, the count changes only under the writer's lock.
+#[derive(Debug, Default)]
+pub(super) struct UnflushedBytes(AtomicU64);
+
+impl UnflushedBytes {
+    pub(super) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
     }
 
-    /// Completes the files and makes them durable, so that the next opening has nothing to read
-    /// again. The log must not be appended to afterwards.
-    pub fn close(&self) -> Result<(), Error> {
-        if self.complete()? {
-            self.sync_files()?;
-        }
-        self.closed();
-        Ok(())
+    pub(super) fn add(&self, volume: &Volume, bytes: u64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+        volume.add_unflushed(bytes);
     }
 
-    /// Makes a log durable that is complete, file by file.
-    pub(crate) fn sync_files(&self) -> Result<(), Error> {
-        self.sync_snapshot(self.flush()?)?;
-        let active = Arc::clone(&self.writer()?.active.segment);
-        active.sync(true)
+    pub(super) fn limit(&self, volume: &Volume, max_bytes: u64) {
+        let excess = self.get().saturating_sub(max_bytes);
+        self.0.fetch_sub(excess, Ordering::Relaxed);
+        volume.flushed(excess);
     }
 
-    /// Completes the files. False if they have not changed since the log was opened.
-    pub(crate) fn complete(&self) -> Result<bool, Error> {
-        let mut writer = self.writer()?;
-        if !writer.changed {
-            return Ok(false);
-        }
-        writer.active.seal()?;
-        let is_blank = writer.active.size == 0 && writer.snapshots.is_empty();
-        if writer.producers.is_some() && !is_blank {
-            let end = writer.next_offset;
-            self.write_snapshot_at(&mut writer, end)?;
-        }
-        self.remove_stale_snapshots(writer)?;
-        Ok(true)
+    /// Resets the count, because the bytes need no flush any more.
+    pub(super) fn discard(&self, volume: &Volume) {
+        volume.flushed(self.take());
     }
 
-    /// All of the log is on the disk, by whoever has synced it.
-    pub(crate) fn closed(&self) {
-        let flushed = {
-            let mut view = self.view_mut();
-            (view.flushed_offset, view.recovery_point) = (view.end_offset, view.end_offset);
-            view.segments.values().for_each(|segment| segment.close());
-            view.end_offset
-        };
-        self.forget_all_unflushed();
-        self.place.volume.set_recovery_point(self, flushed);
+    /// Resets the count for a flush. The directory counts the bytes until that has ended.
+    fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
     }
+}
 
-    /// Written at once, so that it is found if the process is killed; synced by the next flush.
-    pub(super) fn write_epochs(&self, writer: &mut Writer) -> Result<(), Error> {
-        writer.epochs_changed = true;
-        writer.changed = true;
-        self.replace_epochs(checkpoint::replace_unsynced)
-    }
-
-    pub(super) fn replace_epochs(
-        &self,
-        replace: fn(&dyn Disk, &Path, &[u8]) -> std::io::Result<()>,
-    ) -> Result<(), Error> {
-        // Two at a time would take the temporary file from each other, and the later content could be the older.
-        let _one = lock(&self.epochs_file);
-        let content = checkpoint::render_epochs(&self.epochs());
-        self.place.at("write", EPOCHS, |path| replace(self.place.disk(), path, &content))
-    }
+/// Makes the name of the log's folder durable.
+pub(super) fn sync_log_directory(folder: &Place) -> Result<(), Error> {
+    let root = &folder.volume.root;
+    folder.volume.done("fsync", root, folder.disk().sync_dir(root))
 }

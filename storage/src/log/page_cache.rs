@@ -1,32 +1,28 @@
-//! Giving the page cache back, for a log that is written and not read.
+//! The release of the page cache, for a log that is written and not read.
 
 use std::{num::NonZero, sync::Arc};
 
 use super::Log;
 
-/// How many segments are released at a time. Earlier calls have dealt with older ones.
+/// One call releases this many segments at most. Earlier calls have dealt with older ones.
 const SEGMENTS_MAX: usize = 4;
 
-impl Log {
-    /// Takes what lies before the newest `kept` bytes out of the page cache. May wait for the disk.
-    ///
-    /// What is not on the disk yet begins to be written, and goes with a later call. This makes nothing durable.
-    pub fn release_cache(&self, kept: u64) {
-        let released: Vec<_> = {
-            let view = self.view();
-            let sizes = view.segments.values().rev().map(|it| (Arc::clone(it), it.size()));
-            before_newest(sizes, kept).take(SEGMENTS_MAX).collect()
-        };
-        for (segment, size) in released.into_iter().rev() {
-            if let Ok(file) = segment.log.get(&self.place) {
-                // A hint. A write that fails is reported by the next sync.
-                let _ = file.release(size);
-            }
+pub(super) fn release(log: &Log, kept_bytes: u64) {
+    let released: Vec<_> = {
+        let view = log.view();
+        let newest_first = view.segments().values().rev();
+        let sizes = newest_first.map(|segment| (Arc::clone(segment), segment.size()));
+        before_newest(sizes, kept_bytes).take(SEGMENTS_MAX).collect()
+    };
+    for (segment, size) in released.into_iter().rev() {
+        if let Ok(file) = segment.log.get(&log.folder) {
+            // This is only a hint to the kernel. The next sync reports a write that has failed.
+            let _ = file.release(size);
         }
     }
 }
 
-/// How many bytes of each segment lie before the newest `kept` of the log. `sizes` begins with the newest segment.
+/// Returns how many bytes of each segment lie before the newest `kept` bytes of the log. `sizes` begins with the newest segment.
 fn before_newest<S>(
     sizes: impl Iterator<Item = (S, u64)>,
     mut kept: u64,

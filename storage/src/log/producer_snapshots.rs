@@ -4,126 +4,190 @@
 //! exception, because the batches before it are gone. It reaches the disk before they are deleted.
 
 use std::{
+    collections::BTreeSet,
     io::{self, IoSlice},
-    sync::MutexGuard,
+    mem,
+    path::PathBuf,
 };
 
-use super::{Log, Writer};
+use super::Log;
 use crate::{
+    checkpoint,
     disk::{Mode, write_all},
     error::Error,
-    files::{DELETED, file_name, read_small},
+    files::{DELETED, Place, file_name, read_small},
     producers::Producers,
-    recovery::SNAPSHOT,
+    recovery::{self, SNAPSHOT},
 };
 
 /// A snapshot is written after this many bytes, if they are at least this many batches. Without a snapshot, loading costs one small read
 /// for each batch.
-const SNAPSHOT_BYTES: u64 = 4 << 20;
-const SNAPSHOT_BATCHES: usize = 32;
+const INTERVAL_BYTES: u64 = 4 << 20;
+const INTERVAL_BATCHES: usize = 32;
 
-/// The appends since the last snapshot, which a load after a crash would have to read.
+/// The writer's list of the snapshot files.
 #[derive(Debug, Default)]
-pub(super) struct SinceSnapshot {
-    bytes: u64,
-    batches: usize,
-    snapshot_size: u64,
+pub(super) struct ProducerSnapshots {
+    offsets: BTreeSet<i64>,
+    /// The names of the files that newer snapshots have replaced. Removing a file can wait for the disk, so an append only renames it.
+    stale_files: Vec<String>,
+    /// The appends since the last snapshot, which a load after a crash would have to read.
+    bytes_since_last: u64,
+    batches_since_last: usize,
+    last_size_bytes: u64,
 }
 
-impl SinceSnapshot {
-    pub(super) fn add(&mut self, bytes: u64, batches: usize) {
-        self.bytes += bytes;
-        self.batches += batches;
+impl ProducerSnapshots {
+    pub(super) fn new(offsets: BTreeSet<i64>) -> Self {
+        Self { offsets, ..Self::default() }
     }
 
-    /// Snapshots of very many producers are rarer: they stay a small share of all that is written.
+    pub(super) fn is_empty(&self) -> bool {
+        self.offsets.is_empty()
+    }
+
+    pub(super) fn contains(&self, offset: i64) -> bool {
+        self.offsets.contains(&offset)
+    }
+
+    /// Returns a list of the snapshots below `offset`, from which a thread can load without the writer's lock.
+    pub(super) fn before(&self, offset: i64) -> Self {
+        Self::new(self.offsets.range(..offset).copied().collect())
+    }
+
+    /// Reads the producer state at `offset` from the newest snapshot and the batches after it. Damaged snapshots are removed.
+    pub(super) fn load(&mut self, log: &Log, offset: i64, now: i64) -> Result<Producers, Error> {
+        let segments = log.view().segments().clone();
+        let config = log.config();
+        recovery::load_producers(&log.folder, &segments, &mut self.offsets, offset, &config, now)
+    }
+
+    pub(super) fn note_append(&mut self, bytes: u64, batch_count: usize) {
+        self.bytes_since_last += bytes;
+        self.batches_since_last += batch_count;
+    }
+
+    /// Whether the next snapshot is due. Snapshots of very many producers are rarer, so that they stay a small share of all writes.
     pub(super) fn is_due(&self) -> bool {
-        SNAPSHOT_BYTES.max(64 * self.snapshot_size) < self.bytes && SNAPSHOT_BATCHES <= self.batches
-    }
-}
-
-impl Log {
-    /// Writes the producer state and the buffered index entries to their files, where they survive a crash of the process.
-    pub(super) fn write_snapshot(&self, writer: &mut Writer) -> Result<(), Error> {
-        writer.active.spill()?;
-        self.write_snapshot_at(writer, writer.next_offset)
+        INTERVAL_BYTES.max(64 * self.last_size_bytes) < self.bytes_since_last
+            && INTERVAL_BATCHES <= self.batches_since_last
     }
 
-    pub(super) fn write_snapshot_at(&self, writer: &mut Writer, offset: i64) -> Result<(), Error> {
-        writer.since_snapshot = SinceSnapshot::default();
-        let Some(producers) = &writer.producers else {
+    /// Writes the newest snapshot, if the `producers` are loaded. The others inside the active segment are then stale.
+    pub(super) fn write_newest(
+        &mut self,
+        folder: &Place,
+        producers: Option<&Producers>,
+        offset: i64,
+        active_base_offset: i64,
+    ) -> Result<(), Error> {
+        self.bytes_since_last = 0;
+        self.batches_since_last = 0;
+        self.last_size_bytes = 0;
+        let Some(producers) = producers else {
             return Ok(());
         };
         // The file has this state already, and a crash while it is rewritten could lose the only copy.
-        if writer.snapshots.contains(&offset) {
+        if self.contains(offset) {
             return Ok(());
         }
         let bytes = producers.encode();
-        writer.since_snapshot.snapshot_size = bytes.len() as u64;
-        self.store_snapshot(writer, offset, &bytes)?;
-        // Of the snapshots inside the active segment, only the newest is needed.
-        let active_base = writer.active.segment.base_offset;
-        let stale: Vec<i64> =
-            writer.snapshots.range(active_base + 1..offset.max(active_base + 1)).copied().collect();
-        for offset in stale {
-            let name = file_name(offset, SNAPSHOT);
+        self.last_size_bytes = bytes.len() as u64;
+        self.write(folder, offset, &bytes)?;
+        let inside = active_base_offset + 1;
+        for stale in Vec::from_iter(self.offsets.range(inside..offset.max(inside)).copied()) {
+            let name = file_name(stale, SNAPSHOT);
             let deleted = format!("{name}{DELETED}");
-            self.place.rename_file(&name, &deleted)?;
-            writer.stale_snapshots.push(deleted);
-            self.list_as_pending(writer);
-            writer.snapshots.remove(&offset);
+            folder.rename_file(&name, &deleted)?;
+            self.stale_files.push(deleted);
+            self.offsets.remove(&stale);
         }
         Ok(())
     }
 
-    /// Releases the writer first, because all appends to the partition wait for it.
-    pub(super) fn remove_stale_snapshots(
-        &self,
-        mut writer: MutexGuard<'_, Writer>,
+    /// Writes the snapshot at `offset` without a sync.
+    pub(super) fn write(&mut self, folder: &Place, offset: i64, bytes: &[u8]) -> Result<(), Error> {
+        folder.at("write", &file_name(offset, SNAPSHOT), |path| {
+            let file = folder.volume.open(path, Mode::Replace)?;
+            write_all(&*file, &mut [IoSlice::new(bytes)], 0)
+        })?;
+        self.offsets.insert(offset);
+        Ok(())
+    }
+
+    /// Replaces the snapshot at `offset` atomically and durably.
+    pub(super) fn replace(
+        &mut self,
+        folder: &Place,
+        offset: i64,
+        bytes: &[u8],
     ) -> Result<(), Error> {
-        let stale = std::mem::take(&mut writer.stale_snapshots);
-        drop(writer);
-        stale.iter().try_for_each(|name| self.place.remove(name))
-    }
-
-    /// Writes the snapshot at a segment's base offset again if it is missing or damaged. The caller holds `removing`.
-    pub(super) fn ensure_snapshot(&self, offset: i64, now: i64) -> Result<(), Error> {
-        if self.read_snapshot(offset)?.is_none() {
-            let bytes = self.rebuild_snapshot(offset, now)?;
-            self.store_snapshot(&mut *self.writer()?, offset, &bytes)?;
-        }
+        let replace = |path: &_| checkpoint::replace(folder.disk(), path, bytes);
+        folder.at("write", &file_name(offset, SNAPSHOT), replace)?;
+        self.offsets.insert(offset);
         Ok(())
     }
 
-    /// Makes the snapshot at a segment's base offset durable, before the batches go from which it could be made again.
-    pub(super) fn sync_snapshot(&self, offset: i64) -> Result<(), Error> {
-        let sync = |path: &_| match self.place.volume.open(path, Mode::Open) {
+    pub(super) fn remove_after(&mut self, folder: &Place, offset: i64) -> Result<(), Error> {
+        let later = self.offsets.split_off(&(offset + 1));
+        later.into_iter().try_for_each(|offset| SnapshotFile::new(folder, offset).remove())
+    }
+
+    /// Takes a snapshot off the list, and returns whether it was there. The caller removes its file.
+    pub(super) fn forget(&mut self, offset: i64) -> bool {
+        self.offsets.remove(&offset)
+    }
+
+    /// Empties the list, and returns its offsets. The caller removes their files.
+    pub(super) fn forget_all(&mut self) -> BTreeSet<i64> {
+        mem::take(&mut self.offsets)
+    }
+
+    pub(super) fn stale_file_count(&self) -> usize {
+        self.stale_files.len()
+    }
+
+    pub(super) fn take_stale_files(&mut self) -> Vec<String> {
+        mem::take(&mut self.stale_files)
+    }
+}
+
+/// The file of one snapshot, for the calls that need no writer's lock.
+pub(super) struct SnapshotFile<'a> {
+    folder: &'a Place,
+    name: String,
+}
+
+impl<'a> SnapshotFile<'a> {
+    pub(super) fn new(folder: &'a Place, offset: i64) -> Self {
+        Self { folder, name: file_name(offset, SNAPSHOT) }
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.folder.path(&self.name)
+    }
+
+    /// Returns `None` if the file is missing.
+    pub(super) fn read(&self) -> Result<Option<Vec<u8>>, Error> {
+        self.folder.at("read", &self.name, |path| read_small(self.folder.disk(), path))
+    }
+
+    /// Returns `None` if the file is missing or damaged.
+    pub(super) fn read_valid(&self) -> Result<Option<Vec<u8>>, Error> {
+        Ok(self.read()?.filter(|bytes| Producers::decode(bytes).is_ok()))
+    }
+
+    /// Makes the snapshot durable. That must precede the deletion of the batches from which it could be rebuilt.
+    pub(super) fn sync(&self) -> Result<(), Error> {
+        let sync = |path: &_| match self.folder.volume.open(path, Mode::Open) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
             file => file?.sync(),
         };
-        self.place.at("fsync", &file_name(offset, SNAPSHOT), sync)?;
-        self.place.sync_dir()
+        self.folder.at("fsync", &self.name, sync)?;
+        self.folder.sync_dir()
     }
 
-    /// `None` if the snapshot is missing or damaged.
-    pub(super) fn read_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, Error> {
-        let read = |path: &_| read_small(self.place.disk(), path);
-        let bytes = self.place.at("read", &file_name(offset, SNAPSHOT), read)?;
-        Ok(bytes.filter(|bytes| Producers::decode(bytes).is_ok()))
-    }
-
-    /// Makes a snapshot from the batches before `offset`. Appends go on. The caller holds `removing`, so that the segments stay.
-    pub(super) fn rebuild_snapshot(&self, offset: i64, now: i64) -> Result<Vec<u8>, Error> {
-        let mut earlier = self.writer()?.snapshots.range(..offset).copied().collect();
-        Ok(self.producers_at(offset, &mut earlier, now)?.encode())
-    }
-
-    fn store_snapshot(&self, writer: &mut Writer, offset: i64, bytes: &[u8]) -> Result<(), Error> {
-        self.place.at("write", &file_name(offset, SNAPSHOT), |path| {
-            let file = self.place.volume.open(path, Mode::Replace)?;
-            write_all(&*file, &mut [IoSlice::new(bytes)], 0)
-        })?;
-        writer.snapshots.insert(offset);
-        Ok(())
+    pub(super) fn remove(&self) -> Result<(), Error> {
+        self.folder.remove(&self.name)
     }
 }

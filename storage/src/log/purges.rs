@@ -1,9 +1,9 @@
-//! What compactions have removed from a log, and what the log has taken from other replicas.
+//! The marks that say which records compactions have removed from a log, and from which replicas the log has copied.
 //!
 //! A compaction removes a tombstone or a transaction marker only after an earlier one has removed the records that it ends. That is a
 //! *purge*. A follower that has those records and never gets the tombstone would keep a deleted key, or serve an aborted record.
 //!
-//! The [`Marks`] are stored beside the segments before anything happens that they describe. They are read when they are first needed.
+//! The [`CompactionMarks`] reach the disk before the change that they describe. They are read when they are first needed.
 //! Apache Kafka and 0.4.0 ignore the file, so their compactions count as having purged all that `cleaner-offset-checkpoint` covers.
 //!
 //! ```text
@@ -13,22 +13,30 @@
 //! ```
 
 use std::sync::{
-    Mutex,
+    Arc,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use protocol::batch::Batch;
 
-use super::{Log, NEXT_SERIAL};
-use crate::{checkpoint, error::Error, files::read_small, mutex::lock, recovery::MARKS};
+use super::{Log, folder_name, lock_ranks, next_serial};
+use crate::{
+    checkpoint,
+    config::Config,
+    error::Error,
+    files::{Place, read_small},
+    lock_order::RankedMutex,
+    recovery::MARKS,
+};
 
-/// What a log tells the replicas that copy it.
+/// The extent of a log's purges, which it reports to the replicas that copy it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: PurgeState
 pub struct Purges {
     /// No tombstone or marker is missing from this offset on.
     pub end_offset: i64,
-    /// It changes with each purge, and is unique in the process.
+    /// A number that changes with each purge, and is unique in the process.
     pub serial: u64,
     /// The leader epoch of the offset before `end_offset`.
     pub end_epoch: i32,
@@ -38,37 +46,36 @@ pub struct Purges {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks {
+pub(super) struct CompactionMarks {
     /// No record was removed from this offset on, so a gap there is damage.
-    pub(super) compacted_end: i64,
-    /// [`Purges::end_offset`]
-    pub(super) purged_end: i64,
-    /// The records below this offset come from replicas whose [`Purges::cleaned_end`] was at least `source_cleaned_end`. Those purges
-    /// that end at or below it therefore cannot concern them.
-    pub(super) copied_end: i64,
-    pub(super) source_cleaned_end: i64,
-    /// The [`Purges::latest_epoch`] of the copy's source. After an unclean election, later epochs have other records at the same offsets.
-    pub(super) source_epoch: i32,
+    compacted_end: i64,
+    /// No tombstone or marker is missing from this offset on.
+    purged_end: i64,
+    /// The records below this offset come from replicas whose `cleaned_end` was at least `source_cleaned_end`. Purges that end at or below
+    /// that offset therefore cannot concern them.
+    copied_end: i64,
+    source_cleaned_end: i64,
+    /// The latest leader epoch of the copy's source. After an unclean election, later epochs have other records at the same offsets.
+    source_epoch: i32,
 }
 
-/// The [`Marks::copied_end`] of a finished copy. It covers the records that are fetched afterwards.
-pub(super) const ALL_COPIED: i64 = i64::MAX;
+/// The `copied_end` of a finished copy. It covers the records that are fetched afterwards.
+const ALL_COPIED: i64 = i64::MAX;
 
-/// The file of a log's marks.
+/// The file with a log's [`CompactionMarks`]. Each change is on the disk when its call returns.
 #[derive(Debug)]
 pub(super) struct MarksFile {
-    /// `None` until they are first needed.
-    marks: Mutex<Option<Marks>>,
-    /// Held while the file is replaced. No other lock of the log is taken under it.
-    writing: Mutex<()>,
+    folder: Arc<Place>,
+    write_lock: RankedMutex<(), { lock_ranks::MARKS_FILE }>,
+    /// The marks, once they have been needed.
+    cached: RankedMutex<Option<CompactionMarks>, { lock_ranks::MARKS }>,
     exists: AtomicBool,
-    /// [`Purges::serial`]
-    serial: AtomicU64,
+    purge_serial: AtomicU64,
     /// Without a valid file, there may be gaps below this offset.
-    unknown_end: i64,
+    default_compacted_end: i64,
 }
 
-/// The first offset from `start` on whose record the batches may lack.
+/// Returns the first offset from `start` on whose record the batches may lack.
 #[doc(hidden)]
 pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
     for header in batches.iter().map(Batch::header) {
@@ -80,82 +87,53 @@ pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
     None
 }
 
-#[doc(hidden)]
-impl Log {
-    /// The first call may read a file.
-    pub fn purges(&self) -> Result<Purges, Error> {
-        let end_offset = self.marks()?.purged_end;
-        let cleaned_end = self.place.volume.cleaned_offset(&self.name());
-        let view = self.view();
+impl MarksFile {
+    pub(super) fn new(folder: Arc<Place>, exists: bool, default_compacted_end: i64) -> Self {
+        Self {
+            folder,
+            write_lock: RankedMutex::default(),
+            cached: RankedMutex::default(),
+            exists: AtomicBool::new(exists),
+            purge_serial: AtomicU64::new(next_serial()),
+            default_compacted_end,
+        }
+    }
+
+    /// Returns the marks. The first call may read the file.
+    pub(super) fn get(&self) -> Result<CompactionMarks, Error> {
+        if let Some(marks) = *self.cached.lock() {
+            return Ok(marks);
+        }
+        let marks = self.read()?;
+        Ok(*self.cached.lock().get_or_insert(marks))
+    }
+
+    /// Whether records may have been removed from the segment with this base offset.
+    pub(super) fn may_have_gaps(&self, base_offset: i64) -> Result<bool, Error> {
+        Ok(base_offset < self.get()?.compacted_end)
+    }
+
+    pub(super) fn purges(&self, log: &Log) -> Result<Purges, Error> {
+        let end_offset = self.get()?.purged_end;
+        let cleaned_end = self.cleaned_offset();
+        let view = log.view();
         Ok(Purges {
             end_offset,
-            serial: self.marks.serial.load(Ordering::SeqCst),
-            end_epoch: view.epochs.at(end_offset - 1).unwrap_or(0),
-            cleaned_end: cleaned_end.unwrap_or(0),
-            latest_epoch: view.epochs.latest().unwrap_or(0),
+            serial: self.purge_serial.load(Ordering::SeqCst),
+            end_epoch: view.epochs().at(end_offset - 1).unwrap_or(0),
+            cleaned_end,
+            latest_epoch: view.epochs().latest().unwrap_or(0),
         })
-    }
-
-    /// Whether later compactions keep tombstones and markers beyond `delete.retention.ms`.
-    pub fn set_keeps_tombstones(&self, keeps: bool) {
-        self.keeps_tombstones.store(keeps, Ordering::Relaxed);
-    }
-
-    /// Whether the log may keep records that the leader has deleted, if it goes on over a gap at this offset.
-    pub fn would_miss(&self, leader: Purges, gap: i64) -> Result<bool, Error> {
-        let marks = self.marks()?;
-        let is_covered = marks.copied_end == ALL_COPIED && marks.source_covers(leader);
-        Ok(gap < leader.end_offset && !is_covered)
-    }
-
-    /// Whether batches without a gap need [`Self::note_leader`] too. They may come from a leader that has compacted less than the last.
-    pub fn is_behind_its_source(&self) -> Result<bool, Error> {
-        Ok(self.end_offset() < self.marks()?.source_cleaned_end)
-    }
-
-    /// Must precede the append of batches that have a gap, or to a log that is [behind its source](Self::is_behind_its_source). The
-    /// `leader` has told its purges after it has sent them, or tells none, as Apache Kafka. Waits for the disk.
-    pub fn note_leader(
-        &self,
-        leader: Option<Purges>,
-        batches: &[Batch],
-        high_watermark: i64,
-    ) -> Result<(), Error> {
-        let start = self.end_offset();
-        let end = batches.last().map_or(start, |it| it.header().next_offset());
-        self.update_marks(|marks| {
-            if start < marks.source_cleaned_end {
-                let cleaned_end = leader.map_or(0, |it| it.cleaned_end);
-                marks.source_cleaned_end = marks.source_cleaned_end.min(cleaned_end);
-            }
-            if let Some(gap) = first_gap(start, batches) {
-                let purged_end = leader.map_or(end, |it| it.end_offset);
-                if gap < purged_end {
-                    self.add_purge(marks, purged_end);
-                }
-                if marks.compacted_end < end {
-                    // One write then covers the whole backlog.
-                    marks.compacted_end = high_watermark.max(end);
-                }
-            }
-        })
-    }
-
-    /// An empty log needs no copy, if it takes only batches that the `leader` sends from now on. Returns whether it is empty.
-    pub fn copy_if_empty(&self, leader: Purges) -> Result<bool, Error> {
-        let is_empty = self.start_offset() == self.end_offset();
-        if is_empty {
-            self.update_marks(|marks| {
-                marks.begin_copy(leader);
-                marks.copied_end = ALL_COPIED;
-            })?;
-        }
-        Ok(is_empty)
     }
 
     /// Must precede the change that removes records below `end`, and tombstones or markers below `purged_end`.
-    pub(super) fn note_compacted(&self, end: i64, purged_end: i64) -> Result<(), Error> {
-        self.update_marks(|marks| {
+    pub(super) fn note_compacted(
+        &self,
+        end: i64,
+        purged_end: i64,
+        config: &Config,
+    ) -> Result<(), Error> {
+        self.update(config, |marks| {
             marks.compacted_end = marks.compacted_end.max(end);
             if 0 < purged_end {
                 self.add_purge(marks, purged_end);
@@ -163,98 +141,147 @@ impl Log {
         })
     }
 
-    fn add_purge(&self, marks: &mut Marks, end: i64) {
-        marks.purged_end = marks.purged_end.max(end);
-        self.marks.serial.store(next_serial(), Ordering::SeqCst);
-    }
-
-    /// Nothing is missing of the records that will be appended from `end` on.
-    pub(super) fn note_truncated(&self, end: i64) -> Result<(), Error> {
-        self.update_marks(|marks| {
+    /// Records that none of the records will be missing that are appended from `end` on.
+    pub(super) fn note_truncated(&self, end: i64, config: &Config) -> Result<(), Error> {
+        self.update(config, |marks| {
             marks.compacted_end = marks.compacted_end.min(end);
             marks.purged_end = marks.purged_end.min(end);
         })
     }
 
-    /// Whether records may have been removed from the segment with this base offset.
-    pub(super) fn may_have_gaps(&self, base_offset: i64) -> Result<bool, Error> {
-        Ok(base_offset < self.marks()?.compacted_end)
+    /// Takes over the gaps and purges of the leader's batches, which a follower is about to append at `start`.
+    pub(super) fn note_fetched(
+        &self,
+        leader: Option<Purges>,
+        start: i64,
+        batches: &[Batch],
+        high_watermark: i64,
+        config: &Config,
+    ) -> Result<(), Error> {
+        let end = batches.last().map_or(start, |batch| batch.header().next_offset());
+        self.update(config, |marks| {
+            if start < marks.source_cleaned_end {
+                marks.lower_source_cleaned_end(leader.map_or(0, |leader| leader.cleaned_end));
+            }
+            if let Some(gap) = first_gap(start, batches) {
+                let purged_end = leader.map_or(end, |leader| leader.end_offset);
+                if gap < purged_end {
+                    self.add_purge(marks, purged_end);
+                }
+                if marks.compacted_end < end {
+                    // With the high watermark, one write covers the whole backlog.
+                    marks.compacted_end = high_watermark.max(end);
+                }
+            }
+        })
     }
 
-    pub(super) fn marks(&self) -> Result<Marks, Error> {
-        if let Some(marks) = *lock(&self.marks.marks) {
-            return Ok(marks);
-        }
-        let read = self.read_marks()?;
-        Ok(*lock(&self.marks.marks).get_or_insert(read))
-    }
-
-    /// Returns when the changed marks are on the disk. A compacted log gets the file even without a change, because its next start would
-    /// otherwise have to allow gaps anywhere.
-    pub(super) fn update_marks(&self, change: impl FnOnce(&mut Marks)) -> Result<(), Error> {
-        let _one = lock(&self.marks.writing);
-        let before = self.marks()?;
+    /// Changes the marks. A compacted log gets the file even without a change, because its next start would otherwise have to allow gaps
+    /// anywhere.
+    pub(super) fn update(
+        &self,
+        config: &Config,
+        change: impl FnOnce(&mut CompactionMarks),
+    ) -> Result<(), Error> {
+        let _lock = self.write_lock.lock();
+        let before = self.get()?;
         let mut marks = before;
         change(&mut marks);
-        let lacks_file = self.config().compact && !self.marks.exists.load(Ordering::Relaxed);
+        let lacks_file = config.compact && !self.exists.load(Ordering::Relaxed);
         if marks != before || lacks_file {
-            self.place.volume.check()?;
-            let replace = |path: &_| checkpoint::replace(self.place.disk(), path, &marks.encode());
-            self.place.at("write", MARKS, replace)?;
-            self.marks.exists.store(true, Ordering::Relaxed);
-            *lock(&self.marks.marks) = Some(marks);
+            self.folder.volume.check()?;
+            let replace = |path: &_| checkpoint::replace(self.folder.disk(), path, &marks.encode());
+            self.folder.at("write", MARKS, replace)?;
+            self.exists.store(true, Ordering::Relaxed);
+            *self.cached.lock() = Some(marks);
         }
         Ok(())
     }
 
-    fn read_marks(&self) -> Result<Marks, Error> {
-        let read = |path: &_| read_small(self.place.disk(), path);
-        let bytes = if self.marks.exists.load(Ordering::Relaxed) {
-            self.place.at("read", MARKS, read)?
+    fn add_purge(&self, marks: &mut CompactionMarks, end: i64) {
+        marks.purged_end = marks.purged_end.max(end);
+        self.purge_serial.store(next_serial(), Ordering::SeqCst);
+    }
+
+    fn read(&self) -> Result<CompactionMarks, Error> {
+        let bytes = if self.exists.load(Ordering::Relaxed) {
+            self.folder.at("read", MARKS, |path| read_small(self.folder.disk(), path))?
         } else {
             None
         };
-        let stored = bytes.and_then(|it| Marks::decode(&it));
+        let stored = bytes.and_then(|bytes| CompactionMarks::decode(&bytes));
         let mut marks = stored.unwrap_or_default();
-        let cleaned = self.place.volume.cleaned_offset(&self.name()).unwrap_or(0);
-        if marks.compacted_end < cleaned {
+        let cleaned_offset = self.cleaned_offset();
+        if marks.compacted_end < cleaned_offset {
             // Another program has compacted the log.
-            marks.compacted_end = cleaned;
-            marks.purged_end = marks.purged_end.max(cleaned);
+            marks.compacted_end = cleaned_offset;
+            marks.purged_end = marks.purged_end.max(cleaned_offset);
         }
         if stored.is_none() {
-            marks.compacted_end = marks.compacted_end.max(self.marks.unknown_end);
+            marks.compacted_end = marks.compacted_end.max(self.default_compacted_end);
         }
         Ok(marks)
     }
-}
 
-impl MarksFile {
-    pub(super) fn new(exists: bool, unknown_end: i64) -> Self {
-        Self {
-            marks: Mutex::new(None),
-            writing: Mutex::new(()),
-            exists: AtomicBool::new(exists),
-            serial: AtomicU64::new(next_serial()),
-            unknown_end,
-        }
+    /// The log's entry in `cleaner-offset-checkpoint`, or 0.
+    fn cleaned_offset(&self) -> i64 {
+        self.folder.volume.cleaned_offset(&folder_name(&self.folder)).unwrap_or(0)
     }
 }
 
-fn next_serial() -> u64 {
-    NEXT_SERIAL.fetch_add(1, Ordering::Relaxed)
-}
+impl CompactionMarks {
+    pub(super) fn compacted_end(self) -> i64 {
+        self.compacted_end
+    }
 
-impl Marks {
-    /// Whether the copied records cannot be concerned by the purges of this leader.
-    pub(super) fn source_covers(self, leader: Purges) -> bool {
-        leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
+    pub(super) fn copied_end(self) -> i64 {
+        self.copied_end
+    }
+
+    pub(super) fn source_cleaned_end(self) -> i64 {
+        self.source_cleaned_end
+    }
+
+    /// Whether the log has finished a copy that the purges of this leader cannot concern.
+    pub(super) fn is_complete_copy_for(self, leader: Purges) -> bool {
+        self.copied_end == ALL_COPIED && self.source_covers(leader)
     }
 
     pub(super) fn begin_copy(&mut self, source: Purges) {
         self.copied_end = 0;
         self.source_cleaned_end = source.cleaned_end;
         self.source_epoch = source.latest_epoch;
+    }
+
+    /// Goes on with an earlier copy if the purges of this leader cannot concern it, and begins a new copy otherwise.
+    pub(super) fn resume_or_begin_copy(&mut self, leader: Purges) {
+        if !self.source_covers(leader) {
+            self.begin_copy(leader);
+        }
+        self.lower_source_cleaned_end(leader.cleaned_end);
+    }
+
+    pub(super) fn advance_copy(&mut self, end_offset: i64) {
+        self.copied_end = end_offset;
+    }
+
+    pub(super) fn finish_copy(&mut self) {
+        self.copied_end = ALL_COPIED;
+    }
+
+    /// Records that the log may get outdated records from `cleaned_end` on, because its source has compacted no further.
+    pub(super) fn lower_source_cleaned_end(&mut self, cleaned_end: i64) {
+        self.source_cleaned_end = self.source_cleaned_end.min(cleaned_end);
+    }
+
+    /// Records that the log has records from a replica that may not have compacted them at all.
+    pub(super) fn forget_source(&mut self) {
+        self.source_cleaned_end = 0;
+    }
+
+    /// Whether the purges of this leader cannot concern the copied records.
+    fn source_covers(self, leader: Purges) -> bool {
+        leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
     }
 
     fn encode(self) -> Vec<u8> {

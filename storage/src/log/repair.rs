@@ -1,9 +1,9 @@
-//! Rewrites a damaged segment with new indexes, and with the damaged batches from another replica.
+//! The repair of a damaged segment. It is rewritten with new indexes, and with the damaged batches from another replica.
 //!
 //! - Nothing changes until every batch of the copy has passed its checks, and the copy is on the disk.
 //! - Two logs with the same leader epoch at an offset have the same history up to there. Other batches are refused.
 //! - Replicas compact at their own times. A part of one log within another could bring back a deleted key, so a compacted log that
-//!   differs in the damaged range is [copied anew](Log::copy_anew) as a whole.
+//!   differs in the damaged range is [downloaded](download) as a whole.
 //! - No replica serves batches below the log start offset. If one of them is damaged, the copy omits them all, and the segment's snapshot
 //!   gets the producer state of another ISR member in their place.
 
@@ -14,37 +14,36 @@ use std::{ops::Range, slice, sync::atomic::Ordering};
 
 use protocol::batch::{Batch, Header};
 
-use self::segment_copy::Copy;
-use super::{Findings, Log, Purges, Writer, first_gap};
+pub(super) use self::download::LogDownload;
+use self::segment_copy::SegmentCopy;
+use super::{Findings, Log, Purges, first_gap, removal_guard::RemovalGuard, swap::SourceSegments};
 use crate::{
     aborted::Aborts,
-    checkpoint,
     compaction::Pace,
     error::Error,
-    files::file_name,
     producers::Producers,
     read::{Damage, Part, Walk},
-    recovery::SNAPSHOT,
 };
 
-/// A repair fetches so much damage a first time to choose a replica, before it copies the segment.
+/// Damage of up to this many bytes is fetched once to choose a replica, and again for the copy. Larger damage is tried by its first batch.
 const TRIAL_BYTES_MAX: u64 = 1 << 20;
 
-/// Another copy of a log's records.
+/// Another replica of a log, from which a repair fetches records.
 #[doc(hidden)]
+// RENAME: RepairSource
 pub trait Replica {
-    /// Committed batches with valid CRCs, from the one with this offset on.
+    /// Returns committed batches with valid CRCs, from the one with this offset on.
     ///
     /// # Errors
-    /// [`Unrepaired::NoCopy`] if it lacks them too, or [`Unrepaired::Unavailable`].
+    /// [`Unrepaired::NoCopy`] if the replica lacks them too, or [`Unrepaired::Unavailable`].
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired>;
 
-    /// As [`Self::fetch`]. After the first batch, it may leave out those beyond `offsets`.
+    /// Fetches like [`Self::fetch`]. After the first batch, it may leave out those beyond `offsets`.
     fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, Unrepaired> {
         self.fetch(offsets.start)
     }
 
-    /// `None` if it does not tell them, as Apache Kafka.
+    /// Returns `None` if the replica does not report its purges. Apache Kafka does not.
     ///
     /// # Errors
     /// [`Unrepaired::Unavailable`].
@@ -52,7 +51,7 @@ pub trait Replica {
         Ok(None)
     }
 
-    /// `None` if it does not send the state, as Apache Kafka.
+    /// Returns `None` if the replica does not send its producer state. Apache Kafka does not.
     ///
     /// # Errors
     /// [`Unrepaired::Unavailable`].
@@ -61,9 +60,10 @@ pub trait Replica {
     fn is_in_sync(&self) -> bool;
 }
 
-/// Why a repair has changed nothing.
+/// The reason why a repair has changed nothing.
 #[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
+// RENAME: RepairError
 pub enum Unrepaired {
     #[error("no other replica has these records intact")]
     NoCopy,
@@ -71,191 +71,197 @@ pub enum Unrepaired {
     Unavailable,
     #[error("the other replicas have compacted these records differently")]
     Compacted,
-    /// Or the caller has stopped the repair.
+    /// A repair that its caller has stopped ends with this error too.
     #[error("the segment has changed since it was checked")]
     Stale,
     #[error(transparent)]
     Storage(#[from] Error),
 }
 
-/// What takes the place of a [`Damage`].
+/// The replacement for a [`Damage`].
 enum Patch<'a> {
-    /// Its records are deleted.
-    Nothing,
-    From(&'a dyn Replica),
+    /// The damaged records are below the log start offset, and need no replacement.
+    Omit,
+    Fetch(&'a dyn Replica),
     /// The same batch, with this header.
-    Header(Header),
+    Restamp(Header),
 }
 
-#[doc(hidden)]
-impl Log {
-    /// Waits for the disk, for the replicas and for a compaction in progress.
-    pub fn repair(
-        &self,
-        findings: &Findings,
-        replicas: &[&dyn Replica],
+/// The repair of the segment in which a scrub has found damage.
+pub(super) struct SegmentRepair<'a> {
+    log: &'a Log,
+    findings: &'a Findings,
+    replicas: &'a [&'a dyn Replica],
+    now: i64,
+}
+
+impl<'a> SegmentRepair<'a> {
+    pub(super) fn new(
+        log: &'a Log,
+        findings: &'a Findings,
+        replicas: &'a [&'a dyn Replica],
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<(), Unrepaired> {
-        let outcome = match self.patch_segment(findings, replicas, now, pace) {
-            Err(Unrepaired::Compacted) => self.copy_from_any(replicas, now, pace),
-            outcome => outcome,
-        };
-        outcome
-            .map_err(|reason| if findings.is_file_changed() { Unrepaired::Stale } else { reason })
+    ) -> Self {
+        Self { log, findings, replicas, now }
     }
 
-    fn patch_segment(
-        &self,
-        findings: &Findings,
-        replicas: &[&dyn Replica],
-        now: i64,
-        pace: Pace<'_>,
-    ) -> Result<(), Unrepaired> {
+    pub(super) fn run(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
+        let result = match self.rewrite_segment(pace) {
+            Err(Unrepaired::Compacted) => self.download_log(pace),
+            result => result,
+        };
+        result.map_err(|err| if self.findings.is_file_changed() { Unrepaired::Stale } else { err })
+    }
+
+    fn rewrite_segment(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
+        let Self { log, findings, now, .. } = *self;
         let segment = &findings.segment;
-        let sources = slice::from_ref(&findings.segment);
-        if !self.still_has(sources, findings.truncations) {
+        if !self.sources().are_current() {
             return Err(Unrepaired::Stale);
         }
-        let patches = findings
-            .damages
-            .iter()
-            .map(|it| Ok((it.positions.clone(), self.find_patch(findings, it, replicas)?)));
-        let mut patches = patches.collect::<Result<Vec<_>, Unrepaired>>()?.into_iter();
-        let _no_compaction = self.keep_from_compaction();
-        self.close_segment(segment.base_offset, now)?;
-        let (_, size, expected) = self.segment_at(segment.base_offset).ok_or(Unrepaired::Stale)?;
-        let start = self.start_offset().min(expected.end_offset);
-        let deleted_state = if findings.damages.iter().any(|it| it.offsets.start < start) {
-            producer_state_of_any(replicas)?.map(|it| it.before(start))
+        let mut patches = Vec::with_capacity(findings.damages.len());
+        for damage in &findings.damages {
+            patches.push((damage.positions.clone(), self.find_patch(damage)?));
+        }
+        let mut patches = patches.into_iter();
+        let _no_compaction = log.compaction.lock();
+        close_segment(log, segment.base_offset, now)?;
+        let (_, size, expected) =
+            log.view().segment_at(segment.base_offset).ok_or(Unrepaired::Stale)?;
+        let start = log.start_offset().min(expected.end_offset);
+        // The producer state at the start offset stands in for the deleted batches, if one of those is damaged.
+        let start_state = if findings.damages.iter().any(|damage| damage.offsets.start < start) {
+            self.producer_state_from_isr()?.map(|producers| producers.before(start))
         } else {
             None
         };
-        let (first_offset, aborts) = match &deleted_state {
+        let (first_offset, aborts) = match &start_state {
             Some(producers) => (start, Aborts::after(producers.clone())),
-            None => (segment.base_offset, self.aborts_from(segment, now)?),
+            None => (segment.base_offset, RemovalGuard::lock(log).aborts_from(segment, now)?),
         };
-        let mut copy =
-            Copy::begin(self, sources, first_offset..expected.end_offset, aborts, now, pace)?;
+        let offsets = first_offset..expected.end_offset;
+        let mut copy = SegmentCopy::begin(self.sources(), offsets, aborts, now, pace)?;
         let mut walk = Walk::past_cache(segment, size);
         while let Some(part) = walk.next_part(&expected)? {
-            let (at, header) = match part {
-                Part::Intact(at, header) => (at, header),
-                Part::Damaged(damage) => match patches
-                    .find(|(it, _)| *it == damage.positions)
-                    .ok_or(Unrepaired::Stale)?
-                    .1
-                {
-                    Patch::Header(header) => (damage.positions.start, header),
-                    Patch::From(replica) => {
-                        self.fetch_patch(findings, &damage, replica, |it| {
-                            copy.push(it.header(), it)
-                        })?;
-                        continue;
+            let (position, header) = match part {
+                Part::Intact(position, header) => (position, header),
+                Part::Damaged(damage) => {
+                    let patch = patches.find(|(positions, _)| *positions == damage.positions);
+                    match patch.ok_or(Unrepaired::Stale)?.1 {
+                        Patch::Restamp(header) => (damage.positions.start, header),
+                        Patch::Fetch(replica) => {
+                            self.fetch_patch(&damage, replica, |batch| {
+                                copy.push(batch.header(), batch)
+                            })?;
+                            continue;
+                        }
+                        Patch::Omit => continue,
                     }
-                    Patch::Nothing => continue,
-                },
+                }
             };
-            let batch = Batch::parse(walk.batch(at, header.size)?.to_vec().into());
+            let batch = Batch::parse(walk.batch(position, header.size)?.to_vec().into());
             copy.push(&header, &batch.or(Err(Unrepaired::Stale))?)?;
         }
-        if let (Some((_, Patch::From(replica))), Some(lost_end)) =
-            (patches.find(|(it, _)| it.is_empty()), findings.damages.last())
+        // A hole at the segment's end has no bytes, so the walk has not met it.
+        if let Some((_, Patch::Fetch(replica))) =
+            patches.find(|(positions, _)| positions.is_empty())
+            && let Some(hole) = findings.damages.last()
         {
-            self.fetch_patch(findings, lost_end, replica, |it| copy.push(it.header(), it))?;
+            self.fetch_patch(hole, replica, |batch| copy.push(batch.header(), batch))?;
         }
-        if let Some(producers) = &deleted_state {
-            self.store_deleted_state(findings, producers, now)?;
+        if let Some(producers) = &start_state {
+            self.replace_snapshot(producers)?;
         }
-        copy.finish(findings.truncations)?;
-        let own = self.producer_state(now)?;
-        let copied = &copy.aborts.producers;
-        let is_wrong = own.has_ended_in(copied, expected.end_offset)
-            || deleted_state
-                .is_some_and(|it| own.before(start).last_batches() != it.last_batches());
+        let copied = copy.finish()?;
+
+        let own = log.producer_state(now)?;
+        let is_wrong = own.has_ended_in(&copied, expected.end_offset)
+            || start_state
+                .is_some_and(|state| own.before(start).last_batches() != state.last_batches());
         if (is_wrong || segment.was_replayed.load(Ordering::Relaxed))
-            && findings.damages.iter().any(|it| it.header.is_none())
+            && findings.damages.iter().any(|damage| damage.header.is_none())
         {
-            // The producer state may lack what the damaged batches say.
-            self.reload_producers(segment.base_offset, now)?;
+            // The producer state may lack the effects of the damaged batches.
+            self.reload_producers()?;
         }
         Ok(())
     }
 
-    /// How often segments were repaired since the log was opened.
-    pub fn repair_count(&self) -> u64 {
-        self.repair_count.load(Ordering::Relaxed)
+    /// Replaces the whole log by that of an ISR member. A replica outside the ISR may itself have missed tombstones.
+    fn download_log(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
+        let mut result = Err(Unrepaired::Unavailable);
+        for replica in self.isr() {
+            result = result.or_else(|_| self.log.copy_anew(replica, self.now, pace).map(drop));
+        }
+        result
+    }
+
+    fn sources(&self) -> SourceSegments<'a> {
+        SourceSegments {
+            log: self.log,
+            segments: slice::from_ref(&self.findings.segment),
+            truncation_count: self.findings.truncation_count,
+        }
+    }
+
+    fn isr(&self) -> impl Iterator<Item = &'a dyn Replica> {
+        self.replicas.iter().copied().filter(|replica| replica.is_in_sync())
+    }
+
+    fn may_have_gaps(&self) -> Result<bool, Error> {
+        self.log.marks.may_have_gaps(self.findings.base_offset())
+    }
+
+    /// Only a member of the ISR is known to have had all deleted batches.
+    fn producer_state_from_isr(&self) -> Result<Option<Producers>, Unrepaired> {
+        let mut result = Ok(None);
+        for replica in self.isr() {
+            match replica.producer_state() {
+                Ok(Some(producers)) => return Ok(Some(producers)),
+                other => result = result.and(other),
+            }
+        }
+        result
     }
 
     /// Makes `producers` the snapshot of the segment, before its copy takes its place.
-    fn store_deleted_state(
-        &self,
-        findings: &Findings,
-        producers: &Producers,
-        now: i64,
-    ) -> Result<(), Unrepaired> {
+    fn replace_snapshot(&self, producers: &Producers) -> Result<(), Unrepaired> {
+        let log = self.log;
         // The new snapshot fits only the copy, so the state must not be loaded from it and the old segment.
-        self.load_producers(now)?;
-        let _no_change = self.removing();
-        if !self.still_has(slice::from_ref(&findings.segment), findings.truncations) {
+        log.load_producers(self.now)?;
+        let _no_removal = RemovalGuard::lock(log);
+        if !self.sources().are_current() {
             return Err(Unrepaired::Stale);
         }
-        Ok(self.replace_snapshot(&mut *self.writer()?, findings.segment.base_offset, producers)?)
+        let offset = self.findings.base_offset();
+        Ok(log.writer()?.snapshots_mut().replace(&log.folder, offset, &producers.encode())?)
     }
 
-    /// Replays the log from the segment at `base_offset` on.
-    fn reload_producers(&self, base_offset: i64, now: i64) -> Result<(), Error> {
-        let no_change = self.removing();
+    /// Replays the log from the repaired segment on.
+    fn reload_producers(&self) -> Result<(), Error> {
+        let log = self.log;
+        let no_removal = RemovalGuard::lock(log);
         // Retention may have removed that segment, and nothing can replace the snapshot of the first one.
-        let from = base_offset.max(self.view().first_base_offset());
-        self.forget_producers(&mut *self.writer()?, from)?;
-        drop(no_change);
+        let from = self.findings.base_offset().max(log.view().first_base_offset());
+        log.writer()?.unload_producers(from)?;
+        drop(no_removal);
         // A power cut must not bring back the snapshots with the wrong state.
-        self.place.sync_dir()?;
-        self.load_producers(now)
+        log.folder.sync_dir()?;
+        log.load_producers(self.now)
     }
 
-    /// Writes the snapshot at `offset` durably.
-    fn replace_snapshot(
-        &self,
-        writer: &mut Writer,
-        offset: i64,
-        producers: &Producers,
-    ) -> Result<(), Error> {
-        let replace = |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
-        self.place.at("write", &file_name(offset, SNAPSHOT), replace)?;
-        writer.snapshots.insert(offset);
-        Ok(())
-    }
-
-    /// Rolls the log unless its active segment begins after `offset`.
-    fn close_segment(&self, offset: i64, now: i64) -> Result<(), Error> {
-        let mut writer = self.writer()?;
-        let end = writer.next_offset;
-        if writer.active.segment.base_offset <= offset {
-            self.roll(&mut writer, end, &self.config(), now)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn find_patch<'a>(
-        &self,
-        findings: &Findings,
-        damage: &Damage,
-        replicas: &[&'a dyn Replica],
-    ) -> Result<Patch<'a>, Unrepaired> {
-        if damage.offsets.end <= self.start_offset() {
-            return Ok(Patch::Nothing);
+    fn find_patch(&self, damage: &Damage) -> Result<Patch<'a>, Unrepaired> {
+        if damage.offsets.end <= self.log.start_offset() {
+            return Ok(Patch::Omit);
         }
         if let Some(header) = damage.header {
-            let leader_epoch = self.true_epoch(findings, &header, replicas)?;
-            return Ok(Patch::Header(Header { leader_epoch, ..header }));
+            let leader_epoch = self.resolve_epoch(&header)?;
+            return Ok(Patch::Restamp(Header { leader_epoch, ..header }));
         }
         let mut reason = Unrepaired::NoCopy;
-        for replica in replicas {
-            match self.try_patch(findings, damage, *replica) {
-                Ok(()) => return Ok(Patch::From(*replica)),
+        for &replica in self.replicas {
+            match self.try_patch(damage, replica) {
+                Ok(()) => return Ok(Patch::Fetch(replica)),
                 Err(Unrepaired::NoCopy) => (),
                 Err(_) if matches!(reason, Unrepaired::Compacted) => (),
                 Err(other) => reason = other,
@@ -263,34 +269,29 @@ impl Log {
         }
         if matches!(reason, Unrepaired::NoCopy)
             && damage.positions.is_empty()
-            && !self.may_have_gaps(findings.base_offset())?
-            && replicas.iter().any(|it| skips(*it, &damage.offsets))
+            && !self.may_have_gaps()?
+            && self.isr().any(|replica| skips_offsets(replica, &damage.offsets))
         {
             // Another program has compacted the log, before its cleanup policy was changed.
-            self.note_compacted(damage.offsets.end, 0)?;
+            self.log.marks.note_compacted(damage.offsets.end, 0, &self.log.config())?;
             return Err(Unrepaired::Stale);
         }
         Err(reason)
     }
 
-    /// Whether the replica has the batches. Of a hole or of large damage only the first is tried, so that they are not fetched twice.
-    fn try_patch(
-        &self,
-        findings: &Findings,
-        damage: &Damage,
-        replica: &dyn Replica,
-    ) -> Result<(), Unrepaired> {
+    /// Fails unless the replica has the batches. For a hole or large damage only the first is tried, so that they are not fetched twice.
+    fn try_patch(&self, damage: &Damage, replica: &dyn Replica) -> Result<(), Unrepaired> {
         let size = damage.positions.end - damage.positions.start;
         if (1..=TRIAL_BYTES_MAX).contains(&size) {
-            return self.fetch_patch(findings, damage, replica, |_| Ok(()));
+            return self.fetch_patch(damage, replica, |_| Ok(()));
         }
-        let compact = self.config().compact;
-        let has_gaps = compact && self.may_have_gaps(findings.base_offset())?;
+        let compact = self.log.config().compact;
+        let has_gaps = compact && self.may_have_gaps()?;
         if has_gaps && size == 0 {
             // Nothing tells which of the replica's batches this log had.
             return Err(Unrepaired::Compacted);
         }
-        let offset = damage.offsets.start.max(self.start_offset());
+        let offset = damage.offsets.start.max(self.log.start_offset());
         match replica.fetch_range(offset..offset + 1)?.first() {
             None => Err(Unrepaired::Unavailable),
             Some(first) if has_gaps || first.header().base_offset <= offset => Ok(()),
@@ -299,95 +300,91 @@ impl Log {
         }
     }
 
-    /// The batch and the checkpoint name different epochs. The checkpoint is right unless a replica in sync agrees with the batch.
-    fn true_epoch(
-        &self,
-        findings: &Findings,
-        own: &Header,
-        replicas: &[&dyn Replica],
-    ) -> Result<i32, Unrepaired> {
+    /// Returns the leader epoch for a batch that contradicts the checkpoint. The checkpoint is right unless an ISR member agrees with the
+    /// batch.
+    fn resolve_epoch(&self, own: &Header) -> Result<i32, Unrepaired> {
         let epoch = own.leader_epoch;
         let offset = own.base_offset;
-        for replica in replicas.iter().filter(|it| it.is_in_sync()) {
-            let batches = match replica.fetch(offset.max(self.start_offset())) {
+        for replica in self.isr() {
+            let batches = match replica.fetch(offset.max(self.log.start_offset())) {
                 Err(Unrepaired::NoCopy) => continue,
                 batches => batches?,
             };
-            if batches
-                .first()
-                .map(Batch::header)
-                .is_some_and(|it| (it.leader_epoch, it.base_offset) == (epoch, offset))
+            let other = batches.first().map(Batch::header);
+            if other.is_some_and(|other| other.leader_epoch == epoch && other.base_offset == offset)
             {
-                self.correct_epochs(
+                self.log.writer()?.correct_epochs(
                     offset..own.next_offset(),
                     &[(epoch, offset)],
-                    findings.truncations,
+                    self.findings.truncation_count,
                 )?;
             }
             break;
         }
-        Ok(self.epoch_at(own.last_offset()).unwrap_or(epoch))
+        Ok(self.log.epoch_at(own.last_offset()).unwrap_or(epoch))
     }
 
     /// Passes the replica's batches at the damaged offsets to `take`. Fails unless they are those that this log had.
     fn fetch_patch(
         &self,
-        findings: &Findings,
         damage: &Damage,
         replica: &dyn Replica,
         mut take: impl FnMut(&Batch) -> Result<(), Unrepaired>,
     ) -> Result<(), Unrepaired> {
-        let mut floor = damage.offsets.start;
         let end = damage.offsets.end;
-        let mut offset = floor.max(self.start_offset());
+        let mut taken_end = damage.offsets.start;
+        let mut fetch_offset = taken_end.max(self.log.start_offset());
         let mut size = 0;
-        let mut is_compacted =
-            self.config().compact && self.may_have_gaps(findings.base_offset())?;
-        while offset < end {
-            let mut batches = replica.fetch_range(offset..end)?;
-            let next = batches.last().map(|it| it.header().next_offset());
-            let next = next.filter(|it| offset < *it).ok_or(Unrepaired::Unavailable)?;
-            batches.retain(|it| it.header().base_offset < end);
-            is_compacted |= first_gap(offset, &batches).is_some();
+        let mut is_compacted = self.log.config().compact && self.may_have_gaps()?;
+        while fetch_offset < end {
+            let mut batches = replica.fetch_range(fetch_offset..end)?;
+            let next_fetch_offset = offset_after(batches.last(), fetch_offset)?;
+            batches.retain(|batch| batch.header().base_offset < end);
+            is_compacted |= first_gap(fetch_offset, &batches).is_some();
             for batch in &batches {
                 let header = batch.header();
-                let epoch = findings.expected.epochs.at(header.last_offset());
-                if header.base_offset < floor
-                    || !epoch.map_or(replica.is_in_sync(), |it| it == header.leader_epoch)
+                let epoch = self.findings.expected.epochs.at(header.last_offset());
+                if header.base_offset < taken_end
+                    || !epoch.map_or(replica.is_in_sync(), |epoch| epoch == header.leader_epoch)
                 {
                     return Err(Unrepaired::NoCopy);
                 }
                 take(batch)?;
-                floor = header.next_offset();
+                taken_end = header.next_offset();
                 size += header.size as u64;
             }
-            offset = next;
+            fetch_offset = next_fetch_offset;
         }
         let has_same_size =
-            0 < size && floor <= end && damage.positions.start + size == damage.positions.end;
-        match has_same_size || !is_compacted && floor == end {
-            true => Ok(()),
-            false if self.config().compact => Err(Unrepaired::Compacted),
-            false => Err(Unrepaired::NoCopy),
+            0 < size && taken_end <= end && damage.positions.start + size == damage.positions.end;
+        if has_same_size || (!is_compacted && taken_end == end) {
+            Ok(())
+        } else if self.log.config().compact {
+            Err(Unrepaired::Compacted)
+        } else {
+            Err(Unrepaired::NoCopy)
         }
     }
 }
 
-/// Only a member of the ISR is known to have had all deleted batches.
-fn producer_state_of_any(replicas: &[&dyn Replica]) -> Result<Option<Producers>, Unrepaired> {
-    let mut outcome = Ok(None);
-    for replica in replicas.iter().filter(|it| it.is_in_sync()) {
-        match replica.producer_state() {
-            Ok(Some(producers)) => return Ok(Some(producers)),
-            other => outcome = outcome.and(other),
-        }
+/// Rolls the log unless its active segment begins after `offset`.
+fn close_segment(log: &Log, offset: i64, now: i64) -> Result<(), Error> {
+    let mut writer = log.writer()?;
+    if writer.active().segment.base_offset <= offset {
+        writer.roll(writer.next_offset(), &log.config(), now)?;
     }
-    outcome
+    Ok(())
 }
 
-/// Whether the replica is in sync, and leads its readers past all of these offsets.
-fn skips(replica: &dyn Replica, offsets: &Range<i64>) -> bool {
-    let is_beyond = |it: &Batch| offsets.end <= it.header().base_offset;
-    replica.is_in_sync()
-        && replica.fetch(offsets.start).is_ok_and(|batches| batches.first().is_some_and(is_beyond))
+/// Returns the offset after the `last` batch of a fetch. Fails if the fetch has made no progress.
+fn offset_after(last: Option<&Batch>, fetch_offset: i64) -> Result<i64, Unrepaired> {
+    last.map(|batch| batch.header().next_offset())
+        .filter(|next_offset| fetch_offset < *next_offset)
+        .ok_or(Unrepaired::Unavailable)
+}
+
+/// Whether the replica leads its readers past all of these offsets.
+fn skips_offsets(replica: &dyn Replica, offsets: &Range<i64>) -> bool {
+    let is_beyond = |batch: &Batch| offsets.end <= batch.header().base_offset;
+    replica.fetch(offsets.start).is_ok_and(|batches| batches.first().is_some_and(is_beyond))
 }

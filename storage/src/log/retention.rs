@@ -1,233 +1,192 @@
-//! Removing the oldest records: by request and by retention.
+//! The deletion of a log's oldest records, by DeleteRecords and by retention. The rules are in [`crate::retention`].
+//!
+//! Retention waits for the disk without the writer's lock, for which a whole partition waits. That is safe because sealed segments do not
+//! change, and only the holder of the [`RemovalGuard`] takes them away. It does not wait for a flush, which can take many seconds.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+};
 
-use super::{Log, Writer};
+use super::{
+    Log, holes::HoleDetector, producer_snapshots::SnapshotFile, removal_guard::RemovalGuard,
+    writer::LogWriter,
+};
 use crate::{
-    checkpoint, config::Config, error::Error, files::file_name, mutex::lock, recovery::SNAPSHOT,
-    retention, segment::Segment,
+    config::Config,
+    error::Error,
+    files::Place,
+    retention::{self, Candidate, Reason},
+    segment::Segment,
 };
 
 const LOG: &str = "storage::log::trim";
 
 /// A segment that stays longer than `retention.ms`, because a record in it has a timestamp in the future.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: PostponedSegment released
 pub struct Postponed {
     pub base_offset: i64,
-    /// In ms since the epoch. Its retention begins then.
+    /// The time at which the segment's retention begins, in ms since the epoch.
     pub largest_timestamp: i64,
 }
 
-impl Log {
-    /// Moves the start offset up to `before`. Segments that lie below go with the next
-    /// [`Self::retain`].
-    pub fn delete_records(&self, before: i64) -> Result<i64, Error> {
-        let mut writer = self.writer()?;
-        let start = before.min(writer.next_offset);
-        let moved = self.move_start(&mut writer, start);
-        // The epochs may reach back before the start offset, and would bring the records back: see `restore_start_offset`.
-        let epochs_changed = self.view_mut().epochs.truncate_from_start(start);
-        if epochs_changed || moved.as_ref().is_some_and(|moved| moved.epochs_changed) {
-            self.write_epochs(&mut writer)?;
-        }
-        drop(writer);
-        if let Some(moved) = moved {
-            moved.say(self, "records were deleted by request");
-        }
-        Ok(self.start_offset())
+/// Reports each postponed segment once. It holds the base offset of the last one that it has reported, or -1.
+#[derive(Debug)]
+pub(super) struct PostponementNotice(AtomicI64);
+
+impl PostponementNotice {
+    pub(super) fn new() -> Self {
+        Self(AtomicI64::new(-1))
     }
 
-    fn move_start(&self, writer: &mut Writer, start: i64) -> Option<Moved> {
-        let mut view = self.view_mut();
-        if start <= view.start_offset {
-            return None;
-        }
-        let from = view.start_offset;
-        view.start_offset = start;
-        view.assert_invariants();
-        let epochs_changed = view.epochs.truncate_from_start(start);
-        drop(view);
-        self.note_start_offset();
-        writer.epochs_changed |= epochs_changed;
-        writer.changed = true;
-        Some(Moved { from, to: start, epochs_changed })
-    }
-
-    /// Gives the directory the start offset for its checkpoint. The caller holds the writer's lock.
-    pub(super) fn note_start_offset(&self) {
-        let told_by_files = match self.config().tiering {
-            Some(_) => 0,
-            None => self.view().first_base_offset(),
+    pub(super) fn take(&self, log: &Log, now: i64) -> Result<Option<Postponed>, Error> {
+        let oldest = log.view().segments().values().next().cloned();
+        let Some(segment) = oldest else {
+            return Ok(None);
         };
-        let volume = &self.place.volume;
-        volume.set_start_offset(
-            &self.name(),
-            self.start_offset(),
-            told_by_files,
-            self.flushed_offset(),
-        );
-    }
-
-    /// Makes the state of the producers durable up to the start offset, which may then go into its checkpoint.
-    pub(crate) fn sync_start(&self) -> Result<(), Error> {
-        let start = self.start_offset();
-        if self.flushed_offset() < start {
-            // A leader's retention ends at a segment. Its followers then need not flush what they are about to delete.
-            let begins_segment = self.view().segments.contains_key(&start);
-            if begins_segment && self.read_snapshot(start)?.is_some() {
-                self.sync_snapshot(start)?;
-            } else {
-                self.flush()?;
-            }
+        let base_offset = segment.base_offset;
+        let size = segment.size();
+        let (largest_timestamp, _) = segment.newest()?;
+        let candidate = Candidate { size, largest_timestamp, end_offset: base_offset };
+        let config = log.config();
+        if config.local_retention().is_some() || !retention::is_postponed(&candidate, &config, now)
+        {
+            return Ok(None);
         }
-        self.place.volume.advance_start(self, start);
-        Ok(())
+        let is_new = self.0.swap(base_offset, Ordering::Relaxed) != base_offset;
+        Ok(is_new.then_some(Postponed { base_offset, largest_timestamp }))
     }
+}
 
-    /// Removes stale snapshots, and the files of segments that retention or compaction has deleted, when
-    /// `file.delete.delay.ms` is over. To be called once in a while: it costs nothing if there are none.
-    pub fn remove_deleted(&self, now: i64) -> Result<(), Error> {
-        let writer = self.writer()?;
-        let first = writer.deleted.front().map(|(at, _)| *at);
-        self.remove_stale_snapshots(writer)?;
-        if first.is_none_or(|at| now < at) {
-            return Ok(());
-        }
-        let _one = self.removing();
-        self.remove_due(now)
-    }
+/// One check of a log's retention, with the deletions that follow from it.
+pub(super) struct RetentionPass<'a> {
+    log: &'a Log,
+    removal: RemovalGuard<'a>,
+    config: Arc<Config>,
+    /// The rules of `local.retention.ms` and `local.retention.bytes`, if the log is tiered.
+    local_rules: Option<Config>,
+    high_watermark: i64,
+    /// The offset below which the records are in remote storage.
+    copied_end: i64,
+    now: i64,
+    /// The log's offsets and segments when the pass began, each segment with its size.
+    start_offset: i64,
+    end_offset: i64,
+    segments: Vec<(Arc<Segment>, u64)>,
+}
 
-    /// The caller holds `removing`: a compaction that has just looked at a segment must find its files.
-    pub(super) fn remove_due(&self, now: i64) -> Result<(), Error> {
-        let mut writer = self.writer()?;
-        let due = take_due(&mut writer, now);
-        self.remove_stale_snapshots(writer)?;
-        due.iter().try_for_each(|segment| segment.remove())
-    }
-
-    /// Deletes what retention allows, and removes the files of what was deleted before. Returns how
-    /// many segments were deleted.
-    ///
-    /// The disk is waited for without the writer's lock, for which a whole partition waits: sealed segments do
-    /// not change, and only the holder of `removing` takes them away. A flush is not waited for, because it can take many seconds.
-    pub fn retain(&self, high_watermark: i64, now: i64) -> Result<usize, Error> {
-        self.retain_copied(high_watermark, 0, now)
-    }
-
-    /// As [`Self::retain`], for a log whose records below `copied_end` are in remote storage. A tiered log deletes only such
-    /// records, by its local retention, and its start offset stays.
-    pub fn retain_copied(
-        &self,
+impl<'a> RetentionPass<'a> {
+    /// Removes expired files and producers, and then deletes segments. Returns the number of deleted segments.
+    pub(super) fn run(
+        log: &'a Log,
         high_watermark: i64,
         copied_end: i64,
         now: i64,
     ) -> Result<usize, Error> {
-        self.place.volume.check()?;
-        // Nobody may read this log, and so ask for its last stable offset.
-        self.forget_ended_transactions(high_watermark);
-        let config = self.config();
-        self.remove_copies(&config, now)?;
-        // Read from their indexes once after a start, and known from then on. A flush need not wait for that.
-        for (segment, _) in self.snapshot_of_segments().1 {
+        log.folder.volume.check()?;
+        // A log without readers never computes its last stable offset, which would do this.
+        log.forget_ended_transactions(high_watermark);
+        let config = log.config();
+        log.kept_copies.remove_expired(&log.folder, &config, now)?;
+        // The first pass after a start reads the timestamps from the indexes. It holds no lock yet, so that no flush waits for that.
+        let (_, segments) = log.view().sized_segments();
+        for (segment, _) in segments {
             match segment.newest() {
                 Ok(_) | Err(Error::Gone { .. }) => (),
                 Err(err) => return Err(err),
             }
         }
-        let _one = self.removing();
-        self.remove_due(now)?;
-        self.expire_producers(now)?;
-        let next_offset = self.writer()?.next_offset;
-        let (start_offset, segments) = self.snapshot_of_segments();
-        // An empty active segment stays, whatever its age. To ask for that would cost each idle log a system call.
+        let removal = RemovalGuard::lock(log);
+        removal.remove_due_files(now)?;
+        log.expire_producers(now)?;
+        let end_offset = log.writer()?.next_offset();
+        let (start_offset, segments) = log.view().sized_segments();
+        // An empty active segment stays, whatever its age. Reading that age would cost each idle log a system call.
         if let [(_, 0)] = segments[..] {
             return Ok(0);
         }
-        let local = config.local_retention();
-        let mut candidates = Vec::with_capacity(segments.len());
-        for (at, (segment, size)) in segments.iter().enumerate() {
-            let next = segments.get(at + 1);
-            candidates.push(retention::Candidate {
-                size: *size,
-                largest_timestamp: match segment.largest_timestamp()? {
-                    // The record stays in remote storage until its time comes, and need not fill the disk.
-                    future if local.is_some() && now < future => segment.modified()?,
-                    timestamp => timestamp,
-                },
-                end_offset: next.map_or(next_offset, |(next, _)| next.base_offset),
-            });
-        }
-        let rules = local.as_ref().unwrap_or(&config);
-        let mut reasons =
-            retention::deletable(&candidates, start_offset, high_watermark, rules, now);
-        let allowed = match local {
-            Some(_) => {
-                candidates.partition_point(|it| it.end_offset <= copied_end.max(start_offset))
-            }
-            None => candidates.len(),
+        let pass = RetentionPass {
+            log,
+            removal,
+            local_rules: config.local_retention(),
+            config,
+            high_watermark,
+            copied_end,
+            now,
+            start_offset,
+            end_offset,
+            segments,
         };
-        // An active segment that is next is rolled, so that it can be copied.
-        reasons.truncate(allowed + 1);
-        // Nothing tells the size or the age of what an emptied segment had, so it goes only together with the next one.
-        while let Some(last) = reasons.len().checked_sub(1)
-            && let (segment, 0) = &segments[last]
-            && self.hole(segment, candidates[last].end_offset)?.is_some()
-        {
-            reasons.pop();
-        }
+        pass.delete_segments()
+    }
+
+    fn delete_segments(&self) -> Result<usize, Error> {
+        let log = self.log;
+        let candidates = self.candidates()?;
+        let remote_end = self.copied_end.max(self.start_offset);
+        // A tiered log deletes only segments that are in remote storage.
+        let count_max = if self.is_tiered() {
+            candidates.partition_point(|candidate| candidate.end_offset <= remote_end)
+        } else {
+            candidates.len()
+        };
+        // One more segment is considered: if that is the active one, it is rolled, so that it can be copied.
+        let mut reasons = self.reasons(&candidates, count_max + 1)?;
         if reasons.is_empty() {
             return Ok(0);
         }
-        let sealed_count = reasons.len().min(allowed).min(segments.len() - 1);
-        for (segment, size) in &segments[..sealed_count] {
-            // A damaged time index must not shorten the retention. The next round has the true timestamp.
-            let indexed = segment.newest()?;
-            segment.reread_newest(*size)?;
-            if indexed.0 < segment.newest()?.0 {
-                self.place.suspect(segment.base_offset);
-                return Ok(0);
-            }
+        let sealed_count = reasons.len().min(count_max).min(self.segments.len() - 1);
+        if !self.has_true_timestamps(sealed_count)? {
+            return Ok(0);
         }
         if 0 < sealed_count {
-            self.ensure_snapshot(segments[sealed_count].0.base_offset, now)?;
+            self.removal.ensure_snapshot(self.segments[sealed_count].0.base_offset, self.now)?;
         }
-        let mut writer = self.writer()?;
-        if reasons.len() == segments.len() {
-            if writer.next_offset == next_offset {
-                self.roll(&mut writer, next_offset, &config, now)?;
+
+        let mut writer = log.writer()?;
+        if reasons.len() == self.segments.len() {
+            if writer.next_offset() == self.end_offset {
+                writer.roll(self.end_offset, &self.config, self.now)?;
             } else {
-                // There is more in it by now, or it is not the last any more.
+                // The last segment has more records by now, or is not the last any more.
                 reasons.pop();
             }
         }
-        reasons.truncate(allowed);
-        let Some(last) = reasons.len().checked_sub(1) else {
+        reasons.truncate(count_max);
+        let Some(last) = candidates[..reasons.len()].last() else {
             return Ok(0);
         };
-        let deleted_end = candidates[last].end_offset;
+        let deleted_end = last.end_offset;
         debug_assert!(
-            deleted_end <= high_watermark.max(start_offset),
-            "retention deletes up to {deleted_end}, beyond the high watermark {high_watermark}"
+            deleted_end <= self.high_watermark.max(self.start_offset),
+            "retention deletes up to {deleted_end}, beyond the high watermark {}",
+            self.high_watermark
         );
         debug_assert!(
-            local.is_none() || deleted_end <= copied_end.max(start_offset),
-            "local retention deletes up to {deleted_end}, but remote storage ends at {copied_end}"
+            !self.is_tiered() || deleted_end <= remote_end,
+            "local retention deletes up to {deleted_end}, but remote storage ends at {}",
+            self.copied_end
         );
-        let deleted = segments.into_iter().take(reasons.len());
-        let deleted: Vec<_> = deleted.map(|(segment, _)| segment).collect();
+        let deleted: Vec<_> =
+            self.segments[..reasons.len()].iter().map(|(segment, _)| Arc::clone(segment)).collect();
         // A log that is no longer tiered by now must not start below its first segment.
-        let moved = if local.is_some() && self.config().tiering.is_some() {
+        let moved = if self.is_tiered() && log.config().tiering.is_some() {
             None
         } else {
-            self.move_start(&mut writer, deleted_end)
+            StartOffsetMove::apply(log, &mut writer, deleted_end)
         };
-        let mut snapshots = self.take_out(&mut writer, &deleted, now);
+        let snapshot_offsets = writer.detach_segments(&deleted, self.now);
         drop(writer);
-        let by = local.as_ref().map_or("", |_| " from the disk only, by the local retention");
+
+        let by = if self.is_tiered() { " from the disk only, by the local retention" } else { "" };
         for ((segment, candidate), reason) in deleted.iter().zip(&candidates).zip(&reasons) {
             tracing::info!(
                 target: LOG,
-                log = self.name(),
+                log = log.name(),
                 base_offset = segment.base_offset,
                 end_offset = candidate.end_offset,
                 bytes = candidate.size,
@@ -236,147 +195,163 @@ impl Log {
             );
         }
         if let Some(moved) = moved {
-            moved.say(self, "segments were deleted");
-            if moved.epochs_changed {
-                self.replace_epochs(checkpoint::replace_unsynced)?;
+            moved.report(log, "segments were deleted");
+            if moved.have_epochs_changed {
+                log.epoch_file.write(log)?;
             }
         }
-        self.sync_snapshot(deleted_end)?;
-        self.place.volume.advance_start(self, deleted_end);
-        if local.is_some() {
+        self.persist_deletion(&deleted, snapshot_offsets, deleted_end)?;
+        Ok(deleted.len())
+    }
+
+    fn is_tiered(&self) -> bool {
+        self.local_rules.is_some()
+    }
+
+    fn candidates(&self) -> Result<Vec<Candidate>, Error> {
+        let mut candidates = Vec::with_capacity(self.segments.len());
+        for (index, (segment, size)) in self.segments.iter().enumerate() {
+            let next = self.segments.get(index + 1);
+            candidates.push(Candidate {
+                size: *size,
+                largest_timestamp: match segment.largest_timestamp()? {
+                    // The record stays in remote storage until its time comes, and need not fill the disk.
+                    future if self.is_tiered() && self.now < future => segment.modified()?,
+                    timestamp => timestamp,
+                },
+                end_offset: next.map_or(self.end_offset, |(next, _)| next.base_offset),
+            });
+        }
+        Ok(candidates)
+    }
+
+    /// Returns the reason for each of the oldest segments that may be deleted, for `count_max` at most.
+    fn reasons(&self, candidates: &[Candidate], count_max: usize) -> Result<Vec<Reason>, Error> {
+        let rules = self.local_rules.as_ref().unwrap_or(&self.config);
+        let mut reasons = retention::deletable(
+            candidates,
+            self.start_offset,
+            self.high_watermark,
+            rules,
+            self.now,
+        );
+        reasons.truncate(count_max);
+        // Nothing tells the size or the age of the records that an emptied segment has lost, so it goes only together with the next one.
+        while let Some(last) = reasons.len().checked_sub(1)
+            && let (segment, 0) = &self.segments[last]
+            && HoleDetector::new(self.log).find(segment, candidates[last].end_offset)?.is_some()
+        {
+            reasons.pop();
+        }
+        Ok(reasons)
+    }
+
+    /// Checks the largest timestamps of the first `count` segments against their batches, because a damaged time index must not shorten
+    /// the retention. If one was too low, the next pass has the true timestamp.
+    fn has_true_timestamps(&self, count: usize) -> Result<bool, Error> {
+        for (segment, size) in &self.segments[..count] {
+            let (indexed, _) = segment.newest()?;
+            segment.reread_newest(*size)?;
+            if indexed < segment.newest()?.0 {
+                self.log.folder.suspect(segment.base_offset);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Renames the files of the detached segments, after the producer state at `deleted_end` is on the disk.
+    fn persist_deletion(
+        &self,
+        deleted: &[Arc<Segment>],
+        mut snapshot_offsets: Vec<i64>,
+        deleted_end: i64,
+    ) -> Result<(), Error> {
+        let folder = &self.log.folder;
+        SnapshotFile::new(folder, deleted_end).sync()?;
+        folder.volume.advance_start(self.log, deleted_end);
+        if self.is_tiered() {
             // From here on the files do not tell the start offset.
-            self.place.volume.write_start_offsets()?;
+            folder.volume.write_start_offsets()?;
         }
         // A power cut could bring segments back. In a tiered log they go one by one, because a gap would hide remote records.
-        for some in deleted.chunks(if local.is_some() { 1 } else { deleted.len() }) {
-            self.set_aside(some, &std::mem::take(&mut snapshots))?;
-            // Before the checkpoint forgets the start offset, because the first segment tells it.
-            self.place.sync_dir()?;
+        for step in deleted.chunks(if self.is_tiered() { 1 } else { deleted.len() }) {
+            mark_deleted(folder, step, &mem::take(&mut snapshot_offsets))?;
+            // The sync must come before the checkpoint drops the start offset, which the first segment then tells.
+            folder.sync_dir()?;
         }
-        let _writer = self.writer()?;
-        self.note_start_offset();
-        Ok(reasons.len())
-    }
-
-    /// Removes copies of what was cut off once their records would have been deleted for their age.
-    fn remove_copies(&self, config: &Config, now: i64) -> Result<(), Error> {
-        let mut copies = lock(&self.copies);
-        let is_due = |(made, _): &(i64, String)| {
-            config.delete
-                && config.retention_ms >= 0
-                && now.saturating_sub(*made) > config.retention_ms
-        };
-        for (_, name) in copies.extract_if(.., |copy| is_due(copy)) {
-            self.place.remove(&name)?;
-        }
+        self.log.writer()?.report_start_offset();
         Ok(())
     }
-
-    /// The oldest segment, if it is postponed. No newer one can be deleted for its age before it. Each is told
-    /// of once.
-    pub fn postponed(&self, now: i64) -> Result<Option<Postponed>, Error> {
-        let oldest = self.view().segments.values().next().cloned();
-        let Some(segment) = oldest else {
-            return Ok(None);
-        };
-        let candidate = retention::Candidate {
-            size: segment.size(),
-            largest_timestamp: segment.newest()?.0,
-            end_offset: segment.base_offset,
-        };
-        let config = self.config();
-        if config.local_retention().is_some() || !retention::is_postponed(&candidate, &config, now)
-        {
-            return Ok(None);
-        }
-        let base_offset = segment.base_offset;
-        let told = self.told_postponed.swap(base_offset, Ordering::Relaxed);
-        Ok((told != base_offset)
-            .then_some(Postponed { base_offset, largest_timestamp: candidate.largest_timestamp }))
-    }
-
-    /// When a file that is deleted now may be removed.
-    pub(super) fn removal_time(&self, now: i64) -> i64 {
-        now.saturating_add(self.config().file_delete_delay_ms)
-    }
-
-    /// Takes segments out of the readers' sight and renames their files to `.deleted`.
-    pub(super) fn drop_segments(
-        &self,
-        writer: &mut Writer,
-        segments: &[Arc<Segment>],
-        now: i64,
-    ) -> Result<(), Error> {
-        let snapshots = self.take_out(writer, segments, now);
-        self.set_aside(segments, &snapshots)
-    }
-
-    /// Takes segments out of the readers' and the writer's sight. Returns at which of their offsets there are
-    /// snapshots. [`Self::set_aside`] is to follow.
-    fn take_out(&self, writer: &mut Writer, segments: &[Arc<Segment>], now: i64) -> Vec<i64> {
-        let at = self.removal_time(now);
-        {
-            let mut view = self.view_mut();
-            for segment in segments {
-                view.segments.remove(&segment.base_offset);
-            }
-            view.assert_invariants();
-        }
-        let mut snapshots = Vec::new();
-        for segment in segments {
-            if writer.snapshots.remove(&segment.base_offset) {
-                snapshots.push(segment.base_offset);
-            }
-            writer.unsynced.retain(|other| !Arc::ptr_eq(other, segment));
-            writer.deleted.push_back((at, Arc::clone(segment)));
-        }
-        self.list_as_pending(writer);
-        self.forget_unflushed(writer);
-        writer.dir_changed = true;
-        writer.changed = true;
-        snapshots
-    }
-
-    /// Renames the segments' files to `.deleted`, and removes the snapshots at these offsets.
-    fn set_aside(&self, segments: &[Arc<Segment>], snapshots: &[i64]) -> Result<(), Error> {
-        segments.iter().try_for_each(|one| one.mark_deleted())?;
-        snapshots.iter().try_for_each(|offset| self.place.remove(&file_name(*offset, SNAPSHOT)))
-    }
-
-    /// What is deleted need not be flushed: no more counts than is left that a flush would write.
-    pub(super) fn forget_unflushed(&self, writer: &Writer) {
-        let sealed = writer.unsynced.iter().map(|segment| segment.size());
-        let left = sealed.sum::<u64>() + writer.active.size;
-        // Under the writer's lock, like all that adds to it or takes it.
-        let excess = self.unflushed_bytes().saturating_sub(left);
-        self.unflushed.fetch_sub(excess, Ordering::Relaxed);
-        self.place.volume.flushed(excess);
-    }
 }
 
-/// The start offset has moved.
-struct Moved {
+/// A rise of the log start offset.
+struct StartOffsetMove {
     from: i64,
     to: i64,
-    /// They are then to be written.
-    epochs_changed: bool,
+    /// The leader epochs were shortened, and the caller must write them.
+    have_epochs_changed: bool,
 }
 
-impl Moved {
-    fn say(&self, log: &Log, reason: &str) {
-        let Moved { from, to, .. } = self;
+impl StartOffsetMove {
+    /// Raises the start offset, unless it is at or beyond `to` already.
+    fn apply(log: &Log, writer: &mut LogWriter<'_>, to: i64) -> Option<Self> {
+        let mut view = log.view_mut();
+        let from = view.start_offset();
+        if to <= from {
+            return None;
+        }
+        let have_epochs_changed = view.advance_start_offset(to);
+        drop(view);
+        writer.report_start_offset();
+        writer.unsynced_mut().note_start_offset_change(have_epochs_changed);
+        Some(Self { from, to, have_epochs_changed })
+    }
+
+    fn report(&self, log: &Log, reason: &str) {
+        let Self { from, to, .. } = self;
         tracing::info!(target: LOG, log = log.name(), from, to, "start offset moved: {reason}");
     }
 }
 
-/// The deleted segments whose files may be removed by now.
-fn take_due(writer: &mut Writer, now: i64) -> Vec<Arc<Segment>> {
-    let mut due = Vec::new();
-    while let Some((at, _)) = writer.deleted.front()
-        && *at <= now
-        && let Some((_, segment)) = writer.deleted.pop_front()
-    {
-        due.push(segment);
+pub(super) fn delete_records(log: &Log, before: i64) -> Result<i64, Error> {
+    let mut writer = log.writer()?;
+    let start_offset = before.min(writer.next_offset());
+    let moved = StartOffsetMove::apply(log, &mut writer, start_offset);
+    // The epochs may reach back before the start offset. `TieredLog::restore_start_offset` would then bring the records back.
+    let have_epochs_changed = log.view_mut().epochs_mut().truncate_from_start(start_offset);
+    if have_epochs_changed || moved.as_ref().is_some_and(|moved| moved.have_epochs_changed) {
+        writer.write_epochs()?;
     }
-    due
+    drop(writer);
+    if let Some(moved) = moved {
+        moved.report(log, "records were deleted by request");
+    }
+    Ok(log.start_offset())
+}
+
+pub(super) fn sync_start_offset(log: &Log) -> Result<(), Error> {
+    let start_offset = log.start_offset();
+    if log.flushed_offset() < start_offset {
+        // A leader's retention ends at a segment boundary. Its followers then need not flush the records that they are about to delete.
+        let begins_segment = log.view().segments().contains_key(&start_offset);
+        let snapshot = SnapshotFile::new(&log.folder, start_offset);
+        if begins_segment && snapshot.read_valid()?.is_some() {
+            snapshot.sync()?;
+        } else {
+            log.flush()?;
+        }
+    }
+    log.folder.volume.advance_start(log, start_offset);
+    Ok(())
+}
+
+/// Renames the files of [detached](LogWriter::detach_segments) segments to `.deleted`, and removes their snapshots.
+pub(super) fn mark_deleted(
+    folder: &Place,
+    segments: &[Arc<Segment>],
+    snapshot_offsets: &[i64],
+) -> Result<(), Error> {
+    segments.iter().try_for_each(|segment| segment.mark_deleted())?;
+    snapshot_offsets.iter().try_for_each(|offset| SnapshotFile::new(folder, *offset).remove())
 }

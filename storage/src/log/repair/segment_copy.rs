@@ -1,11 +1,6 @@
 //! The new segments of a repair, while they are written.
 
-use std::{
-    io::IoSlice,
-    mem,
-    ops::Range,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{io::IoSlice, mem, ops::Range, sync::Arc};
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
@@ -15,20 +10,25 @@ use crate::{
     compaction::{Flow, Pace},
     directory::space::Purpose,
     error::Error,
-    log::{Log, scrub::STEP_BYTES, swap::Swap},
+    log::{
+        Log,
+        scrub::STEP_BYTES,
+        swap::{self, SourceSegments},
+    },
+    producers::Producers,
     segment::{Active, Segment},
 };
 
-/// Positions in an index have 31 bits.
+/// A copy is rolled before it exceeds this size, because positions in an index have 31 bits.
 const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
-/// It has a segment for each source, so that the producer snapshots stay valid. Its files are removed unless it is finished.
-pub(super) struct Copy<'a, 'b> {
-    log: &'a Log,
-    sources: &'a [Arc<Segment>],
+/// The copy of one or more segments. It has a segment for each source, so that the producer snapshots stay valid. Its files are removed
+/// unless it is finished.
+pub(super) struct SegmentCopy<'a, 'b> {
+    sources: SourceSegments<'a>,
     /// The sources whose copies have not begun.
     ahead: &'a [Arc<Segment>],
-    /// Ends with that of `active`.
+    /// The new segments. The last is that of `active`.
     segments: Vec<Arc<Segment>>,
     active: Active,
     next_offset: i64,
@@ -36,27 +36,27 @@ pub(super) struct Copy<'a, 'b> {
     /// The batches for the next write.
     headers: Vec<Header>,
     bytes: Vec<u8>,
-    pub(super) aborts: Aborts,
+    aborts: Aborts,
     now: i64,
     pace: Pace<'b>,
 }
 
-impl<'a, 'b> Copy<'a, 'b> {
-    /// `sources` are closed, and end where `offsets` do. The caller keeps compaction off, whose copies have the same names.
+impl<'a, 'b> SegmentCopy<'a, 'b> {
+    /// `sources` are closed, and end where `offsets` do. The caller holds the compaction lock, because a compaction's copies
+    /// have the same names.
     pub(super) fn begin(
-        log: &'a Log,
-        sources: &'a [Arc<Segment>],
+        sources: SourceSegments<'a>,
         offsets: Range<i64>,
         aborts: Aborts,
         now: i64,
         pace: Pace<'b>,
     ) -> Result<Self, Unrepaired> {
-        let (first, ahead) = sources.split_first().ok_or(Unrepaired::Stale)?;
-        check_room(log, sources.iter().map(|it| it.size()).sum())?;
-        log.prepare_swap(offsets.end)?;
-        let active = Active::create_cleaned(&log.place, first.base_offset, &log.config(), now)?;
+        let log = sources.log;
+        let (first, ahead) = sources.segments.split_first().ok_or(Unrepaired::Stale)?;
+        check_room(log, sources.segments.iter().map(|source| source.size()).sum())?;
+        swap::prepare(log, offsets.end)?;
+        let active = Active::create_cleaned(&log.folder, first.base_offset, &log.config(), now)?;
         Ok(Self {
-            log,
             sources,
             ahead,
             segments: vec![Arc::clone(&active.segment)],
@@ -91,19 +91,19 @@ impl<'a, 'b> Copy<'a, 'b> {
         if STEP_BYTES <= self.bytes.len() { self.write() } else { Ok(()) }
     }
 
-    /// Replaces the sources, unless the log has had other `truncations`.
-    pub(super) fn finish(&mut self, truncations: u64) -> Result<(), Unrepaired> {
+    /// Replaces the sources, unless they have changed. Returns the producer state at the end of the copy.
+    pub(super) fn finish(mut self) -> Result<Producers, Unrepaired> {
         self.advance_to(i64::MAX)?;
         self.seal()?;
-        let sources = self.sources;
-        let copies = &mem::take(&mut self.segments);
-        if !self.log.swap(&Swap { sources, copies, truncations }, self.now)? {
+        let copies = mem::take(&mut self.segments);
+        if !self.sources.swap(&copies, self.now)? {
             return Err(Unrepaired::Stale);
         }
-        self.log.repair_count.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        self.sources.log.damage.note_repair();
+        Ok(mem::take(&mut self.aborts.producers))
     }
 
+    /// Begins a new segment for each source that begins at or before `offset`.
     fn advance_to(&mut self, offset: i64) -> Result<(), Unrepaired> {
         while let [next, ahead @ ..] = self.ahead
             && next.base_offset <= offset
@@ -116,8 +116,12 @@ impl<'a, 'b> Copy<'a, 'b> {
 
     fn roll(&mut self, base_offset: i64) -> Result<(), Unrepaired> {
         self.seal()?;
-        self.active =
-            Active::create_cleaned(&self.log.place, base_offset, &self.log.config(), self.now)?;
+        self.active = Active::create_cleaned(
+            &self.sources.log.folder,
+            base_offset,
+            &self.sources.log.config(),
+            self.now,
+        )?;
         self.segments.push(Arc::clone(&self.active.segment));
         self.next_offset = base_offset;
         Ok(())
@@ -132,32 +136,33 @@ impl<'a, 'b> Copy<'a, 'b> {
     }
 
     fn write(&mut self) -> Result<(), Unrepaired> {
-        check_room(self.log, self.bytes.len() as u64)?;
-        if (self.pace)(self.bytes.len()) == Flow::Stop || self.log.place.is_abandoned() {
+        check_room(self.sources.log, self.bytes.len() as u64)?;
+        if (self.pace)(self.bytes.len()) == Flow::Stop || self.sources.log.folder.is_abandoned() {
             return Err(Unrepaired::Stale);
         }
         self.active.append(
             &mut [IoSlice::new(&self.bytes)],
             self.headers.drain(..),
-            &self.log.config(),
+            &self.sources.log.config(),
         )?;
         self.bytes.clear();
-        // Otherwise the sync at the end would hold up those of other logs.
+        // Without write-back, the sync at the end would hold up those of other logs.
         self.active.segment.start_writeback();
         Ok(())
     }
 }
 
-impl Drop for Copy<'_, '_> {
+impl Drop for SegmentCopy<'_, '_> {
     fn drop(&mut self) {
-        // After a failure, the next start removes them.
-        let _ = self.segments.iter().try_for_each(|it| it.remove());
+        // After a failure, the next start removes the files.
+        let _ = self.segments.iter().try_for_each(|segment| segment.remove());
     }
 }
 
+/// Fails unless the file system has room for a copy of `size` bytes.
 pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
-    let volume = &log.place.volume;
-    if volume.file_system.as_ref().is_none_or(|it| it.fits(Purpose::Move, size)) {
+    let volume = &log.folder.volume;
+    if volume.file_system.as_ref().is_none_or(|file_system| file_system.fits(Purpose::Move, size)) {
         Ok(())
     } else {
         Err(Error::no_room(&volume.root))

@@ -1,4 +1,4 @@
-//! Compares a segment's indexes with its batches.
+//! The comparison of a segment's indexes with its batches.
 //!
 //! Which batches have entries depends on restarts and on the broker that wrote them. An index therefore only has to be true.
 
@@ -11,6 +11,7 @@ use crate::{
     error::Error,
     files::Handle,
     index::{Entry, OffsetEntry, TimeEntry},
+    log::holes::SegmentEnd,
     segment::{NO_TIMESTAMP, Segment},
 };
 
@@ -18,21 +19,21 @@ use crate::{
 pub(super) struct IndexCheck {
     base_offset: i64,
     is_closed: bool,
-    /// `None` if the file is missing.
+    /// The entries that no batch has matched yet, or `None` if the file is missing.
     offsets: Option<VecDeque<OffsetEntry>>,
     times: Option<VecDeque<TimeEntry>>,
     /// The first of `offsets` has the position of a batch. Apache Kafka 3 gives it the offset of the last record in several
     /// batches, which is not a batch's last offset after a compaction.
     has_position: bool,
-    pub(super) max_timestamp: i64,
-    max_indexed: i64,
-    pub(super) next_offset: i64,
+    max_timestamp: i64,
+    max_indexed_timestamp: i64,
+    next_offset: i64,
     size: u64,
-    pub(super) has_gaps: bool,
+    has_gaps: bool,
 }
 
 impl IndexCheck {
-    pub(super) fn of(segment: &Segment, is_closed: bool) -> Result<Self, Error> {
+    pub(super) fn new(segment: &Segment, is_closed: bool) -> Result<Self, Error> {
         Ok(Self {
             base_offset: segment.base_offset,
             is_closed,
@@ -40,7 +41,7 @@ impl IndexCheck {
             times: entries(segment, &segment.times.handle)?,
             has_position: false,
             max_timestamp: NO_TIMESTAMP,
-            max_indexed: NO_TIMESTAMP,
+            max_indexed_timestamp: NO_TIMESTAMP,
             next_offset: segment.base_offset,
             size: 0,
             has_gaps: false,
@@ -49,7 +50,7 @@ impl IndexCheck {
 
     pub(super) fn add(&mut self, position: u64, header: &Header) {
         let [first, last] =
-            [header.base_offset, header.last_offset()].map(|it| it - self.base_offset);
+            [header.base_offset, header.last_offset()].map(|offset| offset - self.base_offset);
         self.has_gaps |= self.next_offset < header.base_offset
             || header.record_count <= header.last_offset_delta;
         self.next_offset = header.next_offset();
@@ -71,54 +72,67 @@ impl IndexCheck {
             && (first..=last).contains(&entry.relative_offset.into())
             && [self.max_timestamp, header.max_timestamp] == [entry.timestamp; 2]
         {
-            self.max_indexed = entry.timestamp;
+            self.max_indexed_timestamp = entry.timestamp;
             entries.pop_front();
         }
     }
 
-    /// The files of the active segment may lag behind the batches that have passed, or be ahead of them.
-    pub(super) fn damaged<'a>(&self, segment: &'a Segment) -> Option<&'a Handle> {
+    /// Whether offsets are missing between or inside the batches that have passed.
+    pub(super) fn has_gaps(&self) -> bool {
+        self.has_gaps
+    }
+
+    pub(super) fn end(&self) -> SegmentEnd {
+        SegmentEnd { offset: self.next_offset, max_timestamp: self.max_timestamp }
+    }
+
+    /// Returns an index that contradicts the batches. Those of the active segment may lag behind the batches that have passed, or be
+    /// ahead of them.
+    pub(super) fn damaged_index<'a>(&self, segment: &'a Segment) -> Option<&'a Handle> {
         let is_ahead = |offset: i32| {
             self.size < segment.size() && self.next_offset - self.base_offset <= offset.into()
         };
-        let is_right =
-            |left: Option<Option<i32>>| left.map_or(!self.is_closed, |it| it.is_none_or(is_ahead));
-        if !is_right(self.offsets.as_ref().map(|it| Some(it.front()?.relative_offset))) {
+        let is_right = |unmatched: Option<Option<i32>>| {
+            unmatched.map_or(!self.is_closed, |first| first.is_none_or(is_ahead))
+        };
+        if !is_right(self.offsets.as_ref().map(|entries| Some(entries.front()?.relative_offset))) {
             return Some(&segment.offsets.handle);
         }
         // Retention takes the last entry for the segment's largest timestamp.
-        let is_complete = !self.is_closed || self.max_indexed == self.max_timestamp;
+        let is_complete = !self.is_closed || self.max_indexed_timestamp == self.max_timestamp;
         let is_right = is_complete
-            && is_right(self.times.as_ref().map(|it| Some(it.front()?.relative_offset)));
+            && is_right(self.times.as_ref().map(|entries| Some(entries.front()?.relative_offset)));
         (!is_right).then_some(&segment.times.handle)
     }
 }
 
 /// Whether the transaction index has the `derived` entries. If so, the entries without a checksum get one.
 ///
-/// The index may know of records that are gone: those before `first_base`, and any if the log `is_compacted`.
+/// The index may know of records that are gone: those before `first_base_offset`, and any if the log `is_compacted`.
 pub(super) fn has_all_aborted(
     segment: &Segment,
     derived: &[Aborted],
-    first_base: i64,
+    first_base_offset: i64,
     is_compacted: bool,
 ) -> Result<bool, Error> {
     let index = segment.read_aborted()?;
-    let is_indexed = |it: &Aborted| match index
+    let is_indexed = |aborted: &Aborted| match index
         .entries
-        .binary_search_by_key(&it.last_offset, |entry| entry.last_offset)
+        .binary_search_by_key(&aborted.last_offset, |entry| entry.last_offset)
     {
-        Ok(at) => {
-            let entry = index.entries[at];
-            let is_first = entry.first_offset == it.first_offset || entry.first_offset < first_base;
+        Ok(found) => {
+            let entry = index.entries[found];
+            let is_first = entry.first_offset == aborted.first_offset
+                || entry.first_offset < first_base_offset;
             let is_exact = is_first
                 && index
                     .entries
-                    .get(at + 1)
+                    .get(found + 1)
                     .is_none_or(|next| entry.last_stable_offset <= next.first_offset);
-            entry.producer_id == it.producer_id && (is_exact || is_compacted || index.has_checksums)
+            entry.producer_id == aborted.producer_id
+                && (is_exact || is_compacted || index.has_checksums)
         }
-        Err(_) => is_compacted && it.first_offset < segment.base_offset,
+        Err(_) => is_compacted && aborted.first_offset < segment.base_offset,
     };
     let is_right = !index.fails_checksum && derived.iter().all(is_indexed);
     if is_right && !index.has_checksums {
@@ -133,5 +147,5 @@ fn entries<E: Entry>(segment: &Segment, file: &Handle) -> Result<Option<VecDeque
     };
     let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
     let size = file.read_past_cache(&segment.place, &mut bytes, 0)?;
-    Ok(size.map(|it| bytes[..it].chunks_exact(E::SIZE).filter_map(E::decode).collect()))
+    Ok(size.map(|size| bytes[..size].chunks_exact(E::SIZE).filter_map(E::decode).collect()))
 }

@@ -16,7 +16,7 @@ const GAPS_MAX: usize = 256;
 /// One call passes over this many empty batches at most, which are a quarter of a megabyte.
 const SKIPPED_MAX: usize = 4096;
 
-/// The read-ahead of a walk over the headers.
+/// A walk over the headers reads this many bytes at a time.
 const CHUNK: usize = 16 << 10;
 
 #[doc(hidden)]
@@ -30,8 +30,8 @@ impl Slice {
         let mut next_offset = None;
         for _ in 0..SKIPPED_MAX {
             let checked = walk.next().and_then(|batch| match batch {
-                Some((at, header)) if header.record_count == 0 => {
-                    walk.check(at, &header, &self.expected)?;
+                Some((position, header)) if header.record_count == 0 => {
+                    walk.check(position, &header, &self.expected)?;
                     Ok(Some(header.next_offset()))
                 }
                 _ => Ok(None),
@@ -46,13 +46,14 @@ impl Slice {
         Ok(next_offset)
     }
 
-    /// The result is reliable once the slice has been read, or is [sound](Self::sound).
+    /// Whether the slice's segment is known to have an empty batch. The result is reliable once
+    /// the slice has been read, or is [sound](Self::sound).
     pub fn may_have_empty_batches(&self) -> bool {
         self.segment.has_empty_batch()
     }
 
-    /// The [sound](Self::sound) slice without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has no others, the last one
-    /// stays.
+    /// Returns the [sound](Self::sound) slice without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has no others, the
+    /// last one stays.
     pub fn without_empty_batches(self) -> Result<Slice, Error> {
         let mut slice = self.sound()?;
         let range = slice.range();
@@ -60,7 +61,7 @@ impl Slice {
         let mut end = range.start;
         let mut walk = slice.walk(CHUNK)?;
         while end < range.end {
-            let (at, header) = match walk.next() {
+            let (position, header) = match walk.next() {
                 Ok(Some(batch)) if walk.position() <= range.end => batch,
                 Ok(_) => break,
                 // The read that begins at the damage reports it.
@@ -68,10 +69,10 @@ impl Slice {
                 Err(err) => return Err(err),
             };
             if header.record_count == 0 {
-                if let Some(gap) = gaps.last_mut().filter(|gap| gap.end == at) {
+                if let Some(gap) = gaps.last_mut().filter(|gap| gap.end == position) {
                     gap.end = walk.position();
                 } else if gaps.len() < GAPS_MAX {
-                    gaps.push(at..walk.position());
+                    gaps.push(position..walk.position());
                 } else {
                     break;
                 }

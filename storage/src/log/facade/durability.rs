@@ -1,0 +1,127 @@
+//! The methods that make records survive a power cut: flushes, group commit, and a clean stop.
+
+use std::sync::Arc;
+
+use crate::{
+    directory::Frame,
+    error::Error,
+    log::{
+        Log, flush::FlushGuard, journal_cursor::JournaledRecords, producer_snapshots::SnapshotFile,
+        retention, writer::LogWriter,
+    },
+};
+
+/// Flushes.
+impl Log {
+    /// Makes all records that were appended so far survive a power cut. Returns the flushed offset.
+    pub fn flush(&self) -> Result<i64, Error> {
+        FlushGuard::lock(self).flush()
+    }
+
+    /// Whether `flush.messages` or `flush.ms` requires a flush.
+    pub fn flush_due(&self, now: i64) -> bool {
+        let config = self.config();
+        if !config.flushes() {
+            return false;
+        }
+        let view = self.view();
+        let unflushed_count = view.end_offset() - view.flushed_offset();
+        drop(view);
+        if unflushed_count == 0 {
+            return false;
+        }
+        if unflushed_count >= config.flush_messages {
+            return true;
+        }
+        let oldest_ms = LogWriter::lock_unchecked(self).unsynced().oldest_append_ms();
+        oldest_ms.is_some_and(|oldest_ms| now.saturating_sub(oldest_ms) >= config.flush_ms)
+    }
+
+    /// The bytes that were appended since the last flush of the log's own files began.
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.unflushed.get()
+    }
+
+    /// Whether a flush would have to wait for another thread. The bytes that the other thread syncs no longer count as unflushed.
+    pub(crate) fn is_flushing(&self) -> bool {
+        self.flush_lock.try_lock().is_none()
+    }
+
+    /// Makes the producer state durable up to the start offset, which may then go into its checkpoint.
+    // RENAME: sync_start_offset
+    pub(crate) fn sync_start(&self) -> Result<(), Error> {
+        retention::sync_start_offset(self)
+    }
+
+    /// Puts the log back on its directory's list of pending logs if it still has work for a timer, and returns whether it has. The caller
+    /// has taken it off that list.
+    // RENAME: relist_if_pending
+    pub(crate) fn stays_pending(&self) -> bool {
+        self.writer().is_ok_and(|mut writer| writer.relist_if_pending())
+    }
+}
+
+/// Group commit.
+impl Log {
+    /// Adds the bytes that are not durable yet to a frame. Returns `None` if the log's own files must be flushed instead.
+    pub(crate) fn copy_to_journal(
+        &self,
+        frame: &mut Frame,
+        frame_bytes_max: u64,
+        generation: u64,
+    ) -> Option<JournaledRecords> {
+        self.journal_cursor.copy_to_frame(self, frame, frame_bytes_max, generation)
+    }
+
+    /// Records that the commit with the records below `end_offset` is on the disk.
+    pub(crate) fn note_journaled(&self, end_offset: i64) {
+        self.view_mut().advance_flushed_offset(end_offset);
+    }
+
+    /// Whether a replay of the journal could write to this log.
+    pub(crate) fn is_in_journal(&self) -> bool {
+        self.folder.volume.is_replayed(self.journal_cursor.generation())
+    }
+
+    /// Makes the log independent of the journal until its next flush.
+    // RENAME: leave_journal
+    pub(crate) fn leave_journal_now(&self) -> Result<(), Error> {
+        FlushGuard::lock(self).leave_journal()
+    }
+}
+
+/// A clean stop. A directory takes its steps one by one, so that one sync can serve all its logs.
+impl Log {
+    /// Completes the files and makes them durable, so that the next start has nothing to recover. No append may follow.
+    pub fn close(&self) -> Result<(), Error> {
+        if self.complete()? {
+            self.sync_files()?;
+        }
+        self.closed();
+        Ok(())
+    }
+
+    /// Completes the files. Returns `false` if they have not changed since the log was opened.
+    // RENAME: complete_files
+    pub(crate) fn complete(&self) -> Result<bool, Error> {
+        self.writer()?.complete_files()
+    }
+
+    /// Makes the completed files durable, one by one.
+    pub(crate) fn sync_files(&self) -> Result<(), Error> {
+        SnapshotFile::new(&self.folder, self.flush()?).sync()?;
+        let active = Arc::clone(&self.writer()?.active().segment);
+        active.sync(true)
+    }
+
+    /// Records that the whole log is on the disk, by its own syncs or by one of the file system.
+    // RENAME: mark_closed
+    pub(crate) fn closed(&self) {
+        let mut view = self.view_mut();
+        view.close();
+        let end_offset = view.end_offset();
+        drop(view);
+        self.unflushed.discard(&self.folder.volume);
+        self.folder.volume.set_recovery_point(self, end_offset);
+    }
+}

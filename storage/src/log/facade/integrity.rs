@@ -1,0 +1,172 @@
+//! The methods that keep a replica equal to the others: the scrub, repairs, lost segments, and missed tombstones.
+
+use std::{mem, ops::Range, sync::Arc};
+
+use protocol::batch::Batch;
+
+use crate::{
+    compaction::Pace,
+    error::Error,
+    log::{
+        Findings, Log, Purges, Replica, Unrepaired,
+        holes::HoleDetector,
+        repair::{LogDownload, SegmentRepair},
+        scrub::SegmentScrub,
+    },
+    mutex::lock,
+};
+
+/// The scrub and repairs.
+#[doc(hidden)]
+impl Log {
+    /// Returns the first of these offsets at which a segment begins. The active segment counts only if it was last written before
+    /// `written_before`, in ms since the epoch.
+    pub fn next_segment(&self, offsets: Range<i64>, written_before: i64) -> Option<i64> {
+        let view = self.view();
+        let mut rest = view.segments().range(offsets.start..).map(|(_, segment)| segment);
+        let segment = Arc::clone(rest.next().filter(|first| first.base_offset < offsets.end)?);
+        let is_closed = rest.next().is_some();
+        drop(view);
+        (is_closed || segment.modified().ok()? < written_before).then_some(segment.base_offset)
+    }
+
+    /// Has the segment with this base offset scrubbed soon.
+    // RENAME: mark_suspect
+    pub fn suspect(&self, base_offset: i64) {
+        self.folder.suspect(base_offset);
+    }
+
+    /// Returns the base offsets of the segments in which a reader has met damage since the last call.
+    pub fn take_suspects(&self) -> Vec<i64> {
+        Vec::from_iter(mem::take(&mut *lock(&self.folder.suspects)))
+    }
+
+    /// Checks the segment with this base offset. It reads past the page cache, and an unreadable sector counts as damage. Returns `None` if
+    /// `pace` has stopped it, or if the segment has left the log or was truncated.
+    // RENAME: scrub_segment
+    pub fn check(
+        &self,
+        base_offset: i64,
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<Option<Findings>, Error> {
+        SegmentScrub::new(self, base_offset, now).run(pace)
+    }
+
+    /// Replaces the damage that a scrub has found. Waits for the disk, for the replicas and for a compaction in progress.
+    pub fn repair(
+        &self,
+        findings: &Findings,
+        replicas: &[&dyn Replica],
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<(), Unrepaired> {
+        SegmentRepair::new(self, findings, replicas, now).run(pace)
+    }
+
+    /// The number of repairs of segments since the log was opened.
+    pub fn repair_count(&self) -> u64 {
+        self.damage.repair_count()
+    }
+}
+
+/// Segments that were removed while the log was closed.
+#[doc(hidden)]
+impl Log {
+    /// Makes the oldest records a hole if their segments were removed, so that a repair brings them back. A leader would otherwise have
+    /// its followers delete their copies.
+    pub fn restore_lost_start(&self, now: i64) -> Result<(), Error> {
+        HoleDetector::new(self).restore_lost_start(now)
+    }
+
+    /// Takes the place of [`Self::restore_lost_start`] in a log without another replica. It only logs the lost offsets.
+    pub fn report_lost_start(&self) {
+        HoleDetector::new(self).report_lost_start();
+    }
+
+    /// Returns `true` once if the log has ended below its recovery point when it was opened.
+    pub fn take_lost_end(&self) -> bool {
+        self.damage.take_lost_end()
+    }
+
+    /// Lets readers pass the segments that are missing now, because the operator does without them.
+    pub fn accept_lost_segments(&self) -> Result<(), Error> {
+        self.delete_records(self.start_offset())?;
+        self.marks.note_compacted(self.end_offset(), 0, &self.config())
+    }
+}
+
+/// Followers of a compacted log, which must not miss a tombstone or a marker that the leader has purged.
+#[doc(hidden)]
+impl Log {
+    /// Returns the extent of this log's purges. The first call may read a file.
+    pub fn purges(&self) -> Result<Purges, Error> {
+        self.marks.purges(self)
+    }
+
+    /// Whether the log may keep records that the leader has deleted, if it goes on over a gap at this offset.
+    // RENAME: would_miss_purge
+    pub fn would_miss(&self, leader: Purges, gap: i64) -> Result<bool, Error> {
+        let is_covered = self.marks.get()?.is_complete_copy_for(leader);
+        Ok(gap < leader.end_offset && !is_covered)
+    }
+
+    /// Whether batches without a gap need [`Self::note_leader`] too. They may come from a leader that has compacted less than the last.
+    pub fn is_behind_its_source(&self) -> Result<bool, Error> {
+        Ok(self.end_offset() < self.marks.get()?.source_cleaned_end())
+    }
+
+    /// Must precede the append of batches that have a gap, or to a log that is [behind its source](Self::is_behind_its_source). The
+    /// `leader` has reported its purges after it has sent the batches. Apache Kafka reports none. Waits for the disk.
+    // RENAME: note_leader_purges
+    pub fn note_leader(
+        &self,
+        leader: Option<Purges>,
+        batches: &[Batch],
+        high_watermark: i64,
+    ) -> Result<(), Error> {
+        self.marks.note_fetched(leader, self.end_offset(), batches, high_watermark, &self.config())
+    }
+
+    /// Marks an empty log as a complete copy of the `leader`, and returns whether it is empty. The log may then take only batches that the
+    /// leader sends from now on.
+    pub fn copy_if_empty(&self, leader: Purges) -> Result<bool, Error> {
+        let is_empty = self.start_offset() == self.end_offset();
+        if is_empty {
+            self.marks.update(&self.config(), |marks| {
+                marks.begin_copy(leader);
+                marks.finish_copy();
+            })?;
+        }
+        Ok(is_empty)
+    }
+
+    /// Replaces the log's records by the leader's, segment by segment if the leader has compacted them all. Afterwards the log misses none
+    /// of the `leader`'s purges, and no transaction is open that a purged marker had ended.
+    ///
+    /// `replica` is that leader, and has reported its purges before this call.
+    pub fn copy_in_place(
+        &self,
+        replica: &dyn Replica,
+        leader: Purges,
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<(), Unrepaired> {
+        if leader.cleaned_end < self.end_offset() {
+            return self.copy_anew(replica, now, pace).map(drop);
+        }
+        LogDownload::begin(self, replica, now)?.replace_one_by_one(leader, pace)
+    }
+
+    /// Works like [`Self::copy_in_place`], from any ISR member and in one step. The replica keeps its tombstones while it is read. Returns
+    /// the end offset of the copy.
+    // RENAME: copy_at_once
+    pub fn copy_anew(
+        &self,
+        replica: &dyn Replica,
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<i64, Unrepaired> {
+        LogDownload::begin(self, replica, now)?.replace_at_once(pace)
+    }
+}

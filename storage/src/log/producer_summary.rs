@@ -1,0 +1,106 @@
+//! The part of the producer state that readers need. They get it here without waiting for the writer's lock.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::{Log, lock_ranks};
+use crate::{
+    error::Error,
+    lock_order::RankedMutex,
+    producers::{Ongoing, Producers},
+};
+
+#[derive(Debug)]
+pub(super) struct ProducerSummary {
+    transactions: RankedMutex<UnstableTransactions, { lock_ranks::TRANSACTIONS }>,
+    producer_count: AtomicUsize,
+}
+
+/// The transactions that hold back a `read_committed` consumer.
+#[derive(Debug, Default)]
+struct UnstableTransactions {
+    /// Whether the producer state has been loaded since the log was opened or truncated.
+    is_loaded: bool,
+    oldest_open: Option<Ongoing>,
+    /// The first and last offsets of the ended transactions whose markers the high watermark may not have passed.
+    ended: Vec<(i64, i64)>,
+}
+
+impl UnstableTransactions {
+    fn forget_ended(&mut self, high_watermark: i64) {
+        self.ended.retain(|(_, last_offset)| *last_offset >= high_watermark);
+    }
+}
+
+impl ProducerSummary {
+    pub(super) fn new(is_loaded: bool) -> Self {
+        let transactions = UnstableTransactions { is_loaded, ..UnstableTransactions::default() };
+        Self { transactions: RankedMutex::new(transactions), producer_count: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.transactions.lock().is_loaded
+    }
+
+    pub(super) fn producer_count(&self) -> usize {
+        self.producer_count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn oldest_transaction(&self) -> Option<Ongoing> {
+        self.transactions.lock().oldest_open
+    }
+
+    /// Loads the producer state of `log` first, unless it is in memory.
+    pub(super) fn last_stable_offset(
+        &self,
+        log: &Log,
+        high_watermark: i64,
+        now: i64,
+    ) -> Result<i64, Error> {
+        let mut transactions = self.transactions.lock();
+        if !transactions.is_loaded {
+            drop(transactions);
+            log.load_producers(now)?;
+            transactions = self.transactions.lock();
+        }
+        transactions.forget_ended(high_watermark);
+        let ended = transactions.ended.iter().map(|(first_offset, _)| *first_offset);
+        let open = transactions.oldest_open.map(|open| open.first_offset);
+        Ok(match ended.chain(open).min() {
+            Some(first_unstable) => first_unstable.max(log.start_offset()).min(high_watermark),
+            None => high_watermark,
+        })
+    }
+
+    pub(super) fn forget_ended_transactions(&self, high_watermark: i64) {
+        self.transactions.lock().forget_ended(high_watermark);
+    }
+
+    pub(super) fn note_loaded(&self, producers: &Producers) {
+        let mut transactions = self.transactions.lock();
+        transactions.is_loaded = true;
+        transactions.oldest_open = producers.oldest_ongoing();
+        self.count_producers(producers);
+    }
+
+    pub(super) fn note_unloaded(&self) {
+        self.producer_count.store(0, Ordering::Relaxed);
+        *self.transactions.lock() = UnstableTransactions::default();
+    }
+
+    /// Follows a transactional batch. `ended` has the first and last offset of the transaction that the batch has ended, if any.
+    pub(super) fn note_transactions(
+        &self,
+        oldest_open: Option<Ongoing>,
+        ended: Option<(i64, i64)>,
+    ) {
+        let mut transactions = self.transactions.lock();
+        transactions.oldest_open = oldest_open;
+        if let Some(ended) = ended {
+            transactions.ended.push(ended);
+        }
+    }
+
+    pub(super) fn count_producers(&self, producers: &Producers) {
+        self.producer_count.store(producers.len(), Ordering::Relaxed);
+    }
+}
