@@ -6,22 +6,22 @@
 //!
 //! Positions: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed <= log_end_offset`.
 
-#[doc(hidden)]
-pub mod committing;
-mod deleting;
-mod ending;
+mod durable_start;
+mod ended_transactions;
 mod error;
 pub mod following;
 #[doc(hidden)]
+pub mod group_commit;
+#[doc(hidden)]
 pub mod handover;
-mod invariants;
 pub mod leading;
 pub mod marker;
-mod positions;
+mod read;
 pub mod readers;
-mod repairing;
-mod resuming;
-mod suspending;
+mod repair_state;
+mod role;
+mod suspension;
+mod tiered_end;
 
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock,
@@ -42,10 +42,10 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::{repairing::LeaderPurge, resuming::LeaderEnd};
+pub use self::{group_commit as committing, repair_state::LeaderPurge, tiered_end::LeaderEnd};
 use cluster::{EndedTransaction, NO_LEADER};
 
-pub use self::{deleting::checkpoint_start_offsets, error::Error};
+pub use self::{durable_start::checkpoint_start_offsets, error::Error};
 use self::{
     marker::Marker,
     readers::{Event, Readers},
@@ -218,13 +218,13 @@ pub struct Partition {
     has_handover: AtomicBool,
     /// The end of the records that an unclean shutdown has left. The checkpoint of the high watermark may lag far behind them.
     recovered_end: AtomicI64,
-    doubt: resuming::Doubt,
-    repairs: repairing::Repairs,
+    doubt: tiered_end::Doubt,
+    repairs: repair_state::Repairs,
     /// The leader and its epoch, once this replica has been reassigned to another broker.
     successor: OnceLock<(i32, i32)>,
-    /// See [`ending`].
+    /// See [`ended_transactions`].
     ended_transactions: OnceLock<Vec<EndedTransaction>>,
-    /// See [`suspending`].
+    /// See [`suspension`].
     is_suspended: AtomicBool,
     suspension: Notify,
     /// The node stops, so no follower will fetch any more.
@@ -253,8 +253,8 @@ impl Partition {
             acknowledged_end: AtomicI64::new(0),
             has_handover: AtomicBool::new(false),
             recovered_end: AtomicI64::new(0),
-            doubt: resuming::Doubt::default(),
-            repairs: repairing::Repairs::default(),
+            doubt: tiered_end::Doubt::default(),
+            repairs: repair_state::Repairs::default(),
             successor: OnceLock::new(),
             ended_transactions: OnceLock::new(),
             is_suspended: AtomicBool::new(false),

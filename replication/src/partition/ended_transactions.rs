@@ -5,6 +5,8 @@ use tracing::error;
 
 use super::{Error, Partition, Role, marker::Marker};
 
+const LOG: &str = "sordini_replication::partition::ending";
+
 impl Partition {
     /// Takes the transactions that have ended while the topic was deleted. Must precede the first request. Each new leader writes the
     /// markers that its log lacks, because the producer's next marker would end the old transaction too.
@@ -28,7 +30,7 @@ impl Partition {
         };
         if let Err(err) = self.end_open_transactions(role, is_committed, now) {
             // The error is the disk's, which takes no record either.
-            error!(partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
+            error!(target: LOG, partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
         }
     }
 
