@@ -2,69 +2,88 @@
 //!
 //! An append checks the leadership and the ISR, writes, and advances the high watermark. Consumers read up to the high watermark, and
 //! [`Partition::committed`] waits for it. Followers read up to the log end offset, and their fetches advance the high watermark
-//! ([`Partition::followed`]). Without followers it is the log end offset.
+//! ([`Partition::record_follower_fetch`]). Without followers the high watermark is the log end offset.
 //!
-//! Positions: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed <= log_end_offset`.
+//! The offsets keep this order: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed_offset <= log_end_offset`.
+//!
+//! [`Partition`] is a facade. Its state is in parts with private fields, each in the file of its name. Its methods take the partition's
+//! lock where they need it, and call the parts and the log in the right order:
+//!
+//! | file | methods |
+//! |---|---|
+//! | this one | opening and closing, changes of the leadership and the configuration, suspension, maintenance |
+//! | `append.rs` | appends, the wait for their commit, flushes |
+//! | `read.rs` | reads, and the offsets that bound them |
+//! | `leading.rs` | the followers and the ISR, DeleteRecords, handovers, a tiered log that has lost records |
+//! | `following.rs` | fetched batches, truncation |
 
+mod append;
 mod durable_start;
+mod early_acks;
 mod ended_transactions;
 mod error;
+mod flush_policy;
 pub mod following;
 #[doc(hidden)]
 pub mod group_commit;
 #[doc(hidden)]
 pub mod handover;
+mod leader_purge;
+mod leadership;
 pub mod leading;
 pub mod marker;
+pub(crate) mod ranks;
 mod read;
 pub mod readers;
 mod repair_state;
 mod role;
 mod suspension;
 mod tiered_end;
+mod watermarks;
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, OnceLock,
-    atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering},
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use arc_swap::{ArcSwap, Guard};
-use network::{disk_lock::DiskLock, mutex::lock, run_queue::may_block};
-use protocol::batch::{Batch, Header};
+use cluster::NO_LEADER;
 use storage::{
-    aborted::Aborted,
     config::Config as LogConfig,
     directory::Directory,
-    log::{Log, Slice},
-    producers::{Checks, Origin, VerificationGuard},
+    error::Error as StorageError,
+    lock_order::RankedMutex,
+    log::{Log, Shutdown},
 };
-use tokio::sync::Notify;
 use uuid::Uuid;
 
-#[doc(hidden)]
-pub use self::{group_commit as committing, repair_state::LeaderPurge, tiered_end::LeaderEnd};
-use cluster::{EndedTransaction, NO_LEADER};
-
-pub use self::{durable_start::checkpoint_start_offsets, error::Error};
+pub use self::{
+    append::Appended,
+    durable_start::checkpoint_start_offsets,
+    error::Error,
+    leadership::Leadership,
+    read::{Isolation, Listening, Read, Source},
+};
 use self::{
-    marker::Marker,
-    readers::{Event, Readers},
+    durable_start::{DurableStart, PendingStart},
+    early_acks::EarlyAcks,
+    ended_transactions::EndedTransactions,
+    flush_policy::FlushPolicy,
+    leadership::LeadershipView,
+    readers::Event,
+    repair_state::RepairState,
+    role::{Role, RoleGuard, RoleLock},
+    suspension::Suspension,
+    tiered_end::TieredEnd,
+    watermarks::Watermarks,
 };
-use crate::{
-    admission::{Admitted, Rules},
-    refused_batches::RefusedBatches,
-    replica::leader::Leader,
-    watermark::{Waiter, Watermark},
-};
-
-/// The leader epoch of a closed partition. It is later than any real epoch.
-const CLOSED: i32 = i32::MAX;
-
-/// The value of `led_since` while this broker does not lead. It is later than any real epoch.
-const NEVER: i32 = i32::MAX;
+#[doc(hidden)]
+pub use self::{group_commit as committing, leader_purge::LeaderPurge, tiered_end::LeaderEnd};
+use crate::{admission::Rules, refused_batches::RefusedBatches};
 
 /// The identity of a partition: its topic's name and id, and its index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+// RENAME: PartitionName released
 pub struct Name {
     pub topic: Arc<str>,
     pub topic_id: Uuid,
@@ -77,160 +96,43 @@ impl std::fmt::Display for Name {
     }
 }
 
-/// The part of the cluster image that governs one partition on this broker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leadership {
-    /// Node id of the leader; -1 when there is none.
-    pub leader: i32,
-    pub leader_epoch: i32,
-    /// Grows with every change of the leader, the replicas or the ISR.
-    pub partition_epoch: i32,
-    /// Nodes that have a replica, in sync or not.
-    pub replicas: Vec<i32>,
-    /// In-sync replicas, the leader among them.
-    pub isr: Vec<i32>,
-    pub min_insync_replicas: usize,
-}
-
-impl Leadership {
-    /// The effective `min.insync.replicas`, which is at most the number of replicas.
-    pub fn required(&self) -> usize {
-        self.min_insync_replicas.min(self.replicas.len())
-    }
-
-    pub fn is_under_min_isr(&self) -> bool {
-        self.isr.len() < self.required()
-    }
-
-    /// Are the two equal, apart from the configuration?
-    fn is_same_decision(&self, other: &Self) -> bool {
-        let decision = |it: &Self| (it.leader, it.leader_epoch, it.partition_epoch);
-        decision(self) == decision(other)
-            && self.replicas == other.replicas
-            && self.isr == other.isr
-    }
-
-    /// Is this state older than `other`?
-    fn is_older(&self, other: &Self) -> bool {
-        (self.leader_epoch, self.partition_epoch) < (other.leader_epoch, other.partition_epoch)
-    }
-}
-
 /// A topic's configuration, as a partition uses it.
 #[derive(Debug, Clone, PartialEq)]
+// RENAME: PartitionConfig released
 pub struct Config {
     pub log: LogConfig,
     pub rules: Rules,
     pub min_insync_replicas: usize,
 }
 
-/// How much a reader may see.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
-    /// Up to the high watermark.
-    ReadUncommitted,
-    /// Up to the last stable offset, with a list of the aborted transactions in the range.
-    ReadCommitted,
-    /// Up to the log end offset, committed or not. Followers read this way.
-    LogEnd,
-}
-
-/// Which replicas may serve a read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
-    Leader,
-    /// A follower too (KIP-392). Its high watermark may be behind the leader's.
-    AnyReplica,
-}
-
-/// This broker's role for a partition.
-#[derive(Debug)]
-enum Role {
-    /// The leader, with no other replica. The high watermark is the log end offset.
-    Alone,
-    /// The leader, with followers.
-    Leader(Leader),
-    /// Another broker leads, or none does.
-    Follower,
-}
-
-/// The result of an append.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Appended {
-    pub base_offset: i64,
-    /// The offset after the batch. The batch is committed when the high watermark reaches it.
-    pub end_offset: i64,
-    pub leader_epoch: i32,
-    /// The time of the append in a topic with `LogAppendTime`. For a duplicate it is the max timestamp of the original batch.
-    pub log_append_time: Option<i64>,
-    pub log_start_offset: i64,
-    /// The topic requires this append to be on disk before it is acknowledged.
-    pub flush: bool,
-}
-
-/// The result of a read, with the partition's offsets at that time.
-#[derive(Debug)]
-pub struct Read {
-    /// The leader epoch at the time of the read.
-    pub leader_epoch: i32,
-    /// The offset up to which the reader's isolation lets it read.
-    pub end_offset: i64,
-    /// `None` when there is nothing to read at the offset yet.
-    pub slice: Option<Slice>,
-    pub high_watermark: i64,
-    pub last_stable_offset: i64,
-    pub log_start_offset: i64,
-    /// Transactions aborted within the slice; only for [`Isolation::ReadCommitted`].
-    pub aborted: Option<Vec<Aborted>>,
-}
-
 /// A partition's log, and the log directory that holds it.
 #[derive(Debug, Clone)]
+// RENAME: LogLocation released
 pub struct Home {
     pub log: Arc<Log>,
     pub directory: Arc<Directory>,
 }
 
+/// This broker's replica of a partition, as the leader or as a follower.
 #[derive(Debug)]
 pub struct Partition {
     name: Name,
-    node_id: i32,
-    /// Swapped when the replica moves to another log directory.
+    /// A move to another log directory replaces this.
     home: ArcSwap<Home>,
-    /// Replaced as a whole, so that reads take no lock.
-    leadership: ArcSwap<Leadership>,
-    /// The partition's lock. Appends, changes of leadership and moves between directories hold it, so that no append lands in a log that is
-    /// being replaced, or in an epoch that has ended.
-    role: DiskLock<Role>,
-    /// The first of the epochs in which this broker has led without a break, or [`NEVER`].
-    led_since: AtomicI32,
+    leadership: LeadershipView,
+    role: RoleLock,
+    watermarks: Watermarks,
     rules: ArcSwap<Rules>,
-    high_watermark: Watermark,
-    /// The offset up to which followers may read. Only a leader with followers advances it.
-    log_end: Watermark,
-    /// The lowest log start offset that a crash can bring back.
-    durable_start: AtomicI64,
-    /// The topic's `flush.messages`, where each append can read it without a lock.
-    flush_messages: AtomicI64,
-    /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
-    acknowledged_end: AtomicI64,
-    /// See [`handover`].
-    has_handover: AtomicBool,
-    /// The end of the records that an unclean shutdown has left. The checkpoint of the high watermark may lag far behind them.
-    recovered_end: AtomicI64,
-    doubt: tiered_end::Doubt,
-    repairs: repair_state::Repairs,
-    /// The leader and its epoch, once this replica has been reassigned to another broker.
-    successor: OnceLock<(i32, i32)>,
-    /// See [`ended_transactions`].
-    ended_transactions: OnceLock<Vec<EndedTransaction>>,
-    /// See [`suspension`].
-    is_suspended: AtomicBool,
-    suspension: Notify,
+    flush_policy: FlushPolicy,
+    early_acks: EarlyAcks,
+    durable_start: DurableStart,
+    tiered_end: TieredEnd,
+    repairs: RepairState,
+    ended_transactions: EndedTransactions,
+    suspension: Suspension,
     /// The node stops, so no follower will fetch any more.
     is_replication_over: AtomicBool,
-    readers: Readers,
-    refused_batches: Mutex<RefusedBatches>,
+    refused_batches: RankedMutex<RefusedBatches, { ranks::REFUSED_BATCHES }>,
 }
 
 impl Partition {
@@ -244,33 +146,24 @@ impl Partition {
     ) -> Self {
         let partition = Self {
             name,
-            node_id,
-            // No record is known to be committed until the partition has its role.
-            high_watermark: Watermark::new(home.log.start_offset()),
-            log_end: Watermark::new(home.log.end_offset()),
-            durable_start: AtomicI64::new(home.log.start_offset()),
-            flush_messages: AtomicI64::new(home.log.config().flush_messages),
-            acknowledged_end: AtomicI64::new(0),
-            has_handover: AtomicBool::new(false),
-            recovered_end: AtomicI64::new(0),
-            doubt: tiered_end::Doubt::default(),
-            repairs: repair_state::Repairs::default(),
-            successor: OnceLock::new(),
-            ended_transactions: OnceLock::new(),
-            is_suspended: AtomicBool::new(false),
-            suspension: Notify::new(),
-            is_replication_over: AtomicBool::new(false),
-            home: ArcSwap::from_pointee(home),
-            leadership: ArcSwap::from_pointee(leadership),
-            role: DiskLock::new(Role::Follower),
-            led_since: AtomicI32::new(NEVER),
+            leadership: LeadershipView::new(node_id, leadership),
+            role: RoleLock::new(),
+            watermarks: Watermarks::new(&home.log),
             rules: ArcSwap::from_pointee(rules),
-            readers: Readers::default(),
-            refused_batches: Mutex::default(),
+            durable_start: DurableStart::new(home.log.start_offset()),
+            flush_policy: FlushPolicy::new(home.log.config().flush_messages),
+            early_acks: EarlyAcks::default(),
+            tiered_end: TieredEnd::default(),
+            repairs: RepairState::default(),
+            ended_transactions: EndedTransactions::default(),
+            suspension: Suspension::default(),
+            is_replication_over: AtomicBool::new(false),
+            refused_batches: RankedMutex::default(),
+            home: ArcSwap::from_pointee(home),
         };
         let mut role = partition.role.lock();
         partition.apply_role(&mut role, &partition.leadership(), true, now);
-        partition.advance(&role);
+        partition.advance_watermarks(&role);
         drop(role);
         partition.flush_if_held();
         partition
@@ -280,7 +173,7 @@ impl Partition {
         &self.name
     }
 
-    /// The log and its directory, for work that needs no leadership: sizes, lookups, maintenance.
+    /// Returns the log and its directory, for work that needs no leadership: sizes, lookups, maintenance.
     pub fn home(&self) -> Guard<Arc<Home>> {
         self.home.load()
     }
@@ -289,311 +182,66 @@ impl Partition {
         Arc::clone(&self.home.load().log)
     }
 
+    pub fn leadership(&self) -> Guard<Arc<Leadership>> {
+        self.leadership.get()
+    }
+
+    pub fn high_watermark(&self) -> i64 {
+        self.watermarks.high()
+    }
+
+    pub(crate) fn is_in_isr(&self) -> bool {
+        self.leadership.is_in_isr()
+    }
+
+    /// Returns whether no other broker has a replica.
+    // RENAME: is_only_replica
+    pub(crate) fn is_alone(&self) -> bool {
+        self.leadership().replicas.len() == 1
+    }
+
+    /// Restores the high watermark that was checkpointed before the broker stopped. Committed records stay committed, whichever broker
+    /// leads now.
+    pub fn restore_high_watermark(&self) {
+        let _role = self.role.lock();
+        let home = self.home();
+        if home.directory.shutdown() != Shutdown::Clean {
+            self.early_acks.set_recovered_end(home.log.end_offset());
+        }
+        if let Some(offset) = home.directory.committed_offset(&self.name.to_string()) {
+            self.watermarks.restore_high(offset.min(home.log.end_offset()));
+        }
+    }
+
+    /// Restores the high watermark that the log had when its topic was deleted.
+    pub(crate) fn restore_high_watermark_to(&self, offset: i64) {
+        let _role = self.lock();
+        self.watermarks.restore_high(offset.min(self.log().end_offset()));
+    }
+
     /// Fails all later appends and all waiting requests, because the topic is being deleted or the broker is stopping.
     pub fn close(&self) {
         let mut role = self.role.lock();
-        self.stop_leading(&mut role);
-        self.leadership.store(Arc::new(Leadership {
-            leader: NO_LEADER,
-            leader_epoch: CLOSED,
-            ..Leadership::clone(&self.leadership())
-        }));
+        role.become_follower();
+        self.leadership.close();
         drop(role);
         self.wake();
     }
 
     /// Closes a replica that was reassigned. Its errors name the leader (KIP-951), so that clients go there without a back-off.
     pub(crate) fn close_reassigned(&self, leader: i32, epoch: i32) {
-        self.successor.get_or_init(|| (leader, epoch));
+        self.leadership.set_successor(leader, epoch);
         self.close();
     }
 
-    pub fn leadership(&self) -> Guard<Arc<Leadership>> {
-        self.leadership.load()
+    /// Wakes all requests that wait on this partition, so that they check their condition again.
+    pub fn wake(&self) {
+        self.watermarks.wake_all();
     }
 
-    pub fn high_watermark(&self) -> i64 {
-        self.high_watermark.get()
-    }
-
-    /// Applies the partition's state from the cluster image. A state older than the current one is ignored.
-    pub fn lead(&self, leadership: Leadership, now: i64) {
-        let Ok(mut role) = self.lock() else { return };
-        if self.apply_leadership(&mut role, leadership, now) {
-            drop(role);
-            self.flush_if_held();
-            // Requests that wait in an epoch that has ended must fail now.
-            self.wake();
-        }
-    }
-
-    /// Returns whether anything has changed.
-    fn apply_leadership(&self, role: &mut Role, leadership: Leadership, now: i64) -> bool {
-        let current = self.leadership();
-        // The same decision again must not end a proposed ISR change, which the controller may still accept.
-        if leadership.is_older(&current) || leadership.is_same_decision(&current) {
-            return false;
-        }
-        let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
-        self.follow_isr(&current, &leadership);
-        // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
-        self.apply_role(role, &leadership, is_new_epoch, now);
-        self.leadership.store(Arc::new(leadership));
-        self.advance(role);
-        if is_new_epoch {
-            self.write_missing_markers(role, now);
-        }
-        true
-    }
-
-    pub fn configure(&self, config: &Config) {
-        // The lock keeps a move between directories from replacing the log and losing the new configuration.
-        let Ok(role) = self.lock() else { return };
-        self.apply_config(&role, config);
-        drop(role);
-        self.flush_if_held();
-    }
-
-    /// Lowers `min.insync.replicas` until the next leadership or configuration, if the partition is in this epoch.
-    pub(crate) fn limit_min_isr(&self, partition_epoch: i32, max: usize) {
-        let Ok(role) = self.lock() else { return };
-        let current = self.leadership();
-        if current.partition_epoch == partition_epoch && max < current.min_insync_replicas {
-            self.leadership.store(Arc::new(Leadership {
-                min_insync_replicas: max,
-                ..Leadership::clone(&current)
-            }));
-            self.advance(&role);
-        }
-    }
-
-    fn apply_config(&self, role: &Role, config: &Config) {
-        self.rules.store(Arc::new(config.rules.clone()));
-        self.log().set_config(config.log.clone());
-        if config.log.tiering.is_none() {
-            self.confirm_end();
-        }
-        (self.flush_messages).store(config.log.flush_messages, Ordering::Relaxed);
-        self.leadership.store(Arc::new(Leadership {
-            min_insync_replicas: config.min_insync_replicas,
-            ..Leadership::clone(&self.leadership())
-        }));
-        self.advance(role);
-    }
-
-    /// Replaces the log and its directory by the result of `change`, which gets the current ones, and the leader epoch if this broker
-    /// leads. Appends wait meanwhile. Returns the previous home, or `None` if the partition is closed.
-    pub(crate) fn rehome<E>(
-        &self,
-        change: impl FnOnce(&Home, Option<i32>) -> Result<Home, E>,
-    ) -> Result<Option<Arc<Home>>, E> {
-        let _held = self.role.lock();
-        let leadership = self.leadership();
-        if leadership.leader_epoch == CLOSED {
-            return Ok(None);
-        }
-        let is_leader = leadership.leader == self.node_id;
-        let home = change(&self.home.load(), is_leader.then_some(leadership.leader_epoch))?;
-        Ok(Some(self.home.swap(Arc::new(home))))
-    }
-
-    /// The rules that a client's batch must pass before it is appended.
-    pub fn rules(&self) -> Arc<Rules> {
-        self.rules.load_full()
-    }
-
-    /// Appends a client's batch as the leader.
-    ///
-    /// With `acks_all`, nothing is written unless the ISR has `min.insync.replicas` members.
-    pub fn append(
-        &self,
-        admitted: &Admitted,
-        origin: impl Into<Checks>,
-        acks_all: bool,
-        now: i64,
-    ) -> Result<Appended, Error> {
-        let batch = &admitted.batch;
-        let time = admitted.log_append_time;
-        self.append_admitted(&mut *self.lock()?, batch, origin, acks_all, time, now)
-    }
-
-    /// The guard for a transactional append to this leader. See [`Log::verification_guard`].
-    pub fn verification_guard(
-        &self,
-        producer_id: i64,
-        epoch: i16,
-        bumps: bool,
-        now: i64,
-    ) -> Result<VerificationGuard, Error> {
-        // The lock keeps a move between directories from replacing the log meanwhile.
-        let _role = self.lock()?;
-        self.check_leader()?;
-        let log = self.log();
-        Ok(log.verification_guard(producer_id, epoch, bumps, now)?)
-    }
-
-    /// As [`Self::verification_guard`], and keeps the producer's later batches from overtaking this one. See [`Log::announce`].
-    pub fn announce(
-        &self,
-        header: &Header,
-        bumps: bool,
-        now: i64,
-    ) -> Result<VerificationGuard, Error> {
-        let _role = self.lock()?;
-        self.check_leader()?;
-        Ok(self.log().announce(header, bumps, now)?)
-    }
-
-    #[doc(hidden)]
-    pub fn lock_refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
-        lock(&self.refused_batches)
-    }
-
-    /// Appends a transaction marker as the leader.
-    pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
-        let (batch, origin) = marker.batch(now);
-        self.append_admitted(&mut *self.lock()?, &batch, origin, true, None, now)
-    }
-
-    /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
-    pub fn append_own(
-        &self,
-        batch: &Batch,
-        leader_epoch: i32,
-        origin: Origin,
-        now: i64,
-    ) -> Result<Appended, Error> {
-        let mut role = self.lock()?;
-        if self.leadership().leader_epoch != leader_epoch {
-            return Err(Error::FencedLeaderEpoch);
-        }
-        self.append_admitted(&mut role, batch, origin, true, None, now)
-    }
-
-    /// The topic's `max.message.bytes`.
-    pub fn max_message_bytes(&self) -> usize {
-        self.rules.load().max_message_bytes
-    }
-
-    fn append_admitted(
-        &self,
-        role: &mut Role,
-        batch: &Batch,
-        checks: impl Into<Checks>,
-        acks_all: bool,
-        log_append_time: Option<i64>,
-        now: i64,
-    ) -> Result<Appended, Error> {
-        let leadership = self.check_leader()?;
-        if acks_all && leadership.is_under_min_isr() {
-            return Err(Error::NotEnoughReplicas {
-                in_sync: leadership.isr.len(),
-                required: leadership.required(),
-            });
-        }
-        let home = self.home.load();
-        let log = &home.log;
-        self.check_positions(log)?;
-        let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, checks, now))?;
-        if !acks_all {
-            (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::SeqCst);
-        }
-        self.note_append(role, now);
-        if !acks_all {
-            // The write has hung, and another broker may lead by now.
-            self.check_not_suspended()?;
-        }
-        Ok(Appended {
-            base_offset: appended.base_offset,
-            end_offset: appended.last_offset + 1,
-            leader_epoch: leadership.leader_epoch,
-            // For a duplicate, Apache Kafka returns the original batch's timestamp, also in a topic with `CreateTime`.
-            log_append_time: appended.duplicate.or(log_append_time),
-            log_start_offset: appended.log_start_offset,
-            flush: log.flush_due(now),
-        })
-    }
-
-    fn note_append(&self, role: &mut Role, now: i64) {
-        if let Role::Leader(leader) = role {
-            leader.appended(self.log_end.get(), now);
-        }
-        self.advance(role);
-    }
-
-    /// Reads from `offset`: at most `max_bytes`, except that with `min_one` a larger first batch is
-    /// returned whole, as Kafka does so that a consumer cannot get stuck. Records in remote storage are not read: the error is
-    /// [`storage::error::Error::NotLocal`].
-    pub fn read(
-        &self,
-        offset: i64,
-        max_bytes: usize,
-        min_one: bool,
-        (isolation, source): (Isolation, Source),
-        now: i64,
-    ) -> Result<Read, Error> {
-        let leader_epoch = self.check_source(self.leadership(), source)?.leader_epoch;
-        let home = self.home.load();
-        let log = &home.log;
-        let high_watermark = self.high_watermark.get();
-        let last_stable_offset = log.last_stable_offset(high_watermark, now)?;
-        debug_assert!(
-            last_stable_offset <= high_watermark,
-            "the last stable offset {last_stable_offset} is beyond the high watermark {high_watermark}"
-        );
-        let end_offset = match isolation {
-            Isolation::ReadUncommitted => high_watermark,
-            Isolation::ReadCommitted => last_stable_offset,
-            Isolation::LogEnd => self.log_end.get(),
-        };
-        let lists_aborted = isolation == Isolation::ReadCommitted;
-        let (slice, aborted) = if end_offset <= offset || (max_bytes == 0 && !min_one) {
-            // A reader that has caught up, or has no room, touches no segment.
-            log.check_readable(offset)?;
-            (None, Vec::new())
-        } else if lists_aborted {
-            let (slice, aborted) =
-                log.read_committed(offset, max_bytes, min_one, end_offset, now)?;
-            (Some(slice), aborted)
-        } else {
-            let slice = log.read(offset, max_bytes, min_one, end_offset)?;
-            (Some(slice), Vec::new())
-        };
-        Ok(Read {
-            leader_epoch,
-            end_offset,
-            slice: slice.filter(|slice| !slice.is_empty()),
-            high_watermark,
-            last_stable_offset,
-            log_start_offset: log.start_offset(),
-            aborted: lists_aborted.then_some(aborted),
-        })
-    }
-
-    /// Checks that this broker leads, and that the client's `epoch` is current or -1. Returns the current epoch.
-    pub fn check_epoch(&self, epoch: i32) -> Result<i32, Error> {
-        self.check_epoch_at(epoch, Source::Leader)
-    }
-
-    /// As [`Self::check_epoch`], for a read that a follower may serve too.
-    pub fn check_epoch_at(&self, epoch: i32, source: Source) -> Result<i32, Error> {
-        let leadership = self.leadership();
-        let current = leadership.leader_epoch;
-        match epoch {
-            _ if 0 <= epoch && epoch < current && current != CLOSED => {
-                Err(Error::FencedLeaderEpoch)
-            }
-            _ if current < epoch => Err(Error::UnknownLeaderEpoch),
-            _ => self.check_source(leadership, source).map(|_| current),
-        }
-    }
-
-    /// Wakes `waiter` whenever a reader with this isolation may see more, until the result is dropped.
-    pub fn listen(self: &Arc<Self>, isolation: Isolation, waiter: &Arc<Waiter>) -> Listening {
-        let listening =
-            Listening { partition: Arc::clone(self), isolation, waiter: Arc::clone(waiter) };
-        listening.watermark().register(waiter);
-        listening
+    /// Takes the partition's lock. Fails if the partition is suspended, also if that happens during the wait.
+    fn lock(&self) -> Result<RoleGuard<'_>, Error> {
+        self.role.lock_unless(|| self.is_suspended()).ok_or_else(|| self.hung_error())
     }
 
     fn check_leader(&self) -> Result<Guard<Arc<Leadership>>, Error> {
@@ -607,88 +255,252 @@ impl Partition {
         source: Source,
     ) -> Result<Guard<Arc<Leadership>>, Error> {
         self.check_not_suspended()?;
-        let may_follower_serve = source == Source::AnyReplica && leadership.leader_epoch != CLOSED;
-        let leader = match leadership.leader == self.node_id {
-            true if self.is_held() => NO_LEADER,
-            false if !may_follower_serve => leadership.leader,
-            _ => return Ok(leadership),
+        let is_leader = leadership.leader == self.leadership.node_id();
+        let may_serve = if is_leader {
+            !self.tiered_end.is_held()
+        } else {
+            source == Source::AnyReplica && !leadership.is_closed()
         };
-        Err(self.not_leader(leader, leadership.leader_epoch))
+        if may_serve {
+            return Ok(leadership);
+        }
+        let leader = if is_leader { NO_LEADER } else { leadership.leader };
+        Err(self.leadership.not_leader_error(leader, leadership.leader_epoch))
     }
 
-    fn not_leader(&self, leader: i32, epoch: i32) -> Error {
-        let (leader, epoch) = self.successor.get().copied().unwrap_or((leader, epoch));
-        Error::NotLeader { leader, epoch }
-    }
-
-    /// Gives this broker the role that `leadership` assigns. A new epoch in which it leads begins at its log end offset.
-    fn apply_role(&self, role: &mut Role, leadership: &Leadership, is_new_epoch: bool, now: i64) {
-        if leadership.leader != self.node_id {
-            return self.stop_leading(role);
-        }
-        if let Role::Follower = role {
-            self.led_since.store(leadership.leader_epoch, Ordering::SeqCst);
-        }
-        let log = self.log();
-        if is_new_epoch {
-            // Fails only if the log directory has: the partition is about to be taken offline.
-            let _ = log.assign_epoch(leadership.leader_epoch);
-        }
-        let Leadership { replicas, isr, .. } = leadership;
-        let epoch_start = log.end_offset();
-        // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
-        let epoch_before = self.leadership().leader_epoch;
-        let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(epoch_before);
-        match role {
-            _ if replicas[..] == [self.node_id] => *role = Role::Alone,
-            Role::Leader(leader) if !has_missed_epoch => {
-                if is_new_epoch {
-                    leader.begin_epoch(epoch_start, now);
+    /// Advances a leader's watermarks. The high watermark moves to the offset that the ISR has, or without followers to the log end offset.
+    /// It does not move while the ISR is below its minimum, or past records that must be flushed first.
+    fn advance_watermarks(&self, role: &RoleGuard<'_>) {
+        role.assert_invariants(&self.name, &self.leadership);
+        match role.get() {
+            Role::Alone => {
+                let log = &self.home.load().log;
+                let committable = self.flush_policy.committable_end(log, log.end_offset());
+                self.watermarks.advance_high(committable);
+            }
+            Role::Leader(leader) => {
+                let log = &self.home.load().log;
+                let log_end = log.end_offset();
+                self.watermarks.advance_log_end(log_end);
+                let committable = self.flush_policy.committable_end(log, log_end);
+                if let Some(committed) = leader.committed(committable)
+                    && !self.leadership().is_under_min_isr()
+                {
+                    self.watermarks.advance_high(committed);
                 }
-                leader.assign(replicas, isr, now);
             }
-            Role::Leader(_) | Role::Alone | Role::Follower => {
-                self.log_end.reset(epoch_start);
-                let mut leader = Leader::new(self.node_id, replicas, isr, epoch_start, now);
-                leader.deleted_before = log.start_offset();
-                *role = Role::Leader(leader);
-            }
-        }
-    }
-
-    fn stop_leading(&self, role: &mut Role) {
-        *role = Role::Follower;
-        self.led_since.store(NEVER, Ordering::SeqCst);
-    }
-
-    /// Wakes all requests that wait on this partition, so that they check their condition again.
-    pub fn wake(&self) {
-        self.high_watermark.wake();
-        self.log_end.wake();
-        self.readers.notify(Event::LeaderChanged);
-    }
-}
-
-/// A waiter's registration with the high watermark or the log end offset. Dropping it ends the registration.
-#[derive(Debug)]
-pub struct Listening {
-    partition: Arc<Partition>,
-    isolation: Isolation,
-    waiter: Arc<Waiter>,
-}
-
-impl Listening {
-    fn watermark(&self) -> &Watermark {
-        match self.isolation {
-            Isolation::ReadUncommitted | Isolation::ReadCommitted => &self.partition.high_watermark,
-            Isolation::LogEnd => &self.partition.log_end,
+            Role::Follower => (),
         }
     }
 }
 
-impl Drop for Listening {
-    fn drop(&mut self) {
-        self.watermark().forget(&self.waiter);
+/// Changes of the leadership and the configuration.
+impl Partition {
+    /// Applies the partition's state from the cluster image, as the leader or as a follower. An older state than the current one is ignored.
+    // RENAME: set_leadership released
+    pub fn lead(&self, leadership: Leadership, now: i64) {
+        let Ok(mut role) = self.lock() else { return };
+        if self.apply_leadership(&mut role, leadership, now) {
+            drop(role);
+            self.flush_if_held();
+            // Requests that wait in an epoch that has ended must fail now.
+            self.wake();
+        }
+    }
+
+    pub fn configure(&self, config: &Config) {
+        // The lock keeps a move between directories from replacing the log and losing the new configuration.
+        let Ok(role) = self.lock() else { return };
+        self.apply_config(&role, config);
+        drop(role);
+        self.flush_if_held();
+    }
+
+    /// Lowers `min.insync.replicas` to `max` until the next leadership or configuration, if the partition is in `partition_epoch`.
+    pub(crate) fn limit_min_isr(&self, partition_epoch: i32, max: usize) {
+        let Ok(role) = self.lock() else { return };
+        let current = self.leadership();
+        if current.partition_epoch == partition_epoch && max < current.min_insync_replicas {
+            self.leadership.set_min_isr(max);
+            self.advance_watermarks(&role);
+        }
+    }
+
+    /// Returns whether anything has changed.
+    fn apply_leadership(&self, role: &mut RoleGuard<'_>, leadership: Leadership, now: i64) -> bool {
+        let current = self.leadership();
+        // A repeated decision must not end a proposed ISR change, which the controller may still accept.
+        if leadership.is_older_than(&current) || leadership.is_same_decision(&current) {
+            return false;
+        }
+        let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
+        self.update_tiered_end(&current, &leadership);
+        // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
+        self.apply_role(role, &leadership, is_new_epoch, now);
+        self.leadership.set(leadership);
+        self.advance_watermarks(role);
+        if is_new_epoch {
+            self.write_missing_markers(role, now);
+        }
+        true
+    }
+
+    /// A replica that leaves the ISR misses committed records from then on, and a follower that joins it has them all.
+    fn update_tiered_end(&self, before: &Leadership, after: &Leadership) {
+        let node_id = self.leadership.node_id();
+        let was_in_isr = before.isr.contains(&node_id);
+        let is_in_isr = after.isr.contains(&node_id);
+        if was_in_isr && !is_in_isr {
+            self.hold_if_tiered(false);
+        } else if !was_in_isr && is_in_isr && after.leader != node_id {
+            self.tiered_end.confirm();
+        }
+    }
+
+    /// Gives this broker the role that `leadership` assigns to it.
+    fn apply_role(
+        &self,
+        role: &mut RoleGuard<'_>,
+        leadership: &Leadership,
+        is_new_epoch: bool,
+        now: i64,
+    ) {
+        let view = &self.leadership;
+        if leadership.leader == view.node_id() {
+            role.become_leader(view, leadership, is_new_epoch, &self.log(), &self.watermarks, now);
+        } else {
+            role.become_follower();
+        }
+    }
+
+    fn apply_config(&self, role: &RoleGuard<'_>, config: &Config) {
+        self.rules.store(Arc::new(config.rules.clone()));
+        self.log().set_config(config.log.clone());
+        if config.log.tiering.is_none() {
+            self.tiered_end.confirm();
+        }
+        self.flush_policy.set(config.log.flush_messages);
+        self.leadership.set_min_isr(config.min_insync_replicas);
+        self.advance_watermarks(role);
+    }
+}
+
+/// A log directory that hangs. See `suspension.rs`.
+#[doc(hidden)]
+impl Partition {
+    /// Returns whether the partition refuses all requests, because its log directory hangs.
+    pub fn is_suspended(&self) -> bool {
+        self.suspension.is_active()
+    }
+
+    /// Waits until the partition is suspended. Returns the error for a waiting request.
+    pub async fn suspended(&self) -> Error {
+        self.suspension.wait().await;
+        self.hung_error()
+    }
+
+    /// Fails all waiting and all later requests, because the log directory has been marked as hung.
+    pub(crate) fn suspend(&self) {
+        self.suspension.begin();
+        self.wake();
+    }
+
+    /// Applies the newest leadership and configuration and serves again, unless a log directory that the partition needs `hangs`. `hangs`
+    /// is also called under the partition's lock. May wait for the disk.
+    pub(crate) fn unsuspend(
+        &self,
+        leadership: Leadership,
+        config: &Config,
+        hangs: impl Fn() -> bool,
+        now: i64,
+    ) {
+        let Some(mut role) = self.role.lock_unless(&hangs) else { return };
+        self.apply_leadership(&mut role, leadership, now);
+        self.apply_config(&role, config);
+        self.suspension.end_unless(hangs);
+        drop(role);
+        self.flush_if_held();
+    }
+
+    fn check_not_suspended(&self) -> Result<(), Error> {
+        if self.is_suspended() { Err(self.hung_error()) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn hung_error(&self) -> Error {
+        StorageError::hung(self.home().directory.path()).into()
+    }
+}
+
+/// The maintenance of the log, in any role.
+impl Partition {
+    /// Deletes the segments that retention allows to delete, and returns their number. Waits for the disk.
+    pub fn retain(&self, now: i64) -> Result<usize, StorageError> {
+        self.retain_copied(0, now)
+    }
+
+    /// Applies retention as [`Self::retain`] does, to a partition whose records below `copied_end` are in remote storage.
+    pub fn retain_copied(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
+        let deleted_count = self.log().retain_copied(self.high_watermark(), copied_end, now)?;
+        if 0 < deleted_count {
+            self.watermarks.notify_readers(Event::Other);
+        }
+        Ok(deleted_count)
+    }
+
+    /// Returns whether a reader should retry after this error, because the log is about to be repaired.
+    #[doc(hidden)]
+    pub fn awaits_repair(&self, err: &StorageError) -> bool {
+        let StorageError::Corrupt { path, .. } = err else { return false };
+        let has_source =
+            err.is_derivable() || !self.is_alone() || self.log().config().tiering.is_some();
+        has_source && !self.repairs.has_failed(path)
+    }
+
+    #[doc(hidden)]
+    pub fn set_failed_repairs(&self, files: Vec<PathBuf>) {
+        self.repairs.set_failed_files(files);
+    }
+
+    /// Records that another replica has read this one for its own repair.
+    #[doc(hidden)]
+    pub fn note_repair_read(&self, now: i64) {
+        self.repairs.record_read(now);
+    }
+
+    /// Returns whether another replica may be in the middle of copying this one.
+    #[doc(hidden)]
+    pub fn is_read_for_repair(&self, now: i64) -> bool {
+        self.repairs.was_read_recently(now)
+    }
+
+    /// Replaces the log and its directory by the result of `change`, which runs under the partition's lock. It gets the current location,
+    /// and the leader epoch if this broker leads. Returns the previous location, or `None` if the partition is closed.
+    // RENAME: replace_log
+    pub(crate) fn rehome<E>(
+        &self,
+        change: impl FnOnce(&Home, Option<i32>) -> Result<Home, E>,
+    ) -> Result<Option<Arc<Home>>, E> {
+        let _role = self.role.lock();
+        let leadership = self.leadership();
+        if leadership.is_closed() {
+            return Ok(None);
+        }
+        let is_leader = leadership.leader == self.leadership.node_id();
+        let home = change(&self.home.load(), is_leader.then_some(leadership.leader_epoch))?;
+        Ok(Some(self.home.swap(Arc::new(home))))
+    }
+
+    fn start_to_checkpoint(&self) -> Result<PendingStart, Error> {
+        // Under the lock, the log directory knows every start offset that the log has had.
+        let _role = self.lock()?;
+        Ok(PendingStart::new(self.home.load_full()))
+    }
+
+    fn note_checkpointed(&self, start: &PendingStart) -> Result<(), Error> {
+        let _role = self.lock()?;
+        self.durable_start.confirm(start, &self.home.load());
+        Ok(())
     }
 }
 
@@ -698,7 +510,7 @@ pub(crate) mod tests {
 
     use storage::{disk, properties::Identity};
 
-    use super::*;
+    use super::{marker::Marker, *};
 
     pub(crate) const NODE: i32 = 1;
 
@@ -727,7 +539,7 @@ pub(crate) mod tests {
         });
         let (outcome, epochs, seen) = read
             .recv_timeout(Duration::from_secs(60))
-            .expect("an answer while the partition is held");
+            .expect("a read ends while the partition is locked");
         assert_eq!(outcome.unwrap().high_watermark, 0);
         assert!(matches!(epochs, (Ok(3), Err(Error::FencedLeaderEpoch))));
         assert_eq!(seen, NODE);
@@ -736,7 +548,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_append_is_of_the_epoch_in_force_and_an_older_one_changes_nothing() {
+    fn an_append_has_the_current_epoch_and_an_older_leadership_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         partition.lead(leadership(NODE, 2), 0);
@@ -779,7 +591,7 @@ pub(crate) mod tests {
     fn a_broken_invariant_takes_the_directory_offline_before_anything_is_written() {
         type Fault = fn(&Partition);
         let faults: [(Fault, &str); 2] = [
-            (|it| it.high_watermark.reset(5), "the high watermark 5 is beyond the log end 0"),
+            (|it| it.watermarks.reset_high(5), "the high watermark 5 is beyond the log end 0"),
             (
                 |it| it.log().assign_epoch(4).unwrap(),
                 "an append in leader epoch 3 follows the start of epoch 4",

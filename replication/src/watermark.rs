@@ -4,12 +4,14 @@
 //! registers one [`Waiter`] with each of their watermarks.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicI64, AtomicUsize, Ordering},
 };
 
-use network::mutex::lock;
+use storage::lock_order::RankedMutex;
 use tokio::sync::Notify;
+
+use crate::partition::ranks;
 
 /// An offset that only advances, except by [`Watermark::reset`].
 #[derive(Debug)]
@@ -17,7 +19,7 @@ pub struct Watermark {
     position: AtomicI64,
     /// The length of `waiters`, so that an append without waiters takes no lock.
     count: AtomicUsize,
-    waiters: Mutex<Vec<Arc<Waiter>>>,
+    waiters: RankedMutex<Vec<Arc<Waiter>>, { ranks::WAITERS }>,
 }
 
 /// A request that waits for any of several watermarks to move.
@@ -40,7 +42,7 @@ impl Watermark {
         Self {
             position: AtomicI64::new(position),
             count: AtomicUsize::new(0),
-            waiters: Mutex::default(),
+            waiters: RankedMutex::default(),
         }
     }
 
@@ -70,19 +72,19 @@ impl Watermark {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
-        for waiter in self.list().iter() {
+        for waiter in self.waiters.lock().iter() {
             waiter.notify.notify_one();
         }
     }
 
     pub fn register(&self, waiter: &Arc<Waiter>) {
-        let mut list = self.list();
+        let mut list = self.waiters.lock();
         list.push(Arc::clone(waiter));
         self.count.store(list.len(), Ordering::SeqCst);
     }
 
     pub fn forget(&self, waiter: &Arc<Waiter>) {
-        let mut list = self.list();
+        let mut list = self.waiters.lock();
         if let Some(at) = list.iter().position(|other| Arc::ptr_eq(other, waiter)) {
             list.swap_remove(at);
         }
@@ -91,11 +93,6 @@ impl Watermark {
             *list = Vec::new();
         }
         self.count.store(list.len(), Ordering::SeqCst);
-    }
-
-    fn list(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Waiter>>> {
-        // The list is valid after every statement above, so a panic elsewhere leaves it usable.
-        lock(&self.waiters)
     }
 }
 

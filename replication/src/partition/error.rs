@@ -1,10 +1,10 @@
 //! The errors of a partition.
 
-use storage::error::Kind;
+use storage::error::{Error as StorageError, Kind};
 
 use crate::admission::Refusal;
 
-/// Why a partition refused or failed a request.
+/// The reason why a partition has refused or failed a request.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Another broker leads, or none does (-1).
@@ -31,23 +31,34 @@ pub enum Error {
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("{0}")]
-    Storage(storage::error::Error),
+    Storage(StorageError),
     #[error("the broker is shutting down")]
     ShuttingDown,
 }
 
 impl Error {
-    /// The kind of the storage error, and [`Kind::Other`] for any other.
+    /// Returns the kind of a storage error, and [`Kind::Other`] for any other error.
     pub fn kind(&self) -> Kind {
         match self {
             Self::Storage(err) => err.kind(),
             _ => Kind::Other,
         }
     }
+
+    /// Returns whether the leader's fetch response is at fault, and not the follower's log.
+    // RENAME: is_caused_by_response
+    pub(crate) fn is_of_the_answer(&self) -> bool {
+        matches!(
+            self,
+            Self::Storage(
+                StorageError::UnexpectedOffset { .. } | StorageError::InvalidRecord { .. }
+            )
+        )
+    }
 }
 
-impl From<storage::error::Error> for Error {
-    fn from(err: storage::error::Error) -> Self {
+impl From<StorageError> for Error {
+    fn from(err: StorageError) -> Self {
         Self::Storage(err)
     }
 }

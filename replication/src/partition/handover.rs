@@ -1,11 +1,10 @@
 //! A leader's part in a planned [change of leader](controller::decisions::handovers).
 
-use std::sync::{Arc, atomic::Ordering::SeqCst};
+use std::sync::Arc;
 
-use super::{Isolation, Partition, Role};
-use crate::watermark::Waiter;
+use super::Partition;
 
-/// While it exists, the partition [is handed over](Partition::is_handed_over). A partition has one at a time.
+/// The partition [is handed over](Partition::is_handed_over) until this is dropped. A partition has one handover at a time.
 #[derive(Debug)]
 pub struct Handover {
     partition: Arc<Partition>,
@@ -15,45 +14,24 @@ pub struct Handover {
 
 impl Handover {
     pub fn begin(partition: Arc<Partition>) -> Self {
-        // An append raises `acknowledged_end` before its caller reads the flag. So either this sees the append, or that sees the flag.
-        partition.has_handover.store(true, SeqCst);
-        Self { acknowledged_end: partition.acknowledged_end.load(SeqCst), partition }
+        Self { acknowledged_end: partition.early_acks.pause(), partition }
     }
 
-    /// Whether each replica that may lead next has all acknowledged records.
+    /// Returns whether each replica that may lead next has all acknowledged records.
     pub fn is_drained(&self) -> bool {
         let end = self.acknowledged_end;
         if end <= self.partition.high_watermark() {
             return true;
         }
-        // The high watermark does not move while the ISR is below its minimum.
-        match self.partition.lock().as_deref() {
-            Ok(Role::Leader(leader)) => leader.committed(end) == Some(end),
-            Ok(Role::Alone | Role::Follower) | Err(_) => true,
-        }
+        // The high watermark does not move while the ISR is below its minimum, so the followers' positions decide.
+        let Ok(role) = self.partition.lock() else { return true };
+        role.leader().is_none_or(|leader| leader.committed(end) == Some(end))
     }
 }
 
 impl Drop for Handover {
     fn drop(&mut self) {
-        self.partition.has_handover.store(false, SeqCst);
-        self.partition.high_watermark.wake();
-    }
-}
-
-#[doc(hidden)]
-impl Partition {
-    /// Whether another replica is about to lead. This broker must then acknowledge no record that the ISR lacks.
-    pub fn is_handed_over(&self) -> bool {
-        self.has_handover.load(SeqCst) && self.leadership().leader == self.node_id
-    }
-
-    /// Returns when the partition has another leader, or its handover was given up.
-    pub async fn wait_for_handover(self: &Arc<Self>) {
-        let waiter = Arc::new(Waiter::default());
-        let _listening = self.listen(Isolation::ReadUncommitted, &waiter);
-        while self.is_handed_over() {
-            waiter.woken().await;
-        }
+        self.partition.early_acks.unpause();
+        self.partition.watermarks.wake_high();
     }
 }

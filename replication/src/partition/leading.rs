@@ -1,21 +1,26 @@
 //! The leader's side of replication.
 //!
 //! The followers' positions move the high and the low watermark, and lead to proposals for a new ISR, which the controller accepts or
-//! rejects.
+//! rejects. [`Leader`](crate::replica::leader::Leader) has the rules. The methods here apply them under the partition's lock.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
+use cluster::EndedTransaction;
 use controller::decisions::isr::Member;
+use storage::{error::Error as StorageError, log::LogState};
+use tracing::error;
 
-use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
+use super::{
+    Error, Isolation, LeaderEnd, Leadership, Partition, marker::Marker, readers::Event,
+    role::RoleGuard,
+};
 pub use crate::released::leading::*;
 use crate::{
-    replica::leader::{FollowerChanges, NotAReplica, Position},
+    replica::leader::{NotAReplica, Position},
     watermark::Waiter,
 };
+
+const LOG: &str = "sordini_replication::partition::ending";
 
 /// The ISR that a leader proposes, with the epochs on which the proposal is based.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,9 +32,19 @@ pub struct IsrProposal {
     pub isr_before: Vec<i32>,
 }
 
+impl IsrProposal {
+    /// Returns false if the partition has changed since the proposal was made, which ends the proposal.
+    fn is_current(&self, leadership: &Leadership) -> bool {
+        self.leader_epoch == leadership.leader_epoch
+            && self.partition_epoch == leadership.partition_epoch
+    }
+}
+
+/// The followers and the ISR.
 impl Partition {
     /// Records a follower's fetch, which may advance the high watermark. `leader_epoch` is the epoch in which the caller has found that the
     /// logs have not diverged. Returns whether there is a new [`Partition::proposed_isr`].
+    // RENAME: record_follower_fetch released
     pub fn followed(
         &self,
         position: &Position,
@@ -41,134 +56,77 @@ impl Partition {
         if leadership.leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
         }
-        let log_end = self.log_end.get();
-        let high_watermark = self.high_watermark.get();
-        let followed = match &mut *role {
-            Role::Leader(leader) => {
-                let starts_before = |offset| (0..offset).contains(&position.start_offset);
-                // A follower deletes nothing above the high watermark. A log's start offset goes back when it learns that it is tiered.
-                let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
-                    && starts_before(self.log().start_offset());
-                let position =
-                    Position { may_join: position.may_join && !lacks_deletion, ..*position };
-                leader.fetched(&position, log_end, high_watermark, now)
-            }
-            Role::Alone | Role::Follower => Err(NotAReplica),
-        };
-        let FollowerChanges { wants_in, has_deleted } = followed.map_err(|NotAReplica| {
-            Error::NotAReplica { leader: leadership.leader, epoch: leadership.leader_epoch }
-        })?;
-        self.advance(&role);
-        if has_deleted {
-            self.high_watermark.wake();
+        let not_a_replica =
+            || Error::NotAReplica { leader: leadership.leader, epoch: leader_epoch };
+        let log_end = self.watermarks.log_end();
+        let high_watermark = self.watermarks.high();
+        let leader = role.leader_mut().ok_or_else(not_a_replica)?;
+        let starts_before = |offset| (0..offset).contains(&position.start_offset);
+        // A follower deletes nothing above the high watermark. A log's start offset goes back when the log learns that it is tiered.
+        let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
+            && starts_before(self.log().start_offset());
+        let position = Position { may_join: position.may_join && !lacks_deletion, ..*position };
+        let changes = leader
+            .fetched(&position, log_end, high_watermark, now)
+            .map_err(|NotAReplica| not_a_replica())?;
+        self.advance_watermarks(&role);
+        if changes.has_deleted {
+            self.watermarks.wake_high();
         }
-        Ok(wants_in)
+        Ok(changes.wants_in)
     }
 
-    /// Looks for followers that lag for longer than `replica.lag.time.max.ms`. Returns whether there is a new
+    /// Looks for followers that have lagged for longer than `replica.lag.time.max.ms`. Returns whether there is a new
     /// [`Partition::proposed_isr`].
     pub fn look_for_laggards(&self, lag_max_ms: i64, now: i64) -> bool {
         if self.leadership().replicas.len() <= 1 {
             return false;
         }
-        let Ok(mut role) = self.lock() else {
-            return false;
-        };
-        let Role::Leader(leader) = &mut *role else {
-            return false;
-        };
-        let has_proposal = leader.look_for_laggards(self.log_end.get(), lag_max_ms, now);
-        self.advance(&role);
+        let Ok(mut role) = self.lock() else { return false };
+        let Some(leader) = role.leader_mut() else { return false };
+        let has_proposal = leader.look_for_laggards(self.watermarks.log_end(), lag_max_ms, now);
+        self.advance_watermarks(&role);
         has_proposal
     }
 
-    /// A broker is fenced, shutting down or unregistered, so the high watermark no longer waits for it to join the ISR.
+    /// Records that a broker is fenced, shutting down or unregistered. The high watermark no longer waits for it to join the ISR.
     pub fn lose(&self, broker_id: i32) {
         if !self.leadership().replicas.contains(&broker_id) {
             return;
         }
         let Ok(mut role) = self.lock() else { return };
-        if let Role::Leader(leader) = &mut *role {
+        if let Some(leader) = role.leader_mut() {
             leader.lose(broker_id);
         }
-        self.advance(&role);
+        self.advance_watermarks(&role);
         // DeleteRecords requests no longer wait for the broker either.
-        self.high_watermark.wake();
+        self.watermarks.wake_high();
     }
 
-    /// See [`Leader::doubt`](crate::replica::leader::Leader::doubt).
+    /// Records that these members of the ISR have lost power. They leave the ISR at the next check for laggards.
+    // RENAME: record_power_loss
     pub(crate) fn doubt(&self, broker_ids: &[i32]) {
         if let Ok(mut role) = self.lock()
-            && let Role::Leader(leader) = &mut *role
+            && let Some(leader) = role.leader_mut()
         {
             leader.doubt(broker_ids);
         }
     }
 
-    /// Waits until all live replicas and the ISR have deleted the records before `start`, as the leader already has. Returns the low
-    /// watermark. The other replicas delete the records before they join the ISR.
-    pub async fn deleted(
-        self: &Arc<Self>,
-        start: i64,
-        is_alive: impl Fn(i32) -> bool,
-        deadline: Instant,
-    ) -> Result<i64, Error> {
-        let waiter = Arc::new(Waiter::default());
-        let waiting = self.listen(Isolation::ReadUncommitted, &waiter);
-        let outcome = tokio::time::timeout_at(deadline.into(), async {
-            loop {
-                let low_watermark = self.commit_low_watermark(&is_alive)?;
-                if start <= low_watermark {
-                    return Ok(low_watermark);
-                }
-                waiter.woken().await;
-            }
-        });
-        let outcome = outcome.await.unwrap_or(Err(Error::ReplicationTimedOut));
-        drop(waiting);
-        outcome
-    }
-
-    /// The preferred read replica among `brokers`: the most caught-up member of the ISR that has `offset`. `None` if there is none, or if
-    /// this broker is not the leader.
+    /// Returns the preferred read replica among `brokers`: the most caught-up member of the ISR that has `offset`. Returns `None` if there
+    /// is none, or if this broker is not the leader.
     pub fn follower_to_read(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
         let role = self.lock().ok()?;
-        let Role::Leader(leader) = &*role else {
-            return None;
-        };
+        let leader = role.leader()?;
         let leadership = self.leadership();
-        let candidates = brokers.iter().copied();
-        let in_sync = candidates.filter(|id| leadership.isr.contains(id));
-        leader.most_caught_up(in_sync, offset, self.log_end.get(), now)
+        let in_sync = brokers.iter().copied().filter(|id| leadership.isr.contains(id));
+        leader.most_caught_up(in_sync, offset, self.watermarks.log_end(), now)
     }
 
-    /// Returns the low watermark. From now on, no follower with a lower start offset joins the ISR.
-    fn commit_low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
-        let mut role = self.lock()?;
-        self.check_leader()?;
-        let own = self.log().start_offset();
-        Ok(match &mut *role {
-            Role::Leader(leader) => {
-                let low_watermark = leader.low_watermark(own, is_alive);
-                leader.deleted_before = leader.deleted_before.max(low_watermark);
-                low_watermark
-            }
-            Role::Alone | Role::Follower => own,
-        })
-    }
-
-    /// Whether this leader has acknowledged records with `acks=1` that a new leader may lack.
-    #[doc(hidden)]
-    pub fn has_acknowledged_ahead(&self) -> bool {
-        self.high_watermark() < self.acknowledged_end.load(Ordering::Relaxed)
-    }
-
-    /// The ISR to propose to the controller, or `None` if it needs no change.
+    /// Returns the ISR to propose to the controller, or `None` if the ISR needs no change.
     pub fn proposed_isr(&self) -> Option<IsrProposal> {
         let role = self.lock().ok()?;
-        let Role::Leader(leader) = &*role else {
-            return None;
-        };
+        let leader = role.leader()?;
         let leadership = self.leadership();
         Some(IsrProposal {
             leader_epoch: leadership.leader_epoch,
@@ -191,41 +149,257 @@ impl Partition {
     ) {
         let Ok(mut role) = self.lock() else { return };
         let current = self.leadership();
-        let Role::Leader(leader) = &mut *role else {
-            return;
-        };
+        let Some(leader) = role.leader_mut() else { return };
         if !proposal.is_current(&current) || isr.len() < current.isr.len() {
             return;
         }
         leader.assign(&current.replicas, &isr, now);
-        self.leadership.store(Arc::new(Leadership {
-            partition_epoch,
-            isr,
-            ..Leadership::clone(&current)
-        }));
-        self.readers.notify(Event::Other);
-        self.advance(&role);
+        self.leadership.set_isr(partition_epoch, isr);
+        self.watermarks.notify_readers(Event::Other);
+        self.advance_watermarks(&role);
     }
 
-    /// Drops a proposal that the controller has rejected for certain.
+    /// Drops a proposal that the controller has definitely rejected.
     pub fn reject_isr(&self, proposal: &IsrProposal) {
         let Ok(mut role) = self.lock() else { return };
-        if let Role::Leader(leader) = &mut *role
+        if let Some(leader) = role.leader_mut()
             && proposal.is_current(&self.leadership())
         {
             leader.refused();
             // DeleteRecords requests may have waited for a proposed member.
-            self.high_watermark.wake();
+            self.watermarks.wake_high();
         }
-        self.advance(&role);
+        self.advance_watermarks(&role);
     }
 }
 
-impl IsrProposal {
-    /// False if the partition has changed since the proposal, which ends the proposal.
-    fn is_current(&self, leadership: &Leadership) -> bool {
-        (self.leader_epoch, self.partition_epoch)
-            == (leadership.leader_epoch, leadership.partition_epoch)
+/// DeleteRecords.
+impl Partition {
+    /// Moves the log start offset to `before`, or to the high watermark if `before` is -1. Returns the new log start offset.
+    pub fn delete_records(&self, before: i64) -> Result<i64, Error> {
+        let _role = self.lock()?;
+        self.check_leader()?;
+        let high_watermark = self.watermarks.high();
+        let before = if before == -1 { high_watermark } else { before };
+        let home = self.home.load();
+        let log = &home.log;
+        if before < 0 || high_watermark < before {
+            return Err(Error::Storage(StorageError::OffsetOutOfRange {
+                offset: before,
+                start: log.start_offset(),
+                end: high_watermark,
+            }));
+        }
+        log.delete_records(before)?;
+        self.watermarks.notify_readers(Event::Other);
+        Ok(log.start_offset())
+    }
+
+    /// Waits until all live replicas and the ISR have deleted the records before `start`, as the leader already has. Returns the low
+    /// watermark. The other replicas delete the records before they join the ISR.
+    // RENAME: wait_for_deletion released
+    pub async fn deleted(
+        self: &Arc<Self>,
+        start: i64,
+        is_alive: impl Fn(i32) -> bool,
+        deadline: Instant,
+    ) -> Result<i64, Error> {
+        let waiter = Arc::new(Waiter::default());
+        let _registration = self.listen(Isolation::ReadUncommitted, &waiter);
+        let deletion = async {
+            loop {
+                let low_watermark = self.commit_low_watermark(&is_alive)?;
+                if start <= low_watermark {
+                    return Ok(low_watermark);
+                }
+                waiter.woken().await;
+            }
+        };
+        let outcome = tokio::time::timeout_at(deadline.into(), deletion).await;
+        outcome.unwrap_or(Err(Error::ReplicationTimedOut))
+    }
+
+    /// Returns the low watermark. From now on, no follower with a lower start offset joins the ISR.
+    fn commit_low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
+        let mut role = self.lock()?;
+        self.check_leader()?;
+        let log_start_offset = self.log().start_offset();
+        let Some(leader) = role.leader_mut() else { return Ok(log_start_offset) };
+        let low_watermark = leader.low_watermark(log_start_offset, is_alive);
+        leader.deleted_before = leader.deleted_before.max(low_watermark);
+        Ok(low_watermark)
+    }
+}
+
+/// A planned change of leader. See [`Handover`](super::handover::Handover).
+#[doc(hidden)]
+impl Partition {
+    /// Returns whether this leader has acknowledged records with `acks=1` that a new leader may lack.
+    pub fn has_acknowledged_ahead(&self) -> bool {
+        self.high_watermark() < self.early_acks.end()
+    }
+
+    /// Returns whether another replica is about to lead. This broker must then acknowledge no record that the ISR lacks.
+    pub fn is_handed_over(&self) -> bool {
+        self.early_acks.is_paused() && self.leadership.is_leader()
+    }
+
+    /// Waits until the partition has another leader, or its handover has been abandoned.
+    pub async fn wait_for_handover(self: &Arc<Self>) {
+        let waiter = Arc::new(Waiter::default());
+        let _registration = self.listen(Isolation::ReadUncommitted, &waiter);
+        while self.is_handed_over() {
+            waiter.woken().await;
+        }
+    }
+}
+
+/// A tiered log that may have lost records. See `tiered_end.rs`.
+#[doc(hidden)]
+impl Partition {
+    /// Returns `None` unless this broker leads.
+    pub fn leader_end(&self) -> Option<LeaderEnd> {
+        let leadership = self.leadership();
+        (leadership.leader == self.leadership.node_id()).then(|| LeaderEnd {
+            leader_epoch: leadership.leader_epoch,
+            end_offset: self.log().end_offset(),
+        })
+    }
+
+    /// Returns whether remote storage may reach further than the log.
+    pub fn is_end_unconfirmed(&self) -> bool {
+        self.tiered_end.is_unconfirmed()
+    }
+
+    /// Returns whether this process has created the log in place of one that is gone.
+    pub fn is_replacement(&self) -> bool {
+        self.tiered_end.is_replacement()
+    }
+
+    /// Returns whether this broker refuses requests as the leader, because the log's end is unconfirmed.
+    pub fn is_held(&self) -> bool {
+        self.tiered_end.is_held()
+    }
+
+    /// Holds the partition if its log is tiered. `is_replacement` means that the log has been created in place of one that is gone.
+    pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
+        if self.log().config().tiering.is_some() {
+            self.tiered_end.hold(is_replacement);
+        }
+    }
+
+    /// Holds a partition again that has been released.
+    ///
+    /// # Errors
+    /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
+    pub fn hold_at(&self, expected: LeaderEnd) -> Result<(), Error> {
+        self.lock_and_hold(expected).map(drop)
+    }
+
+    /// Lets the leader serve requests, although the log's end may be unconfirmed.
+    // RENAME: release_hold
+    pub fn release(&self) {
+        self.tiered_end.release();
+    }
+
+    /// Records that remote storage reaches no further than the log, and lets the leader serve requests.
+    pub fn confirm_end(&self) {
+        self.tiered_end.confirm();
+    }
+
+    /// Makes the log start at `start`, and continue at `state.offset`. Its segments are kept as copies beside it. Transactions that are
+    /// open at that offset are aborted, because their markers are lost. Returns their number. Waits for the disk.
+    ///
+    /// # Errors
+    /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
+    // RENAME: resume_after_remote
+    pub fn resume(
+        &self,
+        expected: LeaderEnd,
+        start: i64,
+        state: &LogState,
+        now: i64,
+    ) -> Result<usize, Error> {
+        let mut role = self.lock_and_hold(expected)?;
+        let log = self.log();
+        // A crash between these steps leaves a log without records, which is resumed again.
+        let own_start = log.start_offset();
+        self.watermarks.reset_high(own_start);
+        log.truncate_and_keep(own_start, now)?;
+        log.begin_at(own_start, state, now)?;
+        log.delete_records(start)?;
+        self.watermarks.reset_high(state.offset);
+        role.reset();
+        self.apply_role(&mut role, &self.leadership(), true, now);
+        self.advance_watermarks(&role);
+        let aborted_count = self.end_open_transactions(&mut role, |_, _| Some(false), now)?;
+        self.confirm_end();
+        drop(role);
+        self.flush_if_held();
+        self.wake();
+        Ok(aborted_count)
+    }
+
+    fn lock_and_hold(&self, expected: LeaderEnd) -> Result<RoleGuard<'_>, Error> {
+        let role = self.lock()?;
+        if self.leader_end() != Some(expected) {
+            return Err(Error::FencedLeaderEpoch);
+        }
+        self.hold_if_tiered(true);
+        Ok(role)
+    }
+}
+
+/// The markers that a leader writes by itself, for transactions whose coordinator will send none.
+impl Partition {
+    /// Stores the transactions that ended while the topic was deleted, and writes their markers if this broker leads. The call must precede
+    /// the first request.
+    pub(crate) fn end_after_undelete(&self, ended: Vec<EndedTransaction>, now: i64) {
+        if self.ended_transactions.set(ended) {
+            self.write_missing_markers(&mut self.role.lock(), now);
+            self.flush_if_held();
+        }
+    }
+
+    pub(super) fn write_missing_markers(&self, role: &mut RoleGuard<'_>, now: i64) {
+        if self.ended_transactions.is_empty() || role.is_follower() {
+            return;
+        }
+        let is_committed = |producer_id, first_offset| {
+            self.ended_transactions.is_committed(producer_id, first_offset)
+        };
+        if let Err(err) = self.end_open_transactions(role, is_committed, now) {
+            // The error comes from the disk, so the log accepts no record of the producer either.
+            error!(target: LOG, partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
+        }
+    }
+
+    /// Writes a marker for each open transaction, and returns the number of markers. `is_committed` gets the producer id and the
+    /// transaction's first offset, and returns `None` to leave the transaction open.
+    fn end_open_transactions(
+        &self,
+        role: &mut RoleGuard<'_>,
+        is_committed: impl Fn(i64, i64) -> Option<bool>,
+        now: i64,
+    ) -> Result<usize, Error> {
+        let log = self.log();
+        let mut marker_count = 0;
+        for (producer_id, producer) in log.producers(now)? {
+            let Some(first_offset) = producer.current_txn_first_offset else { continue };
+            let Some(commit) = is_committed(producer_id, first_offset) else { continue };
+            let marker = Marker {
+                producer_id,
+                producer_epoch: producer.epoch,
+                commit,
+                coordinator_epoch: producer.coordinator_epoch.max(0),
+                transaction_version: 0,
+            };
+            let (batch, origin) = marker.batch(now);
+            log.append_from(&batch, self.leadership().leader_epoch, origin, now)?;
+            self.publish_append(role, now);
+            marker_count += 1;
+        }
+        Ok(marker_count)
     }
 }
 
@@ -257,10 +431,10 @@ mod tests {
 
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
-        assert!(has_not_ended(&mut waiting).await);
-        partition.followed(&has(0), 4, 0).unwrap();
-        assert!(has_not_ended(&mut waiting).await);
-        partition.followed(&has(1), 4, 0).unwrap();
+        assert!(is_pending(&mut waiting).await);
+        partition.followed(&follower_at(0), 4, 0).unwrap();
+        assert!(is_pending(&mut waiting).await);
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         waiting.await.unwrap();
         assert_ne!(size(Isolation::ReadUncommitted), 0);
     }
@@ -273,8 +447,8 @@ mod tests {
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
-        assert!(has_not_ended(&mut waiting).await);
-        partition.followed(&has(1), 4, 0).unwrap();
+        assert!(is_pending(&mut waiting).await);
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
         assert!(matches!(waiting.await, Err(Error::NotEnoughReplicasAfterAppend)));
 
@@ -282,24 +456,18 @@ mod tests {
         assert!(matches!(refused, Err(Error::NotEnoughReplicas { in_sync: 1, required: 2 })));
         // A write with `acks=1` succeeds, but is not committed.
         let (batch, origin) = MARKER.batch(0);
-        let leader_only = partition.append_admitted(
-            &mut partition.lock().unwrap(),
-            &batch,
-            origin,
-            false,
-            None,
-            0,
-        );
+        let leader_only =
+            partition.append_batch(&mut partition.lock().unwrap(), &batch, origin, false, None, 0);
         assert_eq!(leader_only.unwrap().end_offset, 2);
         assert_eq!(partition.high_watermark(), 1);
         partition.accept_isr(&proposed(5), 6, vec![NODE, 2], 0);
-        partition.followed(&has(2), 4, 0).unwrap();
+        partition.followed(&follower_at(2), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 2);
     }
 
     /// Replicas that leave an ISR below its minimum stay eligible to lead, so they must have every committed record.
     #[test]
-    fn a_smaller_set_commits_nothing_before_its_minimum_is_known() {
+    fn a_smaller_isr_commits_nothing_before_its_minimum_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         let before = Leadership { min_insync_replicas: 1, ..with_follower(4, &[NODE, 2]) };
@@ -325,10 +493,10 @@ mod tests {
         );
         partition.append_marker(&MARKER, 0).unwrap();
         follower.woken().await;
-        assert!(has_not_ended(&mut Box::pin(client.woken())).await);
-        partition.followed(&has(1), 4, 0).unwrap();
+        assert!(is_pending(&mut Box::pin(client.woken())).await);
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         client.woken().await;
-        assert!(has_not_ended(&mut Box::pin(follower.woken())).await);
+        assert!(is_pending(&mut Box::pin(follower.woken())).await);
     }
 
     /// The high watermark passes the offsets, but other records may have them by now.
@@ -340,10 +508,10 @@ mod tests {
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
-        assert!(has_not_ended(&mut waiting).await);
+        assert!(is_pending(&mut waiting).await);
         partition.lead(leadership(2, 5), 0);
         partition.lead(with_follower(6, &[NODE, 2]), 0);
-        partition.followed(&has(1), 6, 0).unwrap();
+        partition.followed(&follower_at(1), 6, 0).unwrap();
         assert_eq!(partition.high_watermark(), 1);
         assert!(!partition.is_committed(&appended, true));
         assert!(matches!(waiting.await, Err(Error::NotLeader { .. })));
@@ -351,7 +519,7 @@ mod tests {
         // The same leader in another epoch has the same records.
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         partition.lead(with_follower(7, &[NODE, 2]), 0);
-        partition.followed(&has(2), 7, 0).unwrap();
+        partition.followed(&follower_at(2), 7, 0).unwrap();
         assert!(partition.is_committed(&appended, true));
     }
 
@@ -361,14 +529,14 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         partition.lead(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.followed(&has(1), 4, 0).unwrap();
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         partition.lead(with_follower(5, &[NODE]), 0);
         assert_eq!(partition.delete_records(1).unwrap(), 1);
         let deadline = Instant::now() + Duration::from_secs(60);
         assert_eq!(partition.deleted(1, |_| false, deadline).await.unwrap(), 1);
         let mut waiting = Box::pin(partition.deleted(1, |_| true, deadline));
-        assert!(has_not_ended(&mut waiting).await);
-        let deleted = Position { start_offset: 1, ..has(1) };
+        assert!(is_pending(&mut waiting).await);
+        let deleted = Position { start_offset: 1, ..follower_at(1) };
         partition.followed(&deleted, 5, 0).unwrap();
         assert_eq!(waiting.await.unwrap(), 1);
     }
@@ -379,23 +547,23 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         partition.lead(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.followed(&has(1), 4, 0).unwrap();
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         partition.delete_records(1).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let deleted = || Box::pin(partition.deleted(1, |_| false, deadline));
-        assert!(has_not_ended(&mut deleted()).await, "a fenced member");
+        assert!(is_pending(&mut deleted()).await, "a fenced member");
 
         partition.lead(with_follower(5, &[NODE]), 0);
-        assert!(partition.followed(&has(1), 5, 0).unwrap());
-        assert!(has_not_ended(&mut deleted()).await, "a proposed member");
+        assert!(partition.followed(&follower_at(1), 5, 0).unwrap());
+        assert!(is_pending(&mut deleted()).await, "a proposed member");
         partition.reject_isr(&partition.proposed_isr().unwrap());
         assert_eq!(deleted().await.unwrap(), 1);
-        assert!(!partition.followed(&has(1), 5, 0).unwrap());
+        assert!(!partition.followed(&follower_at(1), 5, 0).unwrap());
 
         partition.lead(leadership(2, 6), 0);
         partition.lead(with_follower(7, &[NODE]), 0);
-        assert!(!partition.followed(&has(1), 7, 0).unwrap(), "a new leader");
-        let caught_up = Position { start_offset: 1, ..has(1) };
+        assert!(!partition.followed(&follower_at(1), 7, 0).unwrap(), "a new leader");
+        let caught_up = Position { start_offset: 1, ..follower_at(1) };
         assert!(partition.followed(&caught_up, 7, 0).unwrap());
     }
 
@@ -408,7 +576,7 @@ mod tests {
         partition.append_marker(&MARKER, 0).unwrap();
         partition.log().delete_records(1).unwrap();
         partition.lead(with_follower(6, &[NODE]), 0);
-        assert!(partition.followed(&has(1), 6, 0).unwrap());
+        assert!(partition.followed(&follower_at(1), 6, 0).unwrap());
     }
 
     #[test]
@@ -416,7 +584,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         partition.lead(with_follower(4, &[NODE]), 0);
-        assert!(partition.followed(&has(0), 4, 0).unwrap());
+        assert!(partition.followed(&follower_at(0), 4, 0).unwrap());
         let proposal = partition.proposed_isr().expect("the follower wants in");
         assert_eq!((proposal.partition_epoch, proposal.isr.len()), (4, 2));
         partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
@@ -424,44 +592,38 @@ mod tests {
         // The controller's response arrives late.
         partition.accept_isr(&proposal, 5, vec![NODE, 2], 0);
         assert_eq!(partition.leadership().isr, [NODE]);
-        assert!(partition.followed(&has(0), 4, 0).unwrap());
+        assert!(partition.followed(&follower_at(0), 4, 0).unwrap());
         partition.reject_isr(&proposal);
         assert!(partition.proposed_isr().is_some(), "it was another proposal");
-        assert!(matches!(partition.followed(&has(0), 3, 0), Err(Error::FencedLeaderEpoch)));
+        assert!(matches!(partition.followed(&follower_at(0), 3, 0), Err(Error::FencedLeaderEpoch)));
     }
 
     /// Another broker may have led in the missed epoch, and the follower may have truncated its log.
     #[test]
-    fn after_an_epoch_that_it_has_missed_a_leader_waits_to_hear_what_followers_have() {
+    fn after_a_missed_epoch_a_leader_waits_for_the_positions_of_its_followers() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         // One in-sync replica is too few to commit anything.
         partition.lead(with_follower(4, &[NODE]), 0);
         let (batch, origin) = MARKER.batch(0);
-        let appended = partition.append_admitted(
-            &mut partition.lock().unwrap(),
-            &batch,
-            origin,
-            false,
-            None,
-            0,
-        );
+        let appended =
+            partition.append_batch(&mut partition.lock().unwrap(), &batch, origin, false, None, 0);
         assert_eq!(appended.unwrap().end_offset, 1);
-        partition.followed(&has(1), 4, 0).unwrap();
+        partition.followed(&follower_at(1), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 0);
         partition.lead(with_follower(6, &[NODE, 2]), 0);
         assert_eq!(partition.high_watermark(), 0);
-        partition.followed(&has(1), 6, 0).unwrap();
+        partition.followed(&follower_at(1), 6, 0).unwrap();
         assert_eq!(partition.high_watermark(), 1);
     }
 
-    /// A proposal that was made in this partition epoch.
+    /// Returns a proposal that was made in this partition epoch.
     fn proposed(partition_epoch: i32) -> IsrProposal {
         IsrProposal { leader_epoch: 4, partition_epoch, isr: Vec::new(), isr_before: Vec::new() }
     }
 
-    /// The position of the follower, node 2, with this log end offset.
-    fn has(end_offset: i64) -> Position {
+    /// Returns the position of the follower, node 2, with this log end offset.
+    fn follower_at(end_offset: i64) -> Position {
         Position { broker_id: 2, broker_epoch: 7, end_offset, start_offset: 0, may_join: true }
     }
 
@@ -474,7 +636,7 @@ mod tests {
         }
     }
 
-    async fn has_not_ended<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
+    async fn is_pending<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
         tokio::select! {
             biased;
             _ = future => false,

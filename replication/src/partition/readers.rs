@@ -4,20 +4,20 @@
 //! a partition once that has woken it. Appends to a busy partition therefore do not pay for its readers, or for readers that are gone.
 
 use std::sync::{
-    Arc, Mutex, Weak,
+    Arc, Weak,
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use network::mutex::lock;
+use storage::lock_order::RankedMutex;
 use tokio::sync::Notify;
 
-use super::{Isolation, Partition};
+use super::{Isolation, Partition, ranks};
 pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
 pub struct Changes {
-    changed: Mutex<Vec<u64>>,
+    changed: RankedMutex<Vec<u64>, { ranks::CHANGED_PARTITIONS }>,
     /// Signalled when a partition has new records for the reader, or a new leader.
     arrived: Notify,
     /// Set while a wake-up is pending, so that one Produce wakes the reader once.
@@ -34,12 +34,12 @@ impl Changes {
     /// Takes the numbers of the partitions that have changed since the last call. They are unordered, and may repeat.
     pub fn take(&self) -> Vec<u64> {
         // The list keeps its memory, so that appends do not allocate.
-        lock(&self.changed).split_off(0)
+        self.changed.lock().split_off(0)
     }
 
     /// Clears the changes unless another partition than `number` has changed. Returns whether it has cleared them.
     pub fn take_of(&self, number: u64) -> bool {
-        let mut changed = lock(&self.changed);
+        let mut changed = self.changed.lock();
         let is_only = changed.iter().all(|it| *it == number);
         if is_only {
             changed.clear();
@@ -100,7 +100,7 @@ impl Interest {
     /// Subscribes to the next change. The caller must read the partition after this call, or it may miss a change.
     pub fn listen(&self) {
         if let Some(partition) = self.partition.upgrade() {
-            partition.readers.listen(&self.reader);
+            partition.watermarks.readers().listen(&self.reader);
         }
     }
 }
@@ -108,7 +108,7 @@ impl Interest {
 impl Drop for Interest {
     fn drop(&mut self) {
         if let Some(partition) = self.partition.upgrade() {
-            partition.readers.forget(&self.reader);
+            partition.watermarks.readers().forget(&self.reader);
         }
     }
 }
@@ -138,11 +138,11 @@ pub(super) enum Event {
 pub(super) struct Readers {
     /// The length of `listening`, so that an append without readers takes no lock.
     count: AtomicUsize,
-    listening: Mutex<Vec<Listening>>,
+    listening: RankedMutex<Vec<Listener>, { ranks::READERS }>,
 }
 
 #[derive(Debug)]
-struct Listening {
+struct Listener {
     reader: Arc<Reader>,
     /// The partition's number has been added to the reader's [`Changes`], by an event that did not wake the reader.
     is_reported: bool,
@@ -153,35 +153,35 @@ impl Readers {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
-        let mut listening = lock(&self.listening);
+        let mut listening = self.listening.lock();
         listening.retain_mut(|it| it.on_event(event));
         self.update_count(&listening);
     }
 
     fn listen(&self, reader: &Arc<Reader>) {
-        let mut listening = lock(&self.listening);
+        let mut listening = self.listening.lock();
         let mut known = listening.iter_mut();
         match known.find(|it| Arc::ptr_eq(&it.reader, reader)) {
             Some(it) => it.is_reported = false,
-            None => listening.push(Listening { reader: Arc::clone(reader), is_reported: false }),
+            None => listening.push(Listener { reader: Arc::clone(reader), is_reported: false }),
         }
         self.update_count(&listening);
     }
 
     fn forget(&self, reader: &Arc<Reader>) {
-        let mut listening = lock(&self.listening);
+        let mut listening = self.listening.lock();
         listening.retain(|it| !Arc::ptr_eq(&it.reader, reader));
         // 10,000 partitions that were once read must not keep their lists.
         listening.shrink_to_fit();
         self.update_count(&listening);
     }
 
-    fn update_count(&self, listening: &[Listening]) {
+    fn update_count(&self, listening: &[Listener]) {
         self.count.store(listening.len(), Ordering::SeqCst);
     }
 }
 
-impl Listening {
+impl Listener {
     /// Returns whether the reader keeps listening.
     fn on_event(&mut self, event: Event) -> bool {
         let is_follower = self.reader.isolation == Isolation::LogEnd;
@@ -195,7 +195,7 @@ impl Listening {
         };
         let changes = &self.reader.changes;
         if !std::mem::replace(&mut self.is_reported, true) {
-            lock(&changes.changed).push(self.reader.number);
+            changes.changed.lock().push(self.reader.number);
         }
         if wakes && !changes.is_woken.swap(true, Ordering::SeqCst) {
             changes.arrived.notify_one();
@@ -232,7 +232,7 @@ mod tests {
         drop(interest);
         partition.append_marker(&MARKER, 0).unwrap();
         assert!(changes.take().is_empty());
-        assert_eq!(partition.readers.count.load(Ordering::SeqCst), 0);
+        assert_eq!(partition.watermarks.readers().count.load(Ordering::SeqCst), 0);
     }
 
     #[tokio::test]

@@ -1,87 +1,61 @@
-//! A partition whose log directory hangs.
+//! The suspension of a partition whose log directory hangs.
 //!
-//! A thread may be stuck in the kernel with the partition's lock. Nobody waits for that lock meanwhile: requests fail, and changes of
-//! leader and config are skipped. The partition serves again only when it has been given the newest ones.
+//! A thread may be stuck in the kernel while it holds the partition's lock. No request waits for that lock during a suspension: requests
+//! fail, and changes of the leader and the configuration are skipped. The partition serves again only after it has been given the newest
+//! leader and configuration.
 
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-use network::disk_lock::MutexGuard;
-use storage::error::Error as StorageError;
+use tokio::sync::Notify;
 
-use super::{Config, Error, Leadership, Partition, Role};
+#[derive(Debug, Default)]
+pub(super) struct Suspension {
+    is_active: AtomicBool,
+    started: Notify,
+}
 
-#[doc(hidden)]
-impl Partition {
-    /// Whether the partition refuses all requests, because its log directory hangs.
-    pub fn is_suspended(&self) -> bool {
-        self.is_suspended.load(SeqCst)
+impl Suspension {
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active.load(SeqCst)
     }
 
-    /// The log directory has been marked as hung. Waiting requests fail.
-    pub(crate) fn suspend(&self) {
-        self.is_suspended.store(true, SeqCst);
-        self.suspension.notify_waiters();
-        self.wake();
+    pub(super) fn begin(&self) {
+        self.is_active.store(true, SeqCst);
+        self.started.notify_waiters();
     }
 
-    /// Returns when the partition is suspended, with the error for a request that waits.
-    pub async fn suspended(&self) -> Error {
-        let suspension = self.suspension.notified();
-        if !self.is_suspended() {
-            suspension.await;
-        }
-        self.hang()
-    }
-
-    /// Serves again, unless a directory that it needs `hangs`. May wait for the disk.
-    pub(crate) fn unsuspend(
-        &self,
-        leadership: Leadership,
-        config: &Config,
-        hangs: impl Fn() -> bool,
-        now: i64,
-    ) {
-        let Some(mut role) = self.role.lock_unless(&hangs) else {
-            return;
-        };
-        self.apply_leadership(&mut role, leadership, now);
-        self.apply_config(&role, config);
-        self.is_suspended.store(false, SeqCst);
-        // This must not undo a suspension that has come meanwhile.
+    /// Ends the suspension, unless a log directory that the partition needs `hangs`.
+    pub(super) fn end_unless(&self, hangs: impl Fn() -> bool) {
+        self.is_active.store(false, SeqCst);
+        // The check comes second, so that the store does not undo a suspension that has begun meanwhile.
         if hangs() {
-            self.is_suspended.store(true, SeqCst);
+            self.is_active.store(true, SeqCst);
         }
-        drop(role);
-        self.flush_if_held();
     }
 
-    /// Takes the partition's lock. Fails if the partition is suspended, also while this waits.
-    pub(super) fn lock(&self) -> Result<MutexGuard<'_, Role>, Error> {
-        let locked = self.role.lock_unless(|| self.is_suspended());
-        locked.ok_or_else(|| self.hang())
-    }
-
-    pub(super) fn check_not_suspended(&self) -> Result<(), Error> {
-        if self.is_suspended() { Err(self.hang()) } else { Ok(()) }
-    }
-
-    #[cold]
-    fn hang(&self) -> Error {
-        StorageError::hung(self.home().directory.path()).into()
+    /// Waits until the partition is suspended.
+    pub(super) async fn wait(&self) {
+        let started = self.started.notified();
+        if !self.is_active() {
+            started.await;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::{
-        sync::Arc,
+        sync::{Arc, mpsc},
+        thread,
         time::{Duration, Instant},
     };
 
-    use super::super::tests::{MARKER, NODE, leadership, partition};
     use storage::error::Kind;
 
-    use super::*;
+    use crate::partition::{
+        Config, Error, Leadership, Partition,
+        tests::{MARKER, NODE, leadership, partition},
+    };
 
     fn config(partition: &Partition) -> Config {
         Config {
@@ -92,15 +66,25 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_stuck_append_and_the_newest_leader_counts_afterwards() {
+    fn no_request_waits_for_a_stuck_append_and_the_newest_leader_counts_afterwards() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
-        let stuck = partition.lock().unwrap();
-        partition.suspend();
-        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
-        assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), Kind::Hung);
-        partition.lead(leadership(NODE + 1, 4), 0);
-        drop(stuck);
+        thread::scope(|scope| {
+            let (locked, is_locked) = mpsc::channel();
+            let (stuck, is_stuck) = mpsc::channel::<()>();
+            let partition = &partition;
+            scope.spawn(move || {
+                let _role = partition.lock().unwrap();
+                locked.send(()).unwrap();
+                let _ = is_stuck.recv();
+            });
+            is_locked.recv().unwrap();
+            partition.suspend();
+            assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
+            assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), Kind::Hung);
+            partition.lead(leadership(NODE + 1, 4), 0);
+            drop(stuck);
+        });
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
 
         partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
