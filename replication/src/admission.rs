@@ -14,6 +14,7 @@ use protocol::{
 
 /// The part of a topic's configuration by which batches are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: AdmissionRules released
 pub struct Rules {
     /// `max.message.bytes`: the limit on a whole batch as it is stored, header included.
     pub max_message_bytes: usize,
@@ -21,20 +22,21 @@ pub struct Rules {
     pub max_decompressed_bytes: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far behind the broker's clock a record may be.
+    /// `message.timestamp.before.max.ms`: the limit on how far a record's timestamp may be behind the broker's clock.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far ahead.
+    /// `message.timestamp.after.max.ms`: the limit on how far a record's timestamp may be ahead of the broker's clock.
     pub timestamp_after_max_ms: i64,
     /// `compression.type` and its level. `None` is `producer`, which keeps the client's compression.
     pub compression: Option<(Compression, Option<i32>)>,
-    /// A compacted topic keeps the newest record of each key, so each must have one.
+    /// A compacted topic keeps the newest record of each key, so each record must have a key.
     pub keys_required: bool,
     /// The checks against the schema registry. The caller makes them, with [`admit_inspecting`].
     pub schema_validation: Validation,
 }
 
-/// Why a batch is rejected. No part of it is stored.
+/// The reason why a batch is rejected. No part of the batch is stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+// RENAME: BatchRefusal released
 pub enum Refusal {
     /// The bytes are not exactly one batch.
     #[error(transparent)]
@@ -56,35 +58,37 @@ pub enum Refusal {
 
 /// A batch that may be appended.
 #[derive(Debug)]
+// RENAME: AdmittedBatch released
 pub struct Admitted {
     pub batch: Batch,
     /// The time of the append, in a topic with LogAppendTime.
     pub log_append_time: Option<i64>,
-    /// The bytes that its validation has decompressed.
+    /// The number of bytes that the validation has decompressed.
     decompressed_size: usize,
     is_recompressed: bool,
 }
 
 impl Admitted {
-    /// The number of records, if the batch has been recompressed.
+    /// Returns the number of records, if the batch has been recompressed.
     pub fn recompressed_records(&self) -> Option<u64> {
         let count = self.batch.header().record_count.unsigned_abs();
         self.is_recompressed.then_some(count.into())
     }
 }
 
-/// The most that the records of one batch may decompress to.
+/// A batch is rejected if its records decompress to more than this many bytes.
 ///
 /// Kafka limits only single records, and a compressed megabyte may hold so many that reading them takes a minute. Such a batch is of no
 /// use, because compaction and consumers decompress a batch as a whole.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
-/// The largest record of a compressed batch that is inspected, in bytes, unless `max.message.bytes` is larger. Such a record is
-/// held in memory whole.
+/// An inspected record is held in memory whole. A compressed batch is therefore rejected if such a record has more bytes than this, and
+/// more than `max.message.bytes`.
 const INSPECTED_RECORD_MAX: usize = 16 << 20;
 
 /// A request's remaining budget for decompression on a thread that serves other connections, in bytes.
 #[derive(Debug)]
+// RENAME: DecompressionBudget released
 pub struct Quick(usize);
 
 impl Default for Quick {
@@ -94,7 +98,7 @@ impl Default for Quick {
 }
 
 impl Quick {
-    /// As [`admit`], but returns `None` if the batch exceeds the budget.
+    /// Validates a batch as [`admit`] does, and charges the budget. Returns `None` if the batch exceeds the budget.
     pub fn admit(
         &mut self,
         bytes: Bytes,
@@ -104,7 +108,7 @@ impl Quick {
         self.admit_inspecting(bytes, rules, now, None)
     }
 
-    /// As [`admit_inspecting`], but returns `None` if the batch exceeds the budget.
+    /// Validates a batch as [`admit_inspecting`] does, and charges the budget. Returns `None` if the batch exceeds the budget.
     pub fn admit_inspecting(
         &mut self,
         bytes: Bytes,
@@ -130,7 +134,7 @@ pub fn admit(bytes: Bytes, rules: &Rules, now: i64) -> Result<Admitted, Refusal>
     admit_inspecting(bytes, rules, now, None)
 }
 
-/// As [`admit`], and shows each record to `inspect` in the same pass: see [`validate::inspected_batch`].
+/// Validates a batch as [`admit`] does, and passes each record to `inspect` in the same pass. See [`validate::inspected_batch`].
 pub fn admit_inspecting(
     bytes: Bytes,
     rules: &Rules,
@@ -140,6 +144,7 @@ pub fn admit_inspecting(
     admit_within(DECOMPRESSED_MAX, bytes, rules, now, inspect)
 }
 
+/// Validates and converts a batch whose records may decompress to at most `decompressed_max` bytes.
 fn admit_within(
     decompressed_max: usize,
     bytes: Bytes,
@@ -156,7 +161,7 @@ fn admit_within(
         now.saturating_sub(rules.timestamp_before_max_ms),
         now.saturating_add(rules.timestamp_after_max_ms),
     );
-    let append_time = rules.timestamp_type == TimestampType::LogAppendTime;
+    let is_append_time = rules.timestamp_type == TimestampType::LogAppendTime;
     let record_max = match inspect {
         Some(_) => memory::scaled(INSPECTED_RECORD_MAX).max(rules.max_message_bytes),
         None => usize::MAX,
@@ -165,7 +170,7 @@ fn admit_within(
         &batch,
         &validate::Rules {
             keyed: rules.keys_required,
-            timestamps: (!append_time).then_some(range.0..=range.1),
+            timestamps: (!is_append_time).then_some(range.0..=range.1),
             record_max: record_max.min(rules.max_decompressed_bytes),
             decompressed_max,
         },
@@ -192,12 +197,12 @@ fn admit_within(
         None => batch,
     };
     Ok(Admitted {
-        batch: if append_time {
+        batch: if is_append_time {
             batch.with_log_append_time(now)
         } else {
             batch.with_create_time(summary.max_timestamp)
         },
-        log_append_time: append_time.then_some(now),
+        log_append_time: is_append_time.then_some(now),
         decompressed_size,
         is_recompressed: other_codec.is_some(),
     })
@@ -238,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_sent_is_stored_as_it_came() {
+    fn a_valid_batch_is_stored_unchanged() {
         let sent = batch(NOW, b"value");
         let admitted = admit(sent.clone(), &rules(), NOW).expect("a plain batch");
         assert_eq!(admitted.batch.bytes(), &sent);
@@ -264,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_may_ask_for_its_own_codec() {
+    fn a_topic_may_require_its_own_codec() {
         let rules = Rules { compression: Some((Compression::Lz4, None)), ..rules() };
         let value = vec![b'a'; 500];
         let admitted = admit(batch(NOW, &value), &rules, NOW).expect("a plain batch");
@@ -276,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_long_is_not_judged_quickly() {
+    fn a_batch_beyond_the_budget_gets_no_result() {
         let rules =
             Rules { max_message_bytes: 1 << 20, max_decompressed_bytes: 1 << 30, ..rules() };
         let quickly = |quick: &mut Quick, batch: &Bytes| {
@@ -295,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_batch_is_the_last_that_is_judged_quickly() {
+    fn a_refused_batch_uses_up_the_budget() {
         let rules = Rules { max_message_bytes: 1 << 20, ..rules() };
         let quick = &mut Quick::default();
         let refused = quick.admit(zeros(1, 2 << 20), &rules, NOW);
@@ -319,7 +324,7 @@ mod tests {
         assert!(is_admitted(&larger, INSPECTED_RECORD_MAX + 1));
     }
 
-    /// A compressed batch of so many records of so many bytes.
+    /// Returns a compressed batch of `count` records, each with a value of `size` zeros.
     fn zeros(count: usize, size: usize) -> Bytes {
         let mut builder = Builder::new().compression(Compression::Zstd, None);
         for _ in 0..count {
@@ -329,12 +334,13 @@ mod tests {
     }
 
     #[test]
-    fn records_are_the_same_in_whatever_codec_they_come_and_go() {
+    fn recompression_between_any_two_codecs_keeps_the_records() {
         let read = |batch: &Batch| -> Vec<_> {
             let records = batch.records(1 << 20).expect("they decompress");
-            let records = records.map(|record| record.expect("a record"));
-            let of = |it: protocol::record::Record| (it.offset, it.key, it.value);
-            records.map(of).collect()
+            records
+                .map(|record| record.expect("a record"))
+                .map(|record| (record.offset, record.key, record.value))
+                .collect()
         };
         for from in Compression::ALL {
             let mut builder = Builder::new().compression(from, None).producer(7, 3, 41);
@@ -366,13 +372,13 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_another_batch_is_passed_over_and_a_whole_one_is_not() {
+    fn a_partial_second_batch_is_ignored_and_a_whole_one_is_refused() {
         let sent = batch(NOW, b"value");
         let followed_by = |rest: &[u8]| {
             let bytes = Bytes::from([&sent[..], rest].concat());
             admit(bytes, &rules(), NOW).map(|admitted| admitted.batch.bytes().clone())
         };
-        // As Apache Kafka 4.4.0 was seen to answer.
+        // Apache Kafka 4.4.0 was seen to respond in the same way.
         for size in [1, 11, 12, 16, 17, 60, 61, sent.len() - 1] {
             assert_eq!(followed_by(&sent[..size]), Ok(sent.clone()), "{size} more");
         }
@@ -389,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn size_is_judged_as_stored() {
+    fn the_size_limit_applies_to_the_stored_batch() {
         let refused = admit(batch(NOW, &[0; 1000]), &rules(), NOW);
         assert!(matches!(refused, Err(Refusal::TooLarge { max: 1000, .. })));
     }

@@ -1,48 +1,56 @@
-//! A broker's lease: the time until which the controller cannot have given its partitions to other brokers for its silence (pure).
+//! A broker's lease: the time until which the controller cannot have fenced it for silence and moved its leaderships (pure).
 //!
-//! A leader acknowledges `acks=1` alone only within its lease. Otherwise it waits for the high watermark, which does not move for a leader
-//! that has been replaced, and moves as ever if only the controllers are gone.
+//! A leader acknowledges `acks=1` without its followers only within its lease. Otherwise it waits for the high watermark. That does not
+//! move for a leader that has been replaced, and it moves as usual if only the controllers are unreachable.
 //!
-//! - A session lasts from the last heartbeat that the active controller has had.
-//! - [Witnesses](controller::decisions::witnesses) can end it after [`SILENCE_MS`]. Their responses to this broker's own probes show that
-//!   they have no reason. One response is not enough, because the controller may take the other witness's word alone.
-//!   A broker that is cut off just as the ring changes may not know its witnesses, and then holds its lease for too long.
+//! - A session lasts from the last heartbeat that the active controller has received.
+//! - [Witnesses](controller::decisions::witnesses) can end the session after [`SILENCE_MS`]. Their responses to this broker's own probes
+//!   show that they have no reason to. One response is not enough, because the other witness's report alone may convince the controller.
+//!   A broker that is cut off just as its witnesses change may not know them, and then holds its lease for too long.
 //! - A lease that has expired begins again only when the broker has applied the metadata that the controller had at a later heartbeat.
 //!
-//! Times are milliseconds of a clock that is never set back.
+//! All times are in milliseconds, from a clock that is never set back.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use controller::decisions::witnesses::SILENCE_MS;
 
-/// What the active controller adds to its response to a heartbeat. The default stands for a controller that adds nothing.
+/// The data that the active controller adds to a heartbeat response. The default stands for a controller that adds nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+// RENAME: LeaseGrant
 pub struct Grant {
-    /// The newest offset of its metadata.
+    /// The newest offset of the controller's metadata.
     pub offset: i64,
-    /// How long ago a majority of the voters has last confirmed it. One that is cut off from them responds for a while all the same.
+    /// The time since a majority of the voters last confirmed the controller. A controller that is cut off from them still responds for a
+    /// while.
     pub age_ms: i64,
 }
 
 #[derive(Debug)]
 pub struct Lease {
     session_ms: i64,
-    /// When the controller is known to have heard this broker.
+    /// The latest time at which the controller is known to have heard from this broker.
     heard_at: i64,
-    /// When the last probe was sent that each witness has responded to, by its id.
+    /// The send time of the last probe that each witness has responded to, by the witness's id.
     witnesses: BTreeMap<i32, i64>,
-    /// The lease has expired, and begins again at this time once the broker has applied this offset.
-    renewal: Option<(i64, i64)>,
+    renewal: Option<PendingRenewal>,
+}
+
+/// An expired lease begins again from `heard_at`, once the broker has applied the metadata up to `offset`.
+#[derive(Debug, Clone, Copy)]
+struct PendingRenewal {
+    heard_at: i64,
+    offset: i64,
 }
 
 impl Lease {
-    /// A lease that has not begun. `session_ms` is `broker.session.timeout.ms`.
+    /// Returns a lease that has not begun. `session_ms` is `broker.session.timeout.ms`.
     pub fn new(session_ms: i64) -> Lease {
         Lease { session_ms, heard_at: i64::MIN, witnesses: BTreeMap::new(), renewal: None }
     }
 
-    /// When it expires.
+    /// Returns the time at which the lease expires.
     pub fn end(&self) -> i64 {
         let session_end = self.heard_at.saturating_add(self.session_ms);
         let probed_at = self.witnesses.values().copied().min();
@@ -51,61 +59,61 @@ impl Lease {
         })
     }
 
-    /// The controller has responded to a heartbeat that was sent at `sent`, and has not fenced this broker.
+    /// Records that the controller has responded to a heartbeat that was sent at `sent`, and has not fenced this broker.
     pub fn grant(&mut self, grant: Grant, sent: i64, now: i64) {
         let heard_at = sent.saturating_sub(grant.age_ms.max(0));
-        if self.holds(now) {
+        if self.revalidate(now) {
             self.heard_at = self.heard_at.max(heard_at);
         } else {
-            // The first offset stays, or a broker that is always a little behind would never get there. Its time stays with it.
-            self.renewal.get_or_insert((heard_at, grant.offset));
+            // The first renewal stays, because a broker that is always a little behind would never reach the newest offset.
+            self.renewal.get_or_insert(PendingRenewal { heard_at, offset: grant.offset });
         }
     }
 
-    /// No majority of the controllers ran at `at`. The next active one gives every broker a whole session.
+    /// Records that no majority of the controllers ran at `at`. The next active controller gives every broker a whole session.
     pub fn extend(&mut self, at: i64, now: i64) {
-        if self.holds(now) {
+        if self.revalidate(now) {
             self.heard_at = self.heard_at.max(at);
         }
     }
 
-    /// The offset of the metadata that an expired lease waits for.
+    /// Returns the metadata offset that an expired lease waits for.
     pub fn awaited_offset(&self) -> Option<i64> {
-        self.renewal.map(|(_, offset)| offset)
+        self.renewal.map(|renewal| renewal.offset)
     }
 
-    /// The partitions have the leaders of the metadata up to `offset`.
+    /// Records that the partitions have their leaders from the metadata up to `offset`.
     pub fn apply(&mut self, offset: i64) {
-        if let Some((heard_at, _)) = self.renewal.take_if(|(_, awaited)| *awaited <= offset) {
-            self.heard_at = heard_at;
+        if let Some(renewal) = self.renewal.take_if(|renewal| renewal.offset <= offset) {
+            self.heard_at = renewal.heard_at;
         }
     }
 
-    /// The controller has fenced this broker, or does not know it.
+    /// Ends the lease, because the controller has fenced this broker or does not know it.
     pub fn revoke(&mut self) {
         self.heard_at = i64::MIN;
         self.renewal = None;
     }
 
-    /// These brokers are the witnesses now.
+    /// Makes these brokers the witnesses.
     pub fn set_witnesses(&mut self, ids: &[i32], now: i64) {
-        // An expired lease stays so.
-        self.holds(now);
+        // A lease that has expired under the old witnesses must stay expired.
+        self.revalidate(now);
         let probed_at = |id: &i32| (*id, self.witnesses.get(id).copied().unwrap_or(i64::MIN));
         self.witnesses = ids.iter().map(probed_at).collect();
     }
 
-    /// A witness has responded to a probe that was sent at `sent`.
+    /// Records that a witness has responded to a probe that was sent at `sent`.
     pub fn probed(&mut self, id: i32, sent: i64, now: i64) {
-        if self.holds(now)
+        if self.revalidate(now)
             && let Some(at) = self.witnesses.get_mut(&id)
         {
             *at = sent.max(*at);
         }
     }
 
-    /// Also forgets the heartbeats of a lease that has expired, so that no change of the witnesses revives it.
-    fn holds(&mut self, now: i64) -> bool {
+    /// Returns whether the lease is valid. An expired lease forgets its heartbeats, so that no change of the witnesses revives it.
+    fn revalidate(&mut self, now: i64) -> bool {
         if self.end() <= now {
             self.heard_at = i64::MIN;
         }
@@ -114,7 +122,7 @@ impl Lease {
 }
 
 impl Grant {
-    /// The value of `tag::LEASE` in a response: both fields, big-endian.
+    /// Returns the value of `tag::LEASE` in a response: both fields, big-endian.
     pub fn encode(self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.offset);
@@ -122,7 +130,7 @@ impl Grant {
         field.into()
     }
 
-    /// `None` if the field is too short.
+    /// Returns `None` if the field is too short.
     pub fn decode(mut field: &[u8]) -> Option<Grant> {
         Some(Grant { offset: field.try_get_i64().ok()?, age_ms: field.try_get_i64().ok()? })
     }

@@ -296,7 +296,7 @@ impl Partition {
 
 /// Changes of the leadership and the configuration.
 impl Partition {
-    /// Applies the partition's state from the cluster image, as the leader or as a follower. An older state than the current one is ignored.
+    /// Applies the partition's state from the cluster image, as the leader or as a follower. An outdated state is ignored.
     // RENAME: set_leadership released
     pub fn lead(&self, leadership: Leadership, now: i64) {
         let Ok(mut role) = self.lock() else { return };
@@ -492,7 +492,7 @@ impl Partition {
     }
 
     fn start_to_checkpoint(&self) -> Result<PendingStart, Error> {
-        // Under the lock, the log directory knows every start offset that the log has had.
+        // Under the lock, the log directory knows the log's current start offset.
         let _role = self.lock()?;
         Ok(PendingStart::new(self.home.load_full()))
     }

@@ -1,4 +1,4 @@
-//! The last batch that one partition has refused of each idempotent producer (pure).
+//! The last batch of each idempotent producer that a partition has refused (pure).
 //!
 //! Each partition has a table of its own, so only a client that may write to the partition can fill it.
 
@@ -6,12 +6,13 @@ use std::collections::HashMap;
 
 use protocol::{error::ErrorCode, memory};
 
-/// The limit on the producers in one table. It bounds the memory for invented producer ids.
+/// A table holds at most this many producers, and records no further one. That bounds the memory for invented producer ids.
 const PRODUCERS_MAX: usize = 10_000;
 
-/// An entry matters only until its producer retries.
+/// An entry expires after this time. It matters only until its producer retries.
 const RETENTION_MS: i64 = 60_000;
 
+/// A batch that was not appended, and the error that its producer has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedBatch {
     pub producer_epoch: i16,
@@ -19,16 +20,18 @@ pub struct RefusedBatch {
     pub code: ErrorCode,
     /// The producer may send the batch's sequences again.
     pub may_return: bool,
-    /// How often the producer had repeated its batches in flight by then.
+    /// The number of times that the producer had retried its batches in flight when this one was refused.
     pub retries: u8,
+    /// The time of the refusal, in milliseconds.
     pub refused_at: i64,
 }
 
+/// The refused batches of one partition, by producer id.
 #[derive(Debug, Default)]
 pub struct RefusedBatches(HashMap<i64, RefusedBatch>);
 
 impl RefusedBatches {
-    /// Does nothing if the table [is full](Self::is_full).
+    /// Replaces the producer's entry. A new producer gets none while the table [is full](Self::is_full).
     pub fn insert(&mut self, producer_id: i64, batch: RefusedBatch) {
         self.0.remove(&producer_id);
         if !self.is_full() {

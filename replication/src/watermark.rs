@@ -18,7 +18,7 @@ use crate::partition::ranks;
 pub struct Watermark {
     position: AtomicI64,
     /// The length of `waiters`, so that an append without waiters takes no lock.
-    count: AtomicUsize,
+    waiter_count: AtomicUsize,
     waiters: RankedMutex<Vec<Arc<Waiter>>, { ranks::WAITERS }>,
 }
 
@@ -31,7 +31,7 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Returns when a watermark this waiter is registered with has moved since the last call.
+    /// Waits until one of the watermarks with which this waiter is registered has moved. A move since the last call counts.
     pub async fn woken(&self) {
         self.notify.notified().await;
     }
@@ -41,7 +41,7 @@ impl Watermark {
     pub fn new(position: i64) -> Self {
         Self {
             position: AtomicI64::new(position),
-            count: AtomicUsize::new(0),
+            waiter_count: AtomicUsize::new(0),
             waiters: RankedMutex::default(),
         }
     }
@@ -50,7 +50,7 @@ impl Watermark {
         self.position.load(Ordering::Acquire)
     }
 
-    /// Moves forward to `position`; a smaller one changes nothing. Returns whether it has moved.
+    /// Moves forward to `position`, and ignores a lower one. Returns whether the watermark has moved.
     pub fn advance(&self, position: i64) -> bool {
         let before = self.position.fetch_max(position, Ordering::SeqCst);
         let has_moved = before < position;
@@ -60,8 +60,7 @@ impl Watermark {
         has_moved
     }
 
-    /// Moves to `position` even when that is backward: after a truncation, or when a log's start
-    /// passes its watermark.
+    /// Moves to `position`, even backward. A partition does that after a truncation, or when its log start offset passes the watermark.
     pub fn reset(&self, position: i64) {
         self.position.store(position, Ordering::SeqCst);
         self.wake();
@@ -69,7 +68,7 @@ impl Watermark {
 
     /// Wakes all waiters without moving, because their condition may have become unreachable.
     pub fn wake(&self) {
-        if self.count.load(Ordering::SeqCst) == 0 {
+        if self.waiter_count.load(Ordering::SeqCst) == 0 {
             return;
         }
         for waiter in self.waiters.lock().iter() {
@@ -78,21 +77,21 @@ impl Watermark {
     }
 
     pub fn register(&self, waiter: &Arc<Waiter>) {
-        let mut list = self.waiters.lock();
-        list.push(Arc::clone(waiter));
-        self.count.store(list.len(), Ordering::SeqCst);
+        let mut waiters = self.waiters.lock();
+        waiters.push(Arc::clone(waiter));
+        self.waiter_count.store(waiters.len(), Ordering::SeqCst);
     }
 
     pub fn forget(&self, waiter: &Arc<Waiter>) {
-        let mut list = self.waiters.lock();
-        if let Some(at) = list.iter().position(|other| Arc::ptr_eq(other, waiter)) {
-            list.swap_remove(at);
+        let mut waiters = self.waiters.lock();
+        if let Some(index) = waiters.iter().position(|other| Arc::ptr_eq(other, waiter)) {
+            waiters.swap_remove(index);
         }
-        if list.is_empty() {
-            // 10,000 partitions that were once listened to must not keep their lists.
-            *list = Vec::new();
+        if waiters.is_empty() {
+            // A broker may have 10,000 partitions that had a waiter once. They must not keep the memory of their lists.
+            *waiters = Vec::new();
         }
-        self.count.store(list.len(), Ordering::SeqCst);
+        self.waiter_count.store(waiters.len(), Ordering::SeqCst);
     }
 }
 
@@ -101,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_wake_up_between_looking_and_waiting_is_not_lost() {
+    async fn a_wake_up_between_the_check_and_the_wait_is_not_lost() {
         let a = Watermark::new(0);
         let b = Watermark::new(5);
         let waiter = Arc::new(Waiter::default());
@@ -125,6 +124,6 @@ mod tests {
             () = std::future::ready(()) => (),
         }
         mark.forget(&waiter);
-        assert_eq!(mark.count.load(Ordering::SeqCst), 0);
+        assert_eq!(mark.waiter_count.load(Ordering::SeqCst), 0);
     }
 }

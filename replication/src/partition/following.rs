@@ -254,7 +254,7 @@ impl Partition {
         self.early_acks.end().max(self.high_watermark())
     }
 
-    /// Truncates `log` at `to`, and logs what kind of records that has removed. `copy` is a file to which the caller has saved some of them.
+    /// Truncates `log` at `to`, and logs which kind of records it has lost. `copy` is a file in which the caller has saved some of them.
     fn truncate_log(
         &self,
         log: &Log,
@@ -395,7 +395,8 @@ mod tests {
         assert_eq!(fetch(&follower, &leader, 4).offset, 3);
     }
 
-    /// The fetcher writes the checkpoint only if the position lags behind the log. It once did not lag, and a kill brought deleted records back.
+    /// The fetcher writes the checkpoint only if the position lags. The position once did not lag here, and a kill brought the deleted
+    /// records back.
     #[test]
     fn a_start_offset_inside_the_first_batch_is_checkpointed_again() {
         let dir = tempfile::tempdir().unwrap();

@@ -6,20 +6,21 @@ use protocol::{
 };
 use storage::producers::Origin;
 
-/// The commit or abort of a transaction, which its coordinator has written to each of the transaction's partitions.
+/// The commit or abort of a transaction, which its coordinator sends to each of the transaction's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: TxnMarker released
 pub struct Marker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub commit: bool,
     /// The leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// 2 if each transaction bumps the producer's epoch (KIP-890).
+    /// The version is 2 if each transaction bumps the producer's epoch (KIP-890).
     pub transaction_version: i16,
 }
 
 impl Marker {
-    /// The control batch, and the origin with which it is appended.
+    /// Returns the control batch, and the origin with which it is appended.
     pub fn batch(&self, now: i64) -> (Batch, Origin) {
         let marker = EndTxnMarker { coordinator_epoch: self.coordinator_epoch };
         let record =

@@ -1,7 +1,8 @@
 //! Change notifications from partitions to fetch sessions.
 //!
-//! A session may have thousands of partitions, and reads again only those whose numbers are in its [`Changes`]. A reader stops listening to
-//! a partition once that has woken it. Appends to a busy partition therefore do not pay for its readers, or for readers that are gone.
+//! A fetch session is a *reader*. It may have thousands of partitions, and reads again only those whose numbers are in its
+//! [`ChangedPartitions`]. A reader stops listening to a partition once that partition has woken it. Appends to a busy partition therefore
+//! do not pay for its readers, or for readers that are gone.
 
 use std::sync::{
     Arc, Weak,
@@ -16,11 +17,12 @@ pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
+// RENAME: ChangedPartitions released
 pub struct Changes {
     changed: RankedMutex<Vec<u64>, { ranks::CHANGED_PARTITIONS }>,
-    /// Signalled when a partition has new records for the reader, or a new leader.
+    /// A partition signals this when it has new records for the reader, or a new leader.
     arrived: Notify,
-    /// Set while a wake-up is pending, so that one Produce wakes the reader once.
+    /// A wake-up is pending. The flag lets a Produce request to many partitions wake the reader only once.
     is_woken: AtomicBool,
 }
 
@@ -37,10 +39,10 @@ impl Changes {
         self.changed.lock().split_off(0)
     }
 
-    /// Clears the changes unless another partition than `number` has changed. Returns whether it has cleared them.
+    /// Clears the changes unless a partition other than `number` has changed. Returns whether it has cleared them.
     pub fn take_of(&self, number: u64) -> bool {
         let mut changed = self.changed.lock();
-        let is_only = changed.iter().all(|it| *it == number);
+        let is_only = changed.iter().all(|changed| *changed == number);
         if is_only {
             changed.clear();
         }
@@ -48,8 +50,9 @@ impl Changes {
     }
 }
 
-/// A reader's subscription to one partition. [`Interest::listen`] arms it, and dropping it cancels it.
+/// A reader's subscription to one partition. [`Self::listen`] arms it, and dropping it cancels it.
 #[derive(Debug)]
+// RENAME: ReadSubscription released
 pub struct Interest {
     partition: Weak<Partition>,
     reader: Arc<Reader>,
@@ -68,10 +71,10 @@ impl Interest {
             changes: Arc::clone(changes),
             number,
         };
-        Self::of(partition, reader)
+        Self::with_reader(partition, reader)
     }
 
-    /// As [`Self::new`], for a follower that serves consumers. A new high watermark wakes it too.
+    /// Returns the subscription of a follower that serves consumers. A new high watermark wakes it, as well as an append.
     #[doc(hidden)]
     pub fn of_serving_follower(
         partition: &Arc<Partition>,
@@ -84,14 +87,14 @@ impl Interest {
             changes: Arc::clone(changes),
             number,
         };
-        Self::of(partition, reader)
+        Self::with_reader(partition, reader)
     }
 
-    fn of(partition: &Arc<Partition>, reader: Reader) -> Self {
+    fn with_reader(partition: &Arc<Partition>, reader: Reader) -> Self {
         Self { partition: Arc::downgrade(partition), reader: Arc::new(reader) }
     }
 
-    /// Is the subscription for this isolation and this very partition, and not for an earlier one of the same name?
+    /// Returns whether the subscription is for this isolation and this partition, and not for an earlier partition of the same name.
     pub fn is_for(&self, partition: &Arc<Partition>, isolation: Isolation) -> bool {
         std::ptr::eq(self.partition.as_ptr(), Arc::as_ptr(partition))
             && self.reader.isolation == isolation
@@ -113,14 +116,17 @@ impl Drop for Interest {
     }
 }
 
+/// The part of a subscription that the partition keeps while the reader listens.
 #[derive(Debug)]
 struct Reader {
     isolation: Isolation,
     wakes_on_commit: bool,
     changes: Arc<Changes>,
+    /// The number that the reader has given to the partition.
     number: u64,
 }
 
+/// A change of a partition that concerns its readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Event {
     /// The log has grown, and followers may read more.
@@ -129,22 +135,22 @@ pub(super) enum Event {
     Committed,
     /// There is another leader epoch, or the partition is gone.
     LeaderChanged,
-    /// A change that the next response reports, such as a new log start offset. It wakes no reader.
+    /// Something else has changed that the next response reports, such as the log start offset. This event wakes no reader.
     Other,
 }
 
 /// The readers that listen to a partition.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// The length of `listening`, so that an append without readers takes no lock.
+    /// The length of `listeners`, so that an append without readers takes no lock.
     count: AtomicUsize,
-    listening: RankedMutex<Vec<Listener>, { ranks::READERS }>,
+    listeners: RankedMutex<Vec<Listener>, { ranks::READERS }>,
 }
 
 #[derive(Debug)]
 struct Listener {
     reader: Arc<Reader>,
-    /// The partition's number has been added to the reader's [`Changes`], by an event that did not wake the reader.
+    /// The partition's number has been added to the reader's [`ChangedPartitions`], by an event that did not wake the reader.
     is_reported: bool,
 }
 
@@ -153,31 +159,30 @@ impl Readers {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
-        let mut listening = self.listening.lock();
-        listening.retain_mut(|it| it.on_event(event));
-        self.update_count(&listening);
+        let mut listeners = self.listeners.lock();
+        listeners.retain_mut(|listener| listener.on_event(event));
+        self.update_count(&listeners);
     }
 
     fn listen(&self, reader: &Arc<Reader>) {
-        let mut listening = self.listening.lock();
-        let mut known = listening.iter_mut();
-        match known.find(|it| Arc::ptr_eq(&it.reader, reader)) {
-            Some(it) => it.is_reported = false,
-            None => listening.push(Listener { reader: Arc::clone(reader), is_reported: false }),
+        let mut listeners = self.listeners.lock();
+        match listeners.iter_mut().find(|listener| Arc::ptr_eq(&listener.reader, reader)) {
+            Some(listener) => listener.is_reported = false,
+            None => listeners.push(Listener { reader: Arc::clone(reader), is_reported: false }),
         }
-        self.update_count(&listening);
+        self.update_count(&listeners);
     }
 
     fn forget(&self, reader: &Arc<Reader>) {
-        let mut listening = self.listening.lock();
-        listening.retain(|it| !Arc::ptr_eq(&it.reader, reader));
-        // 10,000 partitions that were once read must not keep their lists.
-        listening.shrink_to_fit();
-        self.update_count(&listening);
+        let mut listeners = self.listeners.lock();
+        listeners.retain(|listener| !Arc::ptr_eq(&listener.reader, reader));
+        // A broker may have 10,000 partitions that were read once. They must not keep the memory of their lists.
+        listeners.shrink_to_fit();
+        self.update_count(&listeners);
     }
 
-    fn update_count(&self, listening: &[Listener]) {
-        self.count.store(listening.len(), Ordering::SeqCst);
+    fn update_count(&self, listeners: &[Listener]) {
+        self.count.store(listeners.len(), Ordering::SeqCst);
     }
 }
 
@@ -188,7 +193,7 @@ impl Listener {
         let wakes = match event {
             // Consumers see records only once they are committed.
             Event::Appended if !is_follower => return true,
-            // Waking followers here doubles their fetches (KAFKA-9731).
+            // A commit does not wake an ordinary follower, because that would double its fetches (KAFKA-9731).
             Event::Committed => self.reader.wakes_on_commit,
             Event::Appended | Event::LeaderChanged => true,
             Event::Other => false,
@@ -240,9 +245,9 @@ mod tests {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let partitions = dirs.each_ref().map(|dir| Arc::new(partition(dir.path())));
         let changes = Arc::<Changes>::default();
-        let interests = partitions.each_ref();
-        let interests =
-            interests.map(|it| Interest::new(it, Isolation::ReadUncommitted, &changes, 7));
+        let interests = partitions
+            .each_ref()
+            .map(|it| Interest::new(it, Isolation::ReadUncommitted, &changes, 7));
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 {
             interests.iter().for_each(Interest::listen);
@@ -267,7 +272,7 @@ mod tests {
         partition.delete_records(1).unwrap();
         tokio::select! {
             biased;
-            () = changes.arrived() => panic!("nobody waits for deletions"),
+            () = changes.arrived() => panic!("a deletion wakes no reader"),
             () = std::future::ready(()) => (),
         }
         // The reader still listens, although it has not read the partition again.

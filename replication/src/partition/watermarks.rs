@@ -86,7 +86,7 @@ impl Watermarks {
         self.log_end.reset(offset);
     }
 
-    /// Takes the log directory offline if `log` ends below the high watermark. A write there would replace records that consumers have read.
+    /// Takes the log directory offline if `log` ends below the high watermark. A write there would replace committed records.
     pub(super) fn check_within(&self, log: &Log) -> Result<(), Error> {
         let high_watermark = self.high();
         let end = log.end_offset();
