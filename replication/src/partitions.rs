@@ -4,19 +4,19 @@
 //! Looking a partition up takes no lock. An image is applied by one caller at a time; it opens, creates
 //! and removes logs, so it runs where it may wait for the disk.
 
-mod applying;
-mod deleted;
-mod hanging;
-mod index;
-mod keeping;
-mod moved;
-mod opening;
-mod pace;
-mod placing;
-mod recovery;
+mod deleted_logs;
+mod image_application;
+mod log_directories;
+mod log_opening;
+mod log_restorer;
+mod log_retirement;
+mod moved_logs;
+mod recovery_reports;
 mod relocation;
+mod relocation_throttle;
+mod replica_roles;
+mod replica_table;
 mod tiered;
-mod undeleting;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -39,16 +39,16 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::moved::Moved;
+pub use self::moved_logs::Moved;
 use self::{
-    deleted::{Deleted, PendingRemoval},
-    index::{Index, Slot},
-    recovery::Noted,
+    deleted_logs::{Deleted, PendingRemoval},
+    recovery_reports::Noted,
     relocation::Relocations,
+    replica_table::{Index, Slot},
 };
 pub use self::{
-    index::{Missing, TopicPartitions},
     relocation::Relocation,
+    replica_table::{Missing, TopicPartitions},
 };
 use crate::{
     partition::{Config, Partition},

@@ -32,7 +32,7 @@ use storage::{
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Checkpointed, Partitions, PendingRemoval, pace::Pace};
+use super::{Checkpointed, Partitions, PendingRemoval, relocation_throttle::Pace};
 use crate::partition::{Home, Partition};
 
 /// Read and written at a time.

@@ -11,7 +11,7 @@ use tracing::{error, info};
 
 use super::{
     Applied, Partitions,
-    index::{Index, Slot, TopicPartitions},
+    replica_table::{Index, Slot, TopicPartitions},
 };
 
 pub(super) const ENABLE: &str = "remote.storage.enable";

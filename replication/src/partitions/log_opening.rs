@@ -11,8 +11,10 @@ use storage::{
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{PendingRemoval, index::Slot};
+use super::{PendingRemoval, replica_table::Slot};
 use crate::partition::{Config, Home, Leadership, Name, Partition};
+
+const LOG: &str = "sordini_replication::partitions::opening";
 
 /// A log to be opened or begun.
 pub(super) struct Opening {
@@ -54,7 +56,7 @@ impl Opening {
         let slot = match opened {
             // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
             Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
-                error!(
+                error!(target: LOG,
                     partition = %name,
                     leader_epoch = leadership.leader_epoch,
                     "the partition is offline: its log has a later leader epoch than the metadata, which must be an old copy. See \
@@ -72,15 +74,15 @@ impl Opening {
                 Slot::Here(Arc::new(partition))
             }
             Ok(None) => {
-                error!(partition = %name, "the partition is offline: its log directory has failed, or no directory works");
+                error!(target: LOG, partition = %name, "the partition is offline: its log directory has failed, or no directory works");
                 Slot::Offline
             }
             Err(err) if err.kind() == Kind::NoRoom => {
-                warn!(partition = %name, "the new replica is offline until its disk has room for a log");
+                warn!(target: LOG, partition = %name, "the new replica is offline until its disk has room for a log");
                 Slot::Lost
             }
             Err(err @ Error::NotOurs { .. }) => {
-                error!(
+                error!(target: LOG,
                     partition = %name,
                     %err,
                     "the partition is offline: its folder belongs to another topic. If the file system ignores case, topics whose names \
@@ -89,7 +91,7 @@ impl Opening {
                 Slot::Offline
             }
             Err(err) => {
-                error!(partition = %name, %err, "cannot open the partition's log; the partition is offline");
+                error!(target: LOG, partition = %name, %err, "cannot open the partition's log; the partition is offline");
                 Slot::Offline
             }
         };
@@ -148,15 +150,15 @@ impl Opening {
         });
         match renamed {
             Ok((State::Deleted, renamed)) => {
-                info!(name, %dir, "deleted a log that an unfinished move between directories has left");
+                info!(target: LOG, name, %dir, "deleted a log that an unfinished move between directories has left");
                 Some(PendingRemoval::new(other, renamed, now, self.config.log.file_delete_delay_ms))
             }
             Ok((_, renamed)) => {
-                warn!(name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");
+                warn!(target: LOG, name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");
                 None
             }
             Err(err) => {
-                error!(name, %dir, %err, "another log directory has this partition too, and this log cannot be renamed");
+                error!(target: LOG, name, %dir, %err, "another log directory has this partition too, and this log cannot be renamed");
                 None
             }
         }
@@ -171,10 +173,10 @@ pub(super) fn set_aside(directory: &Directory, name: &str, now: i64) {
         .and_then(|log| directory.rename(&log, name, State::Stray));
     match renamed {
         Ok(renamed) => {
-            warn!(name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
+            warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
         }
         Err(err) => {
-            error!(name, %dir, %err, "the cluster does not know this partition, and its log cannot be renamed")
+            error!(target: LOG, name, %dir, %err, "the cluster does not know this partition, and its log cannot be renamed")
         }
     }
 }

@@ -24,11 +24,13 @@ use uuid::Uuid;
 
 use super::{
     Applied, Partitions,
-    deleted::{CANNOT_BE_OPENED, Kept, LACKS_TIERING, PendingRemoval, keys},
-    index::{Index, Slot},
-    keeping::describe,
-    opening::set_aside,
+    deleted_logs::{CANNOT_BE_OPENED, Kept, LACKS_TIERING, PendingRemoval, keys},
+    log_opening::set_aside,
+    log_retirement::describe,
+    replica_table::{Index, Slot},
 };
+
+const LOG: &str = "sordini_replication::partitions::undeleting";
 
 /// The high watermarks of restored logs, by their names.
 pub(super) type Restored = HashMap<String, i64>;
@@ -165,7 +167,7 @@ impl Partitions {
             {
                 continue;
             }
-            error!(
+            error!(target: LOG,
                 partition = name,
                 "the partition is offline: its topic was undeleted, and this broker cannot restore its log"
             );
@@ -224,11 +226,11 @@ impl Partitions {
         let dir = directory.path().display();
         let logs = directory.forget(&names).and_then(|()| directory.restore(logs));
         let logs = logs.inspect_err(
-            |err| error!(topic, %dir, %err, "cannot restore the logs of an undeleted topic"),
+            |err| error!(target: LOG, topic, %dir, %err, "cannot restore the logs of an undeleted topic"),
         );
         let logs = logs.unwrap_or_default();
         if !logs.is_empty() {
-            info!(topic, %dir, logs = logs.len(), "restored the logs of an undeleted topic");
+            info!(target: LOG, topic, %dir, logs = logs.len(), "restored the logs of an undeleted topic");
         }
         let returned: HashSet<&String> = logs.iter().map(|it| &it.folder).collect();
         let is_left = |copy: &LogCopy| copy.folder.as_ref().is_none_or(|it| !returned.contains(it));
@@ -269,7 +271,7 @@ impl Partitions {
             };
             let dir = directory.path().display();
             let flaw = flaw.inspect_err(
-                |err| error!(folder, %dir, %err, "cannot open the log of a deleted topic"),
+                |err| error!(target: LOG, folder, %dir, %err, "cannot open the log of a deleted topic"),
             );
             let flaw = flaw.unwrap_or(Some(CANNOT_BE_OPENED)).map(str::to_owned);
             copy.flaw = copy.flaw.take().or(flaw);

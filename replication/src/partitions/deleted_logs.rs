@@ -28,6 +28,8 @@ use uuid::Uuid;
 use super::Partitions;
 use crate::partition::Home;
 
+const LOG: &str = "sordini_replication::partitions::deleted";
+
 /// [`PendingRemoval::at`] until the first image has brought the dynamic configuration.
 const UNDATED: i64 = i64::MAX;
 
@@ -124,7 +126,7 @@ impl Partitions {
         });
         drop(deleted);
         for topic in expired {
-            info!(topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
+            info!(target: LOG, topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
         }
         remove(directory, &folders);
         notes.iter().for_each(|key| directory.remove_note(key));
@@ -152,7 +154,7 @@ impl Partitions {
                 let kept = kept.clone();
                 drop(guard);
                 let Deletion { topic, topic_id, .. } = &kept.note.deletion;
-                warn!(topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
+                warn!(target: LOG, topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
                 remove(directory, &folders);
                 kept.write();
             }
@@ -160,7 +162,7 @@ impl Partitions {
                 let oldest = deleted.logs.extract_if(.., |it| is_here(it) && it.since == since);
                 let folders: Vec<String> = oldest.map(|it| it.name).collect();
                 drop(guard);
-                warn!(%dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
+                warn!(target: LOG, %dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
                 remove(directory, &folders);
             }
             (None, None) => return false,
@@ -275,7 +277,7 @@ impl Kept {
         {
             let topic = &self.note.deletion.topic;
             let dir = directory.path().display();
-            warn!(topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
+            warn!(target: LOG, topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
         }
     }
 }
@@ -325,11 +327,11 @@ fn remove(directory: &Directory, folders: &[String]) {
         return;
     }
     if let Err(err) = directory.sync_names() {
-        return error!(%err, "cannot remove deleted logs");
+        return error!(target: LOG, %err, "cannot remove deleted logs");
     }
     for name in folders {
         if let Err(err) = directory.remove(name) {
-            error!(name, %err, "cannot remove a deleted log");
+            error!(target: LOG, name, %err, "cannot remove a deleted log");
         }
     }
 }

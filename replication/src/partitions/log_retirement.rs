@@ -3,7 +3,7 @@
 //! - The logs of a deleted topic get a note, so that they can [come back](controller::decisions::undelete::plan). The note precedes the renames.
 //! - Only a deletion that the running broker has replayed removes files. A log whose topic has vanished with a snapshot, or while the
 //!   broker was down, becomes a stray one and stays: the controllers may have lost its records. A replica that has
-//!   [moved](super::moved) meanwhile is a stray one until its leader has confirmed its records.
+//!   [moved](super::moved_logs) meanwhile is a stray one until its leader has confirmed its records.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -19,9 +19,11 @@ use uuid::Uuid;
 
 use super::{
     Applied, Partitions,
-    deleted::{Kept, Note, PendingRemoval, keys},
+    deleted_logs::{Kept, Note, PendingRemoval, keys},
 };
 use crate::partition::{Home, Partition};
+
+const LOG: &str = "sordini_replication::partitions::keeping";
 
 /// A log that still has its name.
 struct Leaving {
@@ -172,12 +174,12 @@ fn rename(home: &Home, folder: String, fate: State) -> Option<String> {
     match directory.rename_to(&home.log, folder, fate) {
         Ok(renamed) => {
             if fate == State::Stray {
-                warn!(name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
+                warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
             }
             Some(renamed)
         }
         Err(err) => {
-            error!(name, %dir, %err, "cannot rename the log of a deleted partition");
+            error!(target: LOG, name, %dir, %err, "cannot rename the log of a deleted partition");
             None
         }
     }

@@ -18,12 +18,14 @@ use uuid::Uuid;
 
 use super::{
     Applied, Checkpointed, Partitions,
-    index::{Index, Slot, TopicPartitions},
-    opening::{Opened, Opening},
+    log_opening::{Opened, Opening},
+    log_restorer::Restored,
+    replica_table::{Index, Slot, TopicPartitions},
     tiered,
-    undeleting::Restored,
 };
 use crate::partition::{Config, Leadership, Name, Partition};
+
+const LOG: &str = "sordini_replication::partitions::applying";
 
 /// Fewer logs than this are opened one after the other: a thread costs as much as a few logs.
 const PARALLEL_MIN: usize = 16;
@@ -183,7 +185,7 @@ impl Partitions {
             let mut checkpointed = lock(checkpointed);
             *checkpointed = Checkpointed::default();
             if let Err(err) = directory.remember(&names) {
-                error!(%err, "cannot write a checkpoint");
+                error!(target: LOG, %err, "cannot write a checkpoint");
             }
         }
     }
@@ -191,7 +193,7 @@ impl Partitions {
     fn write_recovery_points(&self) {
         for directory in self.responsive() {
             if let Err(err) = directory.checkpoint_recovery_points() {
-                error!(%err, "cannot write a checkpoint");
+                error!(target: LOG, %err, "cannot write a checkpoint");
             }
         }
     }
@@ -203,7 +205,7 @@ impl Partitions {
         }
         for directory in &self.directories {
             if let Err(err) = directory.recovered() {
-                error!(%err, "cannot record that all logs are recovered; the next start will check them again");
+                error!(target: LOG, %err, "cannot record that all logs are recovered; the next start will check them again");
             }
         }
     }
@@ -239,7 +241,7 @@ impl Partitions {
         let directories = self.directories.iter().filter(|one| !one.is_offline());
         for directory in directories.filter(|one| !one.is_hung() || has_any(one)) {
             if let Err(err) = directory.forget(&names) {
-                error!(%err, "cannot write a checkpoint");
+                error!(target: LOG, %err, "cannot write a checkpoint");
             }
         }
     }
@@ -258,7 +260,7 @@ impl Partitions {
         self.fetchers.follow(topic.iter());
         closed.extend(topic.iter().cloned());
         topic.offline().for_each(|(_, name)| self.give_up(&name));
-        info!(topic = &**topic.name(), "deleted");
+        info!(target: LOG, topic = &**topic.name(), "deleted");
         true
     }
 
@@ -293,7 +295,7 @@ impl Partitions {
         }
         self.fetchers.follow(&gone);
         for partition in gone {
-            info!(partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
+            info!(target: LOG, partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
             closed.push(partition);
         }
         let offline = known.offline().filter(|(at, _)| !is_replica(*at));
@@ -313,10 +315,10 @@ impl Partitions {
             match directory.give_up(name) {
                 Ok(None) => (),
                 Ok(Some(renamed)) => {
-                    warn!(name, %dir, renamed, "the files of an offline replica were renamed and kept")
+                    warn!(target: LOG, name, %dir, renamed, "the files of an offline replica were renamed and kept")
                 }
                 Err(err) => {
-                    error!(name, %dir, %err, "cannot rename the files of an offline replica")
+                    error!(target: LOG, name, %dir, %err, "cannot rename the files of an offline replica")
                 }
             }
         }
@@ -338,7 +340,7 @@ impl Partitions {
                 continue;
             }
             if !self.may_replace(image, info) {
-                error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+                error!(target: LOG, partition = %name, "the partition's log is missing: this replica is offline until another one leads");
             }
             state.unclaimed.remove(&name);
             slots.push((at, Slot::Lost));
@@ -438,7 +440,7 @@ impl Partitions {
         for directory in self.directories.iter().filter(|one| !one.is_offline()) {
             let has_new_logs = lock(&with_new_logs).contains(&directory.id());
             if has_new_logs && let Err(err) = directory.sync() {
-                error!(%err, "the new logs may not survive a power cut");
+                error!(target: LOG, %err, "the new logs may not survive a power cut");
             }
         }
         opened

@@ -18,9 +18,11 @@ use uuid::Uuid;
 
 use super::{
     Partitions,
-    index::{Index, Slot, TopicPartitions},
+    replica_table::{Index, Slot, TopicPartitions},
 };
 use crate::partition::{Config, checkpoint_start_offsets};
+
+const LOG: &str = "sordini_replication::partitions::recovery";
 
 /// The note in the log directories.
 #[derive(Default)]
@@ -127,7 +129,7 @@ impl Partitions {
     pub fn note_incarnation(&self, id: Uuid) {
         for directory in self.directories.iter().filter(|it| !it.is_offline()) {
             if let Err(err) = directory.note_incarnation(id) {
-                error!(%err, "cannot note the broker's registration");
+                error!(target: LOG, %err, "cannot note the broker's registration");
             }
         }
     }
@@ -198,7 +200,7 @@ impl Partitions {
         for directory in self.directories.iter().filter(|it| !it.is_offline()) {
             // A directory that fails takes no more records, so its last note stays true.
             if let Err(err) = directory.note_registration(&note) {
-                error!(%err, "cannot note the broker's registration");
+                error!(target: LOG, %err, "cannot note the broker's registration");
             }
         }
         noted.note = Some(note);

@@ -7,7 +7,7 @@ use storage::directory::Directory;
 
 use super::{
     Partitions,
-    applying::{leadership, limit_min_isr},
+    image_application::{leadership, limit_min_isr},
 };
 use crate::partition::Partition;
 

@@ -13,7 +13,7 @@ use network::mutex::lock;
 use storage::directory::{Directory, State};
 use tracing::{error, info};
 
-use super::{Partitions, deleted::PendingRemoval, opening::set_aside};
+use super::{Partitions, deleted_logs::PendingRemoval, log_opening::set_aside};
 use crate::partition::{Home, Name};
 
 const LOG: &str = "sordini_replication::partitions::keeping";
