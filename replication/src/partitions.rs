@@ -1,128 +1,111 @@
-//! The partitions on this broker: which there are, where their logs are, and how a new cluster image
-//! changes that.
+//! The replicas on this broker: which there are, where their logs are, and how a new cluster image changes that.
 //!
-//! Looking a partition up takes no lock. An image is applied by one caller at a time; it opens, creates
-//! and removes logs, so it runs where it may wait for the disk.
+//! Looking a partition up takes no lock. Images are applied one at a time. That opens, creates and renames logs, so it must run on a
+//! thread that may wait for the disk.
+//!
+//! [`Partitions`] is a facade. Each of its parts owns its data and its lock, and `ranks` has the order of those locks.
 
+mod config_resolver;
 mod deleted_logs;
-mod image_application;
+mod deleted_topic;
+mod high_watermark_checkpoint;
+mod image_applier;
 mod log_directories;
 mod log_opening;
 mod log_restorer;
 mod log_retirement;
 mod moved_logs;
+mod pending_assignments;
+mod ranks;
 mod recovery_reports;
+mod registration_note;
 mod relocation;
 mod relocation_throttle;
 mod replica_roles;
 mod replica_table;
 mod tiered;
+mod unclaimed_logs;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::Arc,
 };
 
-use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 pub use cluster::is_tiered;
-use controller::decisions::directories::{Assignment, has_directory_ids};
-use network::mutex::lock;
-use storage::{
-    checkpoint::Offsets,
-    directory::{Directory, Found, State},
+use controller::decisions::{
+    directories::Assignment, recovery::BrokerReport, undelete::plan::Report,
 };
+use network::task;
+use storage::directory::Directory;
 use tokio::sync::{Notify, watch};
-use tracing::{error, warn};
+use tracing::warn;
 use uuid::Uuid;
 
 #[doc(hidden)]
 pub use self::moved_logs::Moved;
 use self::{
-    deleted_logs::{Deleted, PendingRemoval},
-    recovery_reports::Noted,
+    config_resolver::ConfigResolver,
+    deleted_logs::{DeletedLogs, PendingRemoval},
+    high_watermark_checkpoint::HighWatermarkCheckpoint,
+    image_applier::ImageApplier,
+    log_directories::LogDirectories,
+    log_restorer::LogRestorer,
+    moved_logs::MovedLogs,
+    pending_assignments::PendingAssignments,
+    recovery_reports::RecoveryReports,
+    registration_note::RegistrationNote,
     relocation::Relocations,
-    replica_table::{Index, Slot},
+    replica_roles::ReplicaRoles,
+    replica_table::{ReplicaState, ReplicaTable},
+    unclaimed_logs::UnclaimedLogs,
 };
 pub use self::{
     relocation::Relocation,
     replica_table::{Missing, TopicPartitions},
 };
 use crate::{
-    partition::{Config, Partition},
+    partition::{Config, Home, Partition},
     replica::fetchers::Fetchers,
 };
 
-/// What a topic's overrides amount to, on top of what holds for all topics now.
+/// A function that resolves a topic's config from its overrides and the broker's current defaults.
 pub type ConfigOf = dyn Fn(&BTreeMap<String, String>) -> Config + Send + Sync;
 
+/// The replicas on this broker, and their log directories. Apache Kafka divides this work between `ReplicaManager` and `LogManager`.
 pub struct Partitions {
     node_id: i32,
-    directories: Vec<Arc<Directory>>,
-    /// Configured, and not usable from the start.
-    unusable: Vec<PathBuf>,
-    /// A directory has failed, or a replica is somewhere else.
-    attention: Arc<Notify>,
-    /// Threads that open logs, for each directory.
-    openers: usize,
-    config_of: Box<ConfigOf>,
-    index: ArcSwap<Index>,
-    state: Mutex<Applied>,
-    /// Renamed logs whose files wait for their removal.
-    deleted: Mutex<Deleted>,
-    moved: Mutex<Vec<Moved>>,
-    /// Held while the logs of a deleted topic are checked or restored. Taken after `state`.
-    checking: Mutex<()>,
-    /// The newest image that was applied.
-    applied: watch::Sender<Option<Arc<ClusterImage>>>,
-    /// The newest image that partitions were told of. Held while they are told.
-    told: Mutex<ClusterImage>,
+    directories: LogDirectories,
+    configs: ConfigResolver,
+    table: ReplicaTable,
+    applier: ImageApplier,
+    roles: ReplicaRoles,
+    /// Each directory has one checkpoint.
+    checkpoints: Vec<HighWatermarkCheckpoint>,
+    assignments: PendingAssignments,
+    deleted: DeletedLogs,
+    restorer: LogRestorer,
+    moved: MovedLogs,
     relocations: Relocations,
-    /// Topics of which the controller may not know where their replicas are here.
-    unplaced: Mutex<HashSet<Uuid>>,
-    /// One for each directory. Held while its high watermarks are written.
-    checkpointed: Vec<Mutex<Checkpointed>>,
-    /// The topics with a partition that [wants reports](controller::decisions::recovery::wants_reports).
-    reported: watch::Sender<BTreeSet<Uuid>>,
-    /// Taken after `told`.
-    noted: Mutex<Noted>,
-    /// The partition epoch in which each of those partitions was synced.
-    synced: Mutex<BTreeMap<(Uuid, i32), i32>>,
+    recovery: RecoveryReports,
+    /// Wakes the caller of [`Self::attention`].
+    directory_changes: Arc<Notify>,
     fetchers: Fetchers,
-}
-
-/// What a checkpoint of high watermarks was last written from.
-#[derive(Default)]
-struct Checkpointed {
-    index: Weak<Index>,
-    /// In the order of the index.
-    high_watermarks: Vec<i64>,
-}
-
-/// Only who applies an image touches this.
-#[derive(Default)]
-struct Applied {
-    image: Option<Arc<ClusterImage>>,
-    /// Logs that were there at the start and that no image has named yet: name to directory, and to
-    /// two when a stop came between the two renames of a [move](relocation).
-    unclaimed: HashMap<String, Vec<Arc<Directory>>>,
-    /// The next image, which may be the last one again, tries to begin the logs that are missing.
-    retries_lost: bool,
 }
 
 impl fmt::Debug for Partitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Partitions({} topics)", self.index.load().by_id.len())
+        write!(f, "Partitions({} topics)", self.table.load().topic_count())
     }
 }
 
 impl Partitions {
-    /// Looks at what is in the directories. No log is opened before an image asks for it.
+    /// Lists the logs in the directories. No log is opened before an image assigns its replica to this broker.
     ///
-    /// `unusable` are configured directories that could not even be opened.
-    /// `openers` is the number of threads for each directory (`num.recovery.threads.per.data.dir`).
+    /// `unusable` has the configured directories that could not be opened. `openers` is the number of threads that open logs, for each
+    /// directory (`num.recovery.threads.per.data.dir`).
     pub fn new(
         node_id: i32,
         directories: Vec<Arc<Directory>>,
@@ -132,51 +115,40 @@ impl Partitions {
         fetchers: Fetchers,
         now: i64,
     ) -> Result<Self, storage::error::Error> {
-        let mut state = Applied::default();
-        let mut deleted = Deleted::default();
+        let mut deleted = DeletedLogs::default();
+        let mut unclaimed = UnclaimedLogs::default();
         for directory in &directories {
             deleted.load(directory, now)?;
-            for Found { name, state: found } in directory.logs()? {
-                match found {
-                    State::Live if is_metadata_log(&name) => (),
-                    State::Live => {
-                        let places = state.unclaimed.entry(name).or_default();
-                        places.push(Arc::clone(directory));
-                    }
-                    State::Deleted | State::Future | State::Stray => (),
-                }
-            }
+            unclaimed.load(directory)?;
         }
-        let attention = Arc::<Notify>::default();
+        let directory_changes = Arc::<Notify>::default();
         for directory in &directories {
-            let attention = Arc::clone(&attention);
-            directory.when_offline(move || attention.notify_one());
+            let changes = Arc::clone(&directory_changes);
+            directory.when_offline(move || changes.notify_one());
         }
+        let directories = LogDirectories::new(node_id, directories, unusable);
+        let configs = ConfigResolver::new(node_id, config_of);
+        let note = RegistrationNote::new(node_id, directories.clone());
         Ok(Self {
             node_id,
-            checkpointed: directories.iter().map(|_| Mutex::default()).collect(),
-            noted: Mutex::default(),
-            synced: Mutex::default(),
-            directories,
-            unusable,
-            attention,
-            openers,
-            config_of,
-            index: ArcSwap::default(),
-            state: Mutex::new(state),
-            deleted: Mutex::new(deleted),
-            moved: Mutex::default(),
-            checking: Mutex::default(),
-            applied: watch::Sender::default(),
-            told: Mutex::new(ClusterImage::empty("")),
+            table: ReplicaTable::default(),
+            applier: ImageApplier::new(unclaimed, openers),
+            roles: ReplicaRoles::new(configs.clone(), note),
+            checkpoints: directories.all().iter().map(HighWatermarkCheckpoint::new).collect(),
+            assignments: PendingAssignments::new(node_id, directories.clone()),
+            deleted,
+            restorer: LogRestorer::new(node_id, directories.clone(), configs.clone()),
+            moved: MovedLogs::new(node_id),
             relocations: Relocations::default(),
-            unplaced: Mutex::default(),
-            reported: watch::Sender::default(),
+            recovery: RecoveryReports::new(node_id, directories.clone()),
+            directories,
+            configs,
+            directory_changes,
             fetchers,
         })
     }
 
-    /// Nothing is appended any more, from whoever it comes.
+    /// Stops the fetchers and closes all partitions, so that nothing is appended any more.
     pub fn close(&self) {
         self.fetchers.stop();
         for partition in self.all() {
@@ -184,185 +156,313 @@ impl Partitions {
         }
     }
 
-    /// What fetches the partitions that other brokers lead.
+    pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
+        self.table.load().topic(name).cloned()
+    }
+
+    pub fn topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
+        self.table.load().topic_by_id(id).cloned()
+    }
+
+    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
+        self.table.load().topic(topic).ok_or(Missing::Unknown)?.get(index)
+    }
+
+    /// Returns the online partitions, in no particular order.
+    pub fn all(&self) -> Vec<Arc<Partition>> {
+        self.table.partitions()
+    }
+
+    /// Counts the replicas whose log is missing or could not be opened, whose directory has failed, or whose topic is tiered while this
+    /// broker has no tiered storage.
+    pub fn offline_count(&self) -> usize {
+        self.table.load().states().filter(|state| state.partition().is_none()).count()
+    }
+
+    /// Returns the fetchers of the partitions that other brokers lead.
     pub fn fetchers(&self) -> &Fetchers {
         &self.fetchers
     }
 
+    /// Applies a cluster image: opens and creates logs, renames those of removed replicas, and gives the partitions their leaders and
+    /// configs. Blocks.
+    pub fn apply(&self, image: &Arc<ClusterImage>, now: i64) {
+        self.applier.apply(self, image, now);
+    }
+
+    /// Gives the open partitions their leaders and configs, unless they have those of a newer image. It may be called while an
+    /// earlier image is still being applied, whose logs may take long to open.
+    pub fn switch(&self, image: &ClusterImage, now: i64) {
+        self.roles.switch(&self.table, &self.fetchers, image, now);
+    }
+
+    /// Gives all partitions their configs again, after the broker's defaults for topics have changed.
+    pub fn reconfigure(&self) {
+        self.applier.between_images(|| self.roles.reconfigure(&self.table));
+    }
+
+    /// Waits until the image with this offset has been applied, so that the partitions that it creates can be used.
+    pub async fn applied(&self, offset: i64) {
+        self.applier.wait_for(|image| offset <= image.offset).await;
+    }
+
+    /// Waits until the applied image meets a condition.
+    // RENAME: wait_for_image released
+    pub async fn applied_so(&self, condition: impl Fn(&ClusterImage) -> bool) {
+        self.applier.wait_for(condition).await;
+    }
+
+    /// Returns the newest image that has been applied completely, or `None` before the first.
+    pub fn applied_image(&self) -> Option<Arc<ClusterImage>> {
+        self.applier.applied_image()
+    }
+
     pub fn directories(&self) -> &[Arc<Directory>] {
-        &self.directories
+        self.directories.all()
     }
 
-    /// Configured directories that could not be used from the start.
+    /// Returns the configured directories that could not be opened at startup.
     pub fn unusable(&self) -> &[PathBuf] {
-        &self.unusable
+        self.directories.unusable()
     }
 
-    /// Returns when a directory has failed, or a replica has moved to another one: see
-    /// [`Partitions::take_offline`] and [`Partitions::misplaced`].
+    /// Waits until a directory has failed, or a replica has a new directory. The caller then calls [`Self::take_offline`] and
+    /// [`Self::misplaced`].
     pub async fn attention(&self) {
-        self.attention.notified().await;
+        self.directory_changes.notified().await;
     }
 
-    pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
-        self.index.load().by_name.get(name).cloned()
-    }
-
-    pub fn topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
-        self.index.load().by_id.get(&id).cloned()
-    }
-
-    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
-        match self.index.load().by_name.get(topic) {
-            Some(topic) => topic.get(index),
-            None => Err(Missing::Unknown),
-        }
-    }
-
-    /// Every partition, in no order.
-    pub fn all(&self) -> Vec<Arc<Partition>> {
-        let index = self.index.load();
-        index.by_id.values().flat_map(|topic| topic.iter().cloned()).collect()
-    }
-
-    /// Partitions whose log is missing or could not be opened, whose directory has failed, or whose topic is tiered while this broker is not.
-    pub fn offline_count(&self) -> usize {
-        let index = self.index.load();
-        index.slots().filter(|slot| slot.partition().is_none()).count()
-    }
-
-    /// Takes partitions out of service whose directory has failed. They come back with a restart.
+    /// Takes the partitions offline whose directory has failed. They stay offline until the broker restarts.
     pub fn take_offline(&self) {
-        let _applying = self.lock();
-        let mut index = Index::clone(&self.index.load());
-        let mut gone = Vec::new();
-        let failed = |slot: &Slot| match slot {
-            Slot::Here(partition) => partition.home().directory.is_offline(),
-            Slot::Offline | Slot::Lost | Slot::Tiered(_) => false,
-        };
-        let topics = index.by_id.values();
-        let hit: Vec<Arc<TopicPartitions>> =
-            topics.filter(|topic| topic.slots.values().any(failed)).cloned().collect();
-        for topic in &hit {
-            let mut topic = TopicPartitions::clone(topic);
-            let name = Arc::clone(topic.name());
-            for (partition, slot) in &mut topic.slots {
-                if failed(slot) {
-                    warn!(partition = %format_args!("{name}-{partition}"), "the partition is offline");
-                    if let Slot::Here(partition) = std::mem::replace(slot, Slot::Offline) {
-                        gone.push(partition);
-                    }
+        self.applier.between_images(|| {
+            let mut replicas = self.table.copy();
+            let mut failed = Vec::new();
+            for topic in self.table.load_full().topics() {
+                let mut states = Vec::new();
+                for partition in topic.iter().filter(|it| it.home().directory.is_offline()) {
+                    warn!(partition = %partition.name(), "the partition is offline");
+                    states.push((partition.name().index, ReplicaState::Offline));
+                    failed.push(Arc::clone(partition));
+                }
+                if !states.is_empty() {
+                    replicas.update(topic.metadata(), states);
                 }
             }
-            index.insert(topic);
-        }
-        self.index.store(Arc::new(index));
-        // Whoever still fetches one tells its leader that the replica has everything, and it would be in sync again.
-        gone.iter().for_each(|partition| partition.close());
-        self.fetchers.follow(&gone);
-    }
-
-    /// Replicas here of which the image says that they are somewhere else, or does not know yet. Each is returned
-    /// until an image agrees.
-    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
-        if !has_directory_ids(image) {
-            return Vec::new();
-        }
-        let mut unplaced = lock(&self.unplaced);
-        let index = self.index.load();
-        let mut places = Vec::new();
-        unplaced.retain(|id| {
-            let (Some(topic), Some(here)) = (image.topic_by_id(*id), index.by_id.get(id)) else {
-                // The image may be older than the topic.
-                return index.by_id.contains_key(id);
-            };
-            let before = places.len();
-            for (at, info) in &topic.partitions {
-                let directory = self.unknown_place(here.get(*at), info);
-                places.extend(directory.map(|directory| Assignment {
-                    topic_id: topic.id,
-                    index: *at,
-                    directory,
-                }));
-            }
-            before < places.len() || !Arc::ptr_eq(topic, &here.topic)
+            self.table.publish(replicas);
+            // A fetcher that kept such a partition would tell the leader that the replica has all records, and it would rejoin the ISR.
+            failed.iter().for_each(|partition| partition.close());
+            self.fetchers.follow(&failed);
         });
-        places
     }
 
-    /// Returns when the image with this offset has been applied: what it created can be used.
-    pub async fn applied(&self, offset: i64) {
-        self.applied_so(|image| offset <= image.offset).await;
+    /// Returns the replicas for which `image` has the wrong log directory, or none. Each is returned until an image has it right.
+    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
+        self.assignments.missing_from(image, &self.table)
     }
 
-    /// Returns when an image has been applied of which this is so.
-    pub async fn applied_so(&self, is_so: impl Fn(&ClusterImage) -> bool) {
-        let mut applied = self.applied.subscribe();
-        let is_so = |image: &Option<Arc<ClusterImage>>| image.as_deref().is_some_and(&is_so);
-        // The sender is in `self`.
-        let _ = applied.wait_for(is_so).await;
+    /// Whether the controller could elect a replica that has no log here, because `image` still has it in a directory that works.
+    // RENAME: has_unreported_loss released
+    pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
+        self.assignments.has_unreported_loss(image, &self.table)
     }
 
-    /// The newest image of which all that is to be here is here; `None` until the first has been applied.
-    pub fn applied_image(&self) -> Option<Arc<ClusterImage>> {
-        self.applied.borrow().clone()
-    }
-
-    /// Writes `replication-offset-checkpoint` in each directory that does not hang, if it would change. Blocks.
+    /// Writes `replication-offset-checkpoint` in each directory that does not hang, if the file would change. Blocks.
     pub fn write_high_watermarks(&self) {
-        let directories = self.directories.iter().zip(&self.checkpointed);
-        for (directory, checkpointed) in directories.filter(|(it, _)| !it.is_hung()) {
-            self.write_high_watermarks_in(directory, &mut lock(checkpointed));
+        for checkpoint in &self.checkpoints {
+            checkpoint.write(&self.table);
         }
     }
 
-    fn write_high_watermarks_in(
-        &self,
-        directory: &Arc<Directory>,
-        checkpointed: &mut Checkpointed,
+    /// Starts to move a replica to another log directory, and returns at once. An earlier move to a different directory is cancelled. A
+    /// replica that is in `to` already stays there.
+    pub fn relocate(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        to: Arc<Directory>,
+        clock: fn() -> i64,
     ) {
-        // Comparing numbers is much cheaper than building the checkpoint, which is sorted by name.
-        let index = self.index.load_full();
-        let all = index.slots().filter_map(Slot::partition);
-        let current = Checkpointed {
-            index: Arc::downgrade(&index),
-            high_watermarks: all.map(|it| it.high_watermark()).collect(),
-        };
-        if current.index.ptr_eq(&checkpointed.index)
-            && current.high_watermarks == checkpointed.high_watermarks
-        {
+        let Some(relocation) = self.relocations.register(partition, to) else {
             return;
-        }
-        *checkpointed = current;
-        // Offline replicas keep their entries, by which the next start knows that they had logs.
-        let offline = index.by_id.values().flat_map(|topic| topic.offline());
-        let known =
-            |(_, name): (_, String)| Some((name.clone(), directory.committed_offset(&name)?));
-        let mut offsets: Offsets = offline.filter_map(known).collect();
-        let current = || {
-            // Listed under the checkpoint's lock, so that a slow writer does not bring a deleted log back.
-            let here = self.all_in(directory).into_iter();
-            offsets.extend(here.map(|it| (it.name().to_string(), it.high_watermark())));
-            offsets
         };
-        if let Err(err) = directory.write_committed(current) {
-            error!(%err, "cannot write the high watermarks");
-        }
+        let partitions = Arc::clone(self);
+        // No task waits for the move. Its outcome is logged, and DescribeLogDirs shows it.
+        drop(task::spawn_blocking(move || {
+            partitions.relocations.run(&relocation, clock, |old_home, old_folder| {
+                partitions.finish_relocation(relocation.partition(), old_home, old_folder, clock);
+            });
+        }));
     }
 
-    fn all_in(&self, directory: &Arc<Directory>) -> Vec<Arc<Partition>> {
-        let mut all = self.all();
-        all.retain(|it| Arc::ptr_eq(&it.home().directory, directory));
-        all
+    /// Limits the bytes per second that all moves between directories copy together. `None` removes the limit.
+    pub fn limit_relocations(&self, bytes_per_second: Option<u64>) {
+        self.relocations.set_rate_limit(bytes_per_second);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Applied> {
-        lock(&self.state)
+    /// Returns the moves between directories that are under way.
+    pub fn relocations(&self) -> Vec<Arc<Relocation>> {
+        self.relocations.underway()
+    }
+
+    /// Follows up on a replica that has moved. `old_folder` is the new name of its old log, if that could be renamed.
+    fn finish_relocation(
+        &self,
+        partition: &Partition,
+        old_home: &Home,
+        old_folder: Option<String>,
+        clock: fn() -> i64,
+    ) {
+        // The high watermark belongs in another directory's checkpoint now.
+        self.checkpoints.iter().for_each(HighWatermarkCheckpoint::invalidate);
+        self.applier.between_images(|| {
+            if let Some(folder) = old_folder {
+                self.deleted.schedule([PendingRemoval::of_open_log(old_home, folder, clock())]);
+            }
+            self.assignments.add_topics([partition.name().topic_id]);
+        });
+        self.directory_changes.notify_one();
     }
 }
 
-fn is_metadata_log(name: &str) -> bool {
-    name.rsplit_once('-').is_some_and(|(topic, _)| topic == controller::metadata::log::TOPIC)
+/// Full and hung disks. The partitions of a directory that hangs are suspended and not closed, because the directory may come back.
+#[doc(hidden)]
+impl Partitions {
+    /// Creates the new logs for which there was no room. Blocks.
+    // RENAME: create_postponed_logs
+    pub fn begin_postponed(&self, now: i64) {
+        if self.applier.retry_lost_logs(self, now) {
+            self.directory_changes.notify_one();
+        }
+    }
+
+    /// Whether `to` has room for the replica, beside the rest of the other moves to its file system. True if no copy would begin.
+    pub fn has_room_to_relocate(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
+        self.relocations.has_room(partition, to)
+    }
+
+    /// Returns the directories that have not failed and do not hang.
+    // RENAME: responsive_directories
+    pub fn responsive(&self) -> impl Iterator<Item = &Arc<Directory>> {
+        self.directories.responsive()
+    }
+
+    /// Marks `directory` as hung, so that its partitions refuse all requests. Never waits. Call [`Self::replace_fetchers`] next.
+    pub fn suspend(&self, directory: &Arc<Directory>) {
+        directory.set_hung(true);
+        for partition in self.all().into_iter().filter(|partition| self.is_hung(partition)) {
+            partition.suspend();
+        }
+    }
+
+    /// Gives all partitions that are not suspended to new fetchers. An old fetcher may be stuck in an append, and have partitions of
+    /// healthy directories too. May wait for the disk.
+    pub fn replace_fetchers(&self) {
+        self.fetchers.abandon();
+        let partitions = self.all();
+        // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
+        for partition in partitions.iter().filter(|partition| !partition.is_suspended()) {
+            partition.flush_if_held();
+        }
+        self.fetchers.follow(&partitions);
+    }
+
+    /// Lets the partitions serve again whose directories are no longer marked as hung, with the newest leaders and configs. May wait
+    /// for the disk.
+    pub fn unsuspend(&self, now: i64) {
+        self.roles.unsuspend(&self.table, &self.fetchers, |partition| self.is_hung(partition), now);
+    }
+
+    /// Whether the partition's directory hangs, or the target of a move that holds the partition's lock.
+    fn is_hung(&self, partition: &Partition) -> bool {
+        partition.home().directory.is_hung() || self.relocations.is_switching_to_hung(partition)
+    }
+}
+
+/// The logs of deleted topics, and of replicas that were moved to other brokers.
+#[doc(hidden)]
+impl Partitions {
+    /// Sets how long deleted topics are kept, also those that were deleted earlier. With `None`, each has its `file.delete.delay.ms`.
+    pub fn keep_deleted_for(&self, retention_ms: Option<i64>) {
+        self.deleted.set_retention(retention_ms);
+    }
+
+    /// Removes the files of the deleted logs in `directory` that have expired. Blocks.
+    pub fn remove_expired_in(&self, directory: &Arc<Directory>, now: i64) {
+        self.deleted.remove_expired(directory, now);
+    }
+
+    /// Frees space by removing the oldest deleted topic or moved replica in `directory` that no undelete holds, before it expires.
+    /// Returns `false` if there is none. Blocks.
+    pub fn remove_oldest_deleted(&self, directory: &Arc<Directory>) -> bool {
+        self.deleted.remove_oldest(directory)
+    }
+
+    /// Whether the remote segments of a deleted topic must still stay. Returns `None` if they were not kept for an undelete.
+    pub fn keeps_remote_segments(&self, topic_id: Uuid) -> Option<bool> {
+        self.deleted.keeps_remote_segments(topic_id)
+    }
+
+    /// Returns the size of the deleted logs in `directory` that wait for their removal.
+    pub fn deleted_bytes(&self, directory: &Arc<Directory>) -> u64 {
+        self.deleted.size_bytes(directory)
+    }
+
+    /// Describes this broker's copies of all deleted topics, or of those with this name. `broker_epoch` is this broker's epoch.
+    pub fn deleted_topics(&self, name: Option<&str>, broker_epoch: i64) -> Vec<Report> {
+        self.deleted.reports(name, self.node_id, broker_epoch)
+    }
+
+    /// Checks and syncs the copies of a deleted topic, and keeps them for [`HOLD_MS`](controller::decisions::undelete::plan::HOLD_MS),
+    /// also across a restart. Blocks.
+    ///
+    /// # Errors
+    /// If the hold cannot be written, or if this broker may have begun to delete the topic's remote segments.
+    pub fn hold_deleted(&self, topic_id: Uuid, now: i64) -> std::io::Result<()> {
+        self.restorer.hold(&self.deleted, topic_id, now)
+    }
+
+    /// Returns the logs whose replicas were found to have moved to other brokers since the last call.
+    pub fn take_moved(&self) -> Vec<Moved> {
+        self.moved.take()
+    }
+
+    /// Deletes a moved log whose records the leader has confirmed. Its files stay for `file.delete.delay.ms`. Blocks.
+    pub fn delete_moved(&self, moved: &Moved, now: i64) {
+        if let Some(removal) = moved.delete(&self.configs, now) {
+            self.deleted.schedule([removal]);
+        }
+    }
+}
+
+/// This broker's part in an [unclean recovery](controller::decisions::recovery).
+#[doc(hidden)]
+impl Partitions {
+    /// Describes the logs that the controller may want to compare, and the syncs that it waits for.
+    // RENAME: recovery_report
+    pub fn reports(&self) -> BrokerReport {
+        self.recovery.build(&self.table)
+    }
+
+    /// Watches the ids of the topics that [`Self::reports`] covers. The receiver is woken whenever there may be more to report.
+    // RENAME: watch_reported_topics
+    pub fn watch_reported(&self) -> watch::Receiver<BTreeSet<Uuid>> {
+        self.recovery.subscribe()
+    }
+
+    /// Syncs the logs whose ISR has lost a replica, with one call for each log directory. Blocks.
+    pub fn sync_after_isr_shrinks(&self) {
+        self.recovery.sync_after_isr_shrinks(&self.table);
+    }
+
+    /// Gives logs the start offsets without which the controller does not elect them. Blocks.
+    pub fn advance_start_offsets(&self, deletions: &BrokerReport) {
+        self.recovery.advance_start_offsets(&self.table, deletions);
+    }
+
+    /// Writes the id of this process to the log directories. This must precede the registration, so that a crash during it does not make
+    /// the directories look like old copies. Blocks.
+    pub fn note_incarnation(&self, id: Uuid) {
+        self.roles.registration_note().add_incarnation(id);
+    }
 }
 
 #[cfg(test)]
@@ -382,7 +482,7 @@ mod tests {
             RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
         },
     };
-    use storage::{config::Config as LogConfig, disk, properties::Identity};
+    use storage::{checkpoint::Offsets, config::Config as LogConfig, disk, properties::Identity};
 
     use super::*;
     use crate::{
@@ -412,7 +512,7 @@ mod tests {
         assert_eq!(partition.leadership().leader, cluster::NO_LEADER);
     }
 
-    /// A leader would commit what too few replicas have.
+    /// With the older minimum, a leader would commit records that too few replicas have.
     #[tokio::test]
     async fn an_image_that_is_applied_late_takes_nothing_back() {
         let dir = tempfile::tempdir().unwrap();
@@ -560,8 +660,7 @@ mod tests {
         let mut image = with_leader(&followed_topic(), 0, NODE);
         partitions.apply(&Arc::new(image.clone()), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
-        let appended = partition.append_marker(&MARKER, 0);
-        let appended = appended.expect("it leads");
+        let appended = partition.append_marker(&MARKER, 0).expect("it leads");
 
         let reassigned = MetadataRecord::Partition(PartitionRecord {
             replicas: vec![2, 3],
@@ -623,17 +722,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn places_are_told_until_the_controller_knows_them() {
+    async fn directory_assignments_are_reported_until_the_controller_knows_them() {
         let dir = tempfile::tempdir().unwrap();
         let partitions = partitions(dir.path());
         let mut image = followed_topic();
         image.features.insert(METADATA_VERSION.to_owned(), 17);
         let image = Arc::new(image);
         partitions.apply(&image, 0);
-        let places = partitions.misplaced(&image);
-        assert_eq!(places.len(), 1);
-        assert_eq!(places[0].directory, partitions.directories()[0].id());
-        assert_eq!(partitions.misplaced(&image), places);
+        let assignments = partitions.misplaced(&image);
+        assert_eq!(assignments.len(), 1);
+        assert_eq!(assignments[0].directory, partitions.directories()[0].id());
+        assert_eq!(partitions.misplaced(&image), assignments);
     }
 
     /// Apache Kafka's controllers can turn tiering on and off while this broker runs.
@@ -679,8 +778,8 @@ mod tests {
 
     /// The log has a record in leader epoch 1. Neither a start nor a snapshot deletes it.
     #[tokio::test]
-    async fn a_log_counts_as_moved_only_if_newer_metadata_has_its_partition_elsewhere() {
-        let elsewhere = |topic_id, leader_epoch| {
+    async fn a_log_counts_as_moved_only_if_newer_metadata_has_its_partition_on_other_brokers() {
+        let reassigned = |topic_id, leader_epoch| {
             let name = "t".to_owned();
             let partition = PartitionRecord {
                 topic_id,
@@ -702,13 +801,13 @@ mod tests {
         };
         for restarts in [true, false] {
             for (image, expected) in [
-                (elsewhere(TOPIC_ID, 2), vec![Some((1, 1))]),
-                (elsewhere(TOPIC_ID, 1), vec![]),
-                (elsewhere(Uuid::from_u128(8), 2), vec![]),
+                (reassigned(TOPIC_ID, 2), vec![Some((1, 1))]),
+                (reassigned(TOPIC_ID, 1), vec![]),
+                (reassigned(Uuid::from_u128(8), 2), vec![]),
             ] {
                 let dir = tempfile::tempdir().unwrap();
                 let mut partitions = partitions(dir.path());
-                // Without a leader, because a fetcher's task would keep the directory open.
+                // The partition has no leader, because a fetcher's task would keep the directory open.
                 partitions.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
                 let (batch, _) = MARKER.batch(0);
                 partitions.partition("t", 0).unwrap().log().append(&batch, 1, 0).unwrap();
@@ -806,7 +905,7 @@ mod tests {
         assert!(is_refused(&replayed(&deleted, [registration(6)]), 0), "the broker has restarted");
         let undeleted = replayed(&deleted, decide(&deleted, &plan, 0).records);
         let again = decide(&undeleted, &plan, 0);
-        assert_eq!((again.answer, again.records), (Ok(()), Vec::new()));
+        assert_eq!((again.answer, again.records), (Ok(()), Vec::new())); // A released name.
         assert!(is_refused(&replayed(&undeleted, [removal()]), 0), "it was deleted again");
     }
 
@@ -864,7 +963,7 @@ mod tests {
 
     fn undelete(partitions: &Partitions, deleted: &ClusterImage, now: i64) -> Arc<ClusterImage> {
         let decision = decide(deleted, &plan(partitions, now), now);
-        assert_eq!(decision.answer, Ok(()));
+        assert_eq!(decision.answer, Ok(())); // A released name.
         replayed(deleted, decision.records)
     }
 
@@ -979,7 +1078,7 @@ mod tests {
             response_max_bytes: 1 << 20,
             partition_max_bytes: 1 << 20,
             backoff_max: Duration::from_secs(1),
-            patience: Duration::from_secs(30),
+            patience: Duration::from_secs(30), // A released name.
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };

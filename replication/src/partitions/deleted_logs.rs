@@ -1,10 +1,9 @@
 //! The renamed logs of deleted replicas, which wait for the removal of their files.
 //!
-//! - The logs of a deleted topic have a [`Note`] in their directory, by which they keep their time over a restart. Other renamed logs
-//!   wait `file.delete.delay.ms` from the start, as in Apache Kafka.
+//! - The logs of a deleted topic have a [`DeletionNote`] in their directory, so their retention continues across a restart. Other renamed
+//!   logs wait `file.delete.delay.ms` from startup, as in Apache Kafka.
 //! - Nothing expires before the first image is applied, because the topic may have been undeleted meanwhile.
-//! - The lists have a lock of their own, which is never held across a file system call. A removal therefore waits neither for an image
-//!   that is being applied, nor for another directory.
+//! - A removal waits neither for an image that is being applied, nor for another directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,317 +11,341 @@ use std::{
     sync::Arc,
 };
 
-use cluster::Configs;
-use controller::decisions::undelete::plan::{Deletion, LogCopy};
-use network::{clock, mutex::lock};
-use serde::{Deserialize, Serialize};
+use cluster::Removal;
+use controller::decisions::undelete::plan::{Deletion, Holder, Report};
+use network::clock;
 use storage::{
     directory::{Directory, State},
     error::Error,
+    lock_order::RankedMutex,
     log::Shutdown,
     properties::encode_uuid,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::Partitions;
+use super::{
+    deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, DeletionNote, LACKS_TIERING},
+    ranks,
+};
 use crate::partition::Home;
 
 const LOG: &str = "sordini_replication::partitions::deleted";
 
-/// [`PendingRemoval::at`] until the first image has brought the dynamic configuration.
+/// The value of [`PendingRemoval::due_at`] until the first image has brought the dynamic configuration.
 const UNDATED: i64 = i64::MAX;
 
-/// How long the note of a tiered topic outlives its logs. It is the reason for the deletion of the remote segments.
-const SWEEP_MS: i64 = 24 * 60 * 60 * 1000;
-
-/// The flaws of a copy that an operator can repair. They end with a restart, and the next hold checks again.
-pub(super) const LACKS_TIERING: &str = "needs tiered storage, which that broker lacks";
-pub(super) const CANNOT_BE_OPENED: &str = "cannot be opened";
+/// The note of a tiered topic outlives its logs by this long, because the note is the reason for deleting the remote segments.
+const TIERED_NOTE_LINGER_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[derive(Default)]
-pub(super) struct Deleted {
-    pub(super) logs: Vec<PendingRemoval>,
-    pub(super) topics: BTreeMap<Key, Kept>,
-    /// `sordini.deleted.topic.retention.ms`
-    pub(super) retention_ms: Option<i64>,
+pub(super) struct DeletedLogs {
+    state: RankedMutex<DeletedState, { ranks::DELETED_LOGS }>,
+}
+
+#[derive(Default)]
+struct DeletedState {
+    logs: Vec<PendingRemoval>,
+    topics: BTreeMap<DeletionKey, DeletedTopic>,
+    /// The value of `sordini.deleted.topic.retention.ms`.
+    retention_ms: Option<i64>,
+    /// The first image has been applied.
     is_caught_up: bool,
 }
 
-/// A topic's id, the offset of its deletion, and a directory's id.
-pub(super) type Key = (Uuid, i64, Uuid);
+/// A topic's id, the metadata offset of its deletion, and a directory's id.
+type DeletionKey = (Uuid, i64, Uuid);
 
-/// A renamed log that cannot come back.
+/// A renamed log that cannot be undeleted.
 pub(super) struct PendingRemoval {
-    /// When it was deleted (ms).
-    since: i64,
-    /// When its files may go (ms).
-    at: i64,
+    /// The time of the deletion (ms).
+    deleted_at: i64,
+    /// The time from which the files may be removed (ms).
+    due_at: i64,
     directory: Arc<Directory>,
-    name: String,
-    /// 0 if the log was not open.
-    pub(super) size_bytes: u64,
+    folder: String,
+    /// The log's size, or 0 if the log was not open.
+    size_bytes: u64,
 }
 
-/// The logs of a deleted topic in one directory.
-#[derive(Clone)]
-pub(super) struct Kept {
-    pub(super) directory: Arc<Directory>,
-    pub(super) note: Note,
-    /// What may have happened to the logs since the note. `Clean` once this process has checked them.
-    pub(super) shutdown: Shutdown,
-    /// When this process has removed the logs for their age. That is final, whatever the retention is afterwards.
-    pub(super) expired_at: Option<i64>,
-}
-
-/// Stored as JSON. A new field needs a default.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Note {
-    pub(super) deletion: Deletion,
-    /// By this broker's clock (ms).
-    pub(super) deleted_at: i64,
-    /// The topic's `file.delete.delay.ms`.
-    pub(super) delay_ms: i64,
-    /// An undelete relies on the logs until this time.
-    pub(super) held_until: Option<i64>,
-    /// The topic's remote segments stay as long as the logs.
-    pub(super) keeps_remote: bool,
-    pub(super) copies: BTreeMap<i32, LogCopy>,
-}
-
-#[doc(hidden)]
-impl Partitions {
-    /// Sets how long deleted topics are kept, also those that were deleted earlier. With `None`, each has its `file.delete.delay.ms`.
-    pub fn keep_deleted_for(&self, retention_ms: Option<i64>) {
-        lock(&self.deleted).retention_ms = retention_ms;
-    }
-
-    /// Removes the files of the deleted logs in `directory` whose time has come. Blocks.
-    pub fn remove_expired_in(&self, directory: &Arc<Directory>, now: i64) {
-        let mut deleted = lock(&self.deleted);
-        if !deleted.is_caught_up {
-            return;
-        }
-        let is_due =
-            |it: &mut PendingRemoval| Arc::ptr_eq(&it.directory, directory) && it.at <= now;
-        let mut folders: Vec<String> =
-            deleted.logs.extract_if(.., is_due).map(|it| it.name).collect();
-        let retention_ms = deleted.retention_ms;
-        let mut notes = Vec::new();
-        let mut expired = Vec::new();
-        deleted.topics.retain(|_, kept| {
-            if !Arc::ptr_eq(&kept.directory, directory) {
-                return true;
-            }
-            if kept.expired_at.is_none() && kept.note.until(retention_ms) <= now {
-                kept.expired_at = Some(now);
-                folders.extend(kept.note.take_folders("has expired"));
-                expired.push(kept.note.deletion.topic.clone());
-            }
-            let lingers_ms = if kept.note.keeps_remote { SWEEP_MS } else { 0 };
-            let is_over = kept.expired_at.is_some_and(|at| at.saturating_add(lingers_ms) <= now);
-            notes.extend(is_over.then(|| kept.note.key()));
-            !is_over
-        });
-        drop(deleted);
-        for topic in expired {
-            info!(target: LOG, topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
-        }
-        remove(directory, &folders);
-        notes.iter().for_each(|key| directory.remove_note(key));
-    }
-
-    /// Frees space: removes the files of the oldest deleted topic or moved replica in `directory` that no undelete holds, before its
-    /// time. Returns `false` if there is none. Blocks.
-    pub fn remove_oldest_deleted(&self, directory: &Arc<Directory>) -> bool {
-        let dir = directory.path().display();
-        let mut guard = lock(&self.deleted);
-        let deleted = &mut *guard;
-        let is_here = |it: &PendingRemoval| Arc::ptr_eq(&it.directory, directory);
-        let since = deleted.logs.iter().filter(|it| is_here(it)).map(|it| it.since).min();
-        let now = deleted.is_caught_up.then(clock::now);
-        let topics = deleted.topics.values_mut().filter(|kept| {
-            Arc::ptr_eq(&kept.directory, directory)
-                && kept.note.held_until.is_none_or(|until| Some(until) <= now)
-                && kept.note.copies.values().any(is_removable)
-        });
-        let oldest = topics.min_by_key(|kept| (kept.note.deleted_at, kept.note.deletion.offset));
-        match (oldest.filter(|kept| since.is_none_or(|it| kept.note.deleted_at < it)), since) {
-            (Some(kept), _) => {
-                let folders =
-                    kept.note.take_folders("was removed early, because the disk was nearly full");
-                let kept = kept.clone();
-                drop(guard);
-                let Deletion { topic, topic_id, .. } = &kept.note.deletion;
-                warn!(target: LOG, topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
-                remove(directory, &folders);
-                kept.write();
-            }
-            (None, Some(since)) => {
-                let oldest = deleted.logs.extract_if(.., |it| is_here(it) && it.since == since);
-                let folders: Vec<String> = oldest.map(|it| it.name).collect();
-                drop(guard);
-                warn!(target: LOG, %dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
-                remove(directory, &folders);
-            }
-            (None, None) => return false,
-        }
-        true
-    }
-
-    /// Whether the remote segments of a deleted topic must still stay. `None` if they were not kept for an undelete.
-    pub fn keeps_remote_segments(&self, topic_id: Uuid) -> Option<bool> {
-        let deleted = lock(&self.deleted);
-        let notes = deleted.topics.range(keys(topic_id)).map(|(_, kept)| kept);
-        let notes = notes.filter(|kept| kept.note.keeps_remote);
-        notes.map(|kept| kept.expired_at.is_none()).max()
-    }
-
-    /// The size of the deleted logs in `directory` that wait for their removal.
-    pub fn deleted_bytes(&self, directory: &Arc<Directory>) -> u64 {
-        let deleted = lock(&self.deleted);
-        let logs = deleted.logs.iter().filter(|it| Arc::ptr_eq(&it.directory, directory));
-        let topics = deleted.topics.values().filter(|it| Arc::ptr_eq(&it.directory, directory));
-        let copies = topics.flat_map(|it| it.note.copies.values()).filter(|it| is_removable(it));
-        let sizes = logs.map(|it| it.size_bytes).chain(copies.map(|it| it.size_bytes));
-        sizes.fold(0, u64::saturating_add)
-    }
-
-    pub(super) fn doom(&self, logs: impl IntoIterator<Item = PendingRemoval>) {
-        lock(&self.deleted).logs.extend(logs);
-    }
-
-    /// The first image is applied, so whatever is still deleted may expire.
-    pub(super) fn begin_removals(&self, now: i64) {
-        let delay_ms = (self.config_of)(&Configs::new()).log.file_delete_delay_ms;
-        let mut deleted = lock(&self.deleted);
-        deleted.is_caught_up = true;
-        for log in deleted.logs.iter_mut().filter(|it| it.at == UNDATED) {
-            log.at = now.saturating_add(delay_ms);
-        }
-    }
-}
-
-impl Deleted {
-    /// Takes over the renamed logs that a directory has at the start.
+impl DeletedLogs {
+    /// Takes over the renamed logs and the notes that a directory has at startup.
     pub(super) fn load(&mut self, directory: &Arc<Directory>, now: i64) -> Result<(), Error> {
+        let state = self.state.get_mut();
         let logs = directory.logs()?;
-        let folders: BTreeSet<&String> = logs.iter().map(|it| &it.name).collect();
-        let mut noted = BTreeSet::new();
+        let folders: BTreeSet<&String> = logs.iter().map(|log| &log.name).collect();
+        let mut noted_folders = BTreeSet::new();
         for (key, content) in directory.notes()? {
-            // A crash has left a part of it, or its temporary file.
-            let Some(mut note) =
-                serde_json::from_slice::<Note>(&content).ok().filter(|it| it.key() == key)
-            else {
+            let note = serde_json::from_slice::<DeletionNote>(&content).ok();
+            let Some(mut note) = note.filter(|note| note.key() == key) else {
+                // A crash has left a part of a note, or its temporary file.
                 directory.remove_note(&key);
                 continue;
             };
             for copy in note.copies.values_mut() {
-                copy.flaw.take_if(|it| [LACKS_TIERING, CANNOT_BE_OPENED].contains(&it.as_str()));
-                if copy.folder.take_if(|it| !folders.contains(it)).is_some() {
+                copy.flaw
+                    .take_if(|flaw| [LACKS_TIERING, CANNOT_BE_OPENED].contains(&flaw.as_str()));
+                if copy.folder.take_if(|folder| !folders.contains(folder)).is_some() {
                     copy.flaw = Some("is gone".to_owned());
                 }
-                noted.extend(copy.folder.clone());
+                noted_folders.extend(copy.folder.clone());
             }
-            self.insert(Kept {
+            state.insert(DeletedTopic {
                 directory: Arc::clone(directory),
                 note,
                 shutdown: Shutdown::PowerLost,
                 expired_at: None,
             });
         }
-        for log in logs.iter().filter(|it| !noted.contains(&it.name)) {
+        for log in logs.iter().filter(|log| !noted_folders.contains(&log.name)) {
             let delay_ms = match log.state {
                 State::Deleted => UNDATED,
-                // A stop came before the copy of a move was whole.
+                // The broker stopped before a move between directories had completed this copy.
                 State::Future => 0,
                 State::Live | State::Stray => continue,
             };
-            self.logs.push(PendingRemoval::new(directory, log.name.clone(), now, delay_ms));
+            state.logs.push(PendingRemoval::new(directory, log.name.clone(), now, delay_ms));
         }
         Ok(())
     }
 
-    pub(super) fn insert(&mut self, kept: Kept) {
-        let Deletion { topic_id, offset, .. } = kept.note.deletion;
-        self.topics.insert((topic_id, offset, kept.directory.id()), kept);
+    pub(super) fn set_retention(&self, retention_ms: Option<i64>) {
+        self.state.lock().retention_ms = retention_ms;
+    }
+
+    /// Lets logs expire, once the first image is applied. The logs that were found at startup without a note wait for `delay_ms`.
+    pub(super) fn start_expiry(&self, now: i64, delay_ms: i64) {
+        let mut state = self.state.lock();
+        state.is_caught_up = true;
+        for log in state.logs.iter_mut().filter(|log| log.due_at == UNDATED) {
+            log.due_at = now.saturating_add(delay_ms);
+        }
+    }
+
+    pub(super) fn schedule(&self, logs: impl IntoIterator<Item = PendingRemoval>) {
+        self.state.lock().logs.extend(logs);
+    }
+
+    pub(super) fn insert_topic(&self, topic: DeletedTopic) {
+        self.state.lock().insert(topic);
+    }
+
+    pub(super) fn take_topic(
+        &self,
+        removal: &Removal,
+        directory: &Directory,
+    ) -> Option<DeletedTopic> {
+        self.state.lock().topics.remove(&(removal.topic.id, removal.offset, directory.id()))
+    }
+
+    pub(super) fn has_topic(&self, matches: impl Fn(&DeletedTopic) -> bool) -> bool {
+        self.state.lock().topics.values().any(matches)
+    }
+
+    /// Removes the matching topics, and returns them together with the current retention.
+    pub(super) fn take_topics(
+        &self,
+        matches: impl Fn(&DeletedTopic) -> bool,
+    ) -> (Vec<DeletedTopic>, Option<i64>) {
+        let mut state = self.state.lock();
+        let (taken, rest): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut state.topics).into_iter().partition(|(_, topic)| matches(topic));
+        state.topics = rest;
+        (taken.into_values().collect(), state.retention_ms)
+    }
+
+    /// Returns whether the remote segments of a deleted topic are to be kept, and whether a directory has a note of this deletion.
+    pub(super) fn note_status(&self, removal: &Removal) -> NoteStatus {
+        let state = self.state.lock();
+        let mut topics = state.topics.range(keys_of(removal.topic.id));
+        NoteStatus {
+            keeps_remote: state.retention_ms.is_some()
+                && cluster::enables_tiering(&removal.configs),
+            exists: topics.any(|((_, offset, _), _)| *offset == removal.offset),
+        }
+    }
+
+    /// Keeps the logs of a topic until this time, in memory only. Returns the held logs of each directory.
+    pub(super) fn hold(&self, topic_id: Uuid, until: i64) -> Vec<DeletedTopic> {
+        let mut held = Vec::new();
+        for (_, topic) in self.state.lock().topics.range_mut(keys_of(topic_id)) {
+            if topic.expired_at.is_none() {
+                topic.note.held_until = Some(until);
+                held.push(topic.clone());
+            }
+        }
+        held
+    }
+
+    /// Describes the deleted topics that have not expired: all of them, or those with this name.
+    pub(super) fn reports(
+        &self,
+        name: Option<&str>,
+        broker_id: i32,
+        broker_epoch: i64,
+    ) -> Vec<Report> {
+        let state = self.state.lock();
+        let is_requested = |topic: &&DeletedTopic| {
+            topic.expired_at.is_none() && name.is_none_or(|name| name == topic.note.deletion.topic)
+        };
+        let report = |DeletedTopic { directory, note, .. }: &DeletedTopic| {
+            let mut copies = note.copies.clone();
+            for copy in copies.values_mut().filter(|_| directory.is_offline()) {
+                copy.flaw = Some("is in a log directory that has failed".to_owned());
+                copy.remains = None;
+            }
+            Report {
+                holder: Holder { broker_id, broker_epoch, directory: directory.id() },
+                deletion: note.deletion.clone(),
+                kept_until: note.retained_until(state.retention_ms),
+                keeps_remote: note.keeps_remote,
+                copies,
+            }
+        };
+        state.topics.values().filter(is_requested).map(report).collect()
+    }
+
+    /// Whether the remote segments of a deleted topic must still stay. Returns `None` if they were not kept for an undelete.
+    pub(super) fn keeps_remote_segments(&self, topic_id: Uuid) -> Option<bool> {
+        let state = self.state.lock();
+        state
+            .topics
+            .range(keys_of(topic_id))
+            .filter(|(_, topic)| topic.note.keeps_remote)
+            .map(|(_, topic)| topic.expired_at.is_none())
+            .max()
+    }
+
+    /// Returns the size of the logs in `directory` that wait for their removal.
+    pub(super) fn size_bytes(&self, directory: &Arc<Directory>) -> u64 {
+        let state = self.state.lock();
+        let logs = state.logs.iter().filter(|log| log.is_in(directory));
+        let topics = state.topics.values().filter(|topic| Arc::ptr_eq(&topic.directory, directory));
+        let copies = topics.flat_map(|topic| topic.note.removable_copies());
+        let sizes = logs.map(|log| log.size_bytes).chain(copies.map(|copy| copy.size_bytes));
+        sizes.fold(0, u64::saturating_add)
+    }
+
+    /// Removes the files of the expired logs in `directory`, and the notes that are no longer needed.
+    pub(super) fn remove_expired(&self, directory: &Arc<Directory>, now: i64) {
+        let mut state = self.state.lock();
+        if !state.is_caught_up {
+            return;
+        }
+        let is_due = |log: &mut PendingRemoval| log.is_in(directory) && log.due_at <= now;
+        let mut folders: Vec<String> =
+            state.logs.extract_if(.., is_due).map(|log| log.folder).collect();
+        let retention_ms = state.retention_ms;
+        let mut note_keys = Vec::new();
+        let mut expired_topics = Vec::new();
+        state.topics.retain(|_, topic| {
+            if !Arc::ptr_eq(&topic.directory, directory) {
+                return true;
+            }
+            if topic.expired_at.is_none() && topic.note.expires_at(retention_ms) <= now {
+                topic.expired_at = Some(now);
+                folders.extend(topic.note.take_folders("has expired"));
+                expired_topics.push(topic.note.deletion.topic.clone());
+            }
+            let linger_ms = if topic.note.keeps_remote { TIERED_NOTE_LINGER_MS } else { 0 };
+            let is_over = topic.expired_at.is_some_and(|at| at.saturating_add(linger_ms) <= now);
+            note_keys.extend(is_over.then(|| topic.note.key()));
+            !is_over
+        });
+        drop(state);
+        for topic in expired_topics {
+            info!(target: LOG, topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
+        }
+        remove_folders(directory, &folders);
+        note_keys.iter().for_each(|key| directory.remove_note(key));
+    }
+
+    /// Removes the files of the oldest deletion in `directory` that no undelete holds. Returns `false` if there is none.
+    pub(super) fn remove_oldest(&self, directory: &Arc<Directory>) -> bool {
+        let dir = directory.path().display();
+        let mut state = self.state.lock();
+        let logs = state.logs.iter().filter(|log| log.is_in(directory));
+        let oldest_log_at = logs.map(|log| log.deleted_at).min();
+        // No hold ends before the first image is applied.
+        let now = state.is_caught_up.then(clock::now);
+        let oldest_topic = state
+            .topics
+            .values_mut()
+            .filter(|topic| {
+                Arc::ptr_eq(&topic.directory, directory)
+                    && topic.note.held_until.is_none_or(|until| Some(until) <= now)
+                    && topic.note.removable_copies().next().is_some()
+            })
+            .min_by_key(|topic| (topic.note.deleted_at, topic.note.deletion.offset))
+            .filter(|topic| oldest_log_at.is_none_or(|at| topic.note.deleted_at < at));
+        if let Some(oldest) = oldest_topic {
+            let folders =
+                oldest.note.take_folders("was removed early, because the disk was nearly full");
+            let oldest = oldest.clone();
+            drop(state);
+            let Deletion { topic, topic_id, .. } = &oldest.note.deletion;
+            warn!(target: LOG, topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
+            remove_folders(directory, &folders);
+            oldest.write_note();
+            return true;
+        }
+        let Some(deleted_at) = oldest_log_at else {
+            return false;
+        };
+        let oldest =
+            state.logs.extract_if(.., |log| log.is_in(directory) && log.deleted_at == deleted_at);
+        let folders: Vec<String> = oldest.map(|log| log.folder).collect();
+        drop(state);
+        warn!(target: LOG, %dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
+        remove_folders(directory, &folders);
+        true
+    }
+}
+
+/// The result of [`DeletedLogs::note_status`].
+pub(super) struct NoteStatus {
+    pub(super) keeps_remote: bool,
+    pub(super) exists: bool,
+}
+
+impl DeletedState {
+    fn insert(&mut self, topic: DeletedTopic) {
+        let Deletion { topic_id, offset, .. } = topic.note.deletion;
+        self.topics.insert((topic_id, offset, topic.directory.id()), topic);
     }
 }
 
 impl PendingRemoval {
-    pub(super) fn new(directory: &Arc<Directory>, name: String, now: i64, delay_ms: i64) -> Self {
+    pub(super) fn new(directory: &Arc<Directory>, folder: String, now: i64, delay_ms: i64) -> Self {
         Self {
-            since: now,
-            at: now.saturating_add(delay_ms),
+            deleted_at: now,
+            due_at: now.saturating_add(delay_ms),
             directory: Arc::clone(directory),
-            name,
+            folder,
             size_bytes: 0,
         }
     }
 
-    /// The log of `home`, which was renamed to `name`.
-    pub(super) fn of(home: &Home, name: String, now: i64) -> Self {
+    /// Returns the removal of an open log that was renamed to `folder`.
+    pub(super) fn of_open_log(home: &Home, folder: String, now: i64) -> Self {
         let delay_ms = home.log.config().file_delete_delay_ms;
-        Self { size_bytes: home.log.size(), ..Self::new(&home.directory, name, now, delay_ms) }
+        Self::new(&home.directory, folder, now, delay_ms).with_size(home.log.size())
+    }
+
+    pub(super) fn with_size(self, size_bytes: u64) -> Self {
+        Self { size_bytes, ..self }
+    }
+
+    fn is_in(&self, directory: &Arc<Directory>) -> bool {
+        Arc::ptr_eq(&self.directory, directory)
     }
 }
 
-impl Kept {
-    /// Writes the note, without an fsync. A failure, as on a full disk, costs only the undelete after a restart.
-    pub(super) fn write(&self) {
-        let key = self.note.key();
-        let directory = &self.directory;
-        if !directory.is_offline()
-            && let Err(err) = directory.write_note(&key, &self.note.encode())
-        {
-            let topic = &self.note.deletion.topic;
-            let dir = directory.path().display();
-            warn!(target: LOG, topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
-        }
-    }
-}
-
-impl Note {
-    pub(super) fn key(&self) -> String {
-        format!("{}_{}", encode_uuid(self.deletion.topic_id), self.deletion.offset)
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        // All keys are strings or numbers, so this does not fail.
-        serde_json::to_vec(self).unwrap_or_default()
-    }
-
-    /// When the retention ends. A hold may keep the logs for longer.
-    pub(super) fn retained_until(&self, retention_ms: Option<i64>) -> i64 {
-        self.deleted_at.saturating_add(retention_ms.unwrap_or(self.delay_ms))
-    }
-
-    fn until(&self, retention_ms: Option<i64>) -> i64 {
-        self.retained_until(retention_ms).max(self.held_until.unwrap_or(i64::MIN))
-    }
-
-    /// Returns the folders that may be removed, and gives their copies this flaw.
-    pub(super) fn take_folders(&mut self, flaw: &str) -> Vec<String> {
-        let copies = self.copies.values_mut().filter(|copy| is_removable(copy));
-        let take = |copy: &mut LogCopy| {
-            copy.flaw = Some(flaw.to_owned());
-            copy.folder.take()
-        };
-        copies.filter_map(take).collect()
-    }
-}
-
-/// All keys of a topic.
-pub(super) fn keys(topic_id: Uuid) -> RangeInclusive<Key> {
+fn keys_of(topic_id: Uuid) -> RangeInclusive<DeletionKey> {
     (topic_id, i64::MIN, Uuid::nil())..=(topic_id, i64::MAX, Uuid::max())
 }
 
-/// A stray log can come back too, but only an operator removes it.
-fn is_removable(copy: &LogCopy) -> bool {
-    copy.folder.as_ref().is_some_and(|it| it.ends_with("-delete"))
-}
-
-fn remove(directory: &Directory, folders: &[String]) {
+fn remove_folders(directory: &Directory, folders: &[String]) {
     if folders.is_empty() {
         return;
     }

@@ -1,4 +1,4 @@
-//! Which log directory a replica belongs in.
+//! The broker's log directories, and the rules that say which of them a replica belongs in.
 //!
 //! - An empty log never replaces one that may be in a failed directory.
 //! - Followers truncate whatever their leader lacks. A broker therefore replaces a lost log only when the empty one cannot be elected,
@@ -6,178 +6,158 @@
 //! - A directory id from a list of initial controllers proves nothing about the disk. Such a directory is marked until its broker has
 //!   served, and the logs that are expected in it count as lost.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
-use cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online};
+use cluster::{ClusterImage, PartitionInfo, is_assigned, may_be_online};
 use controller::{decisions::recovery::last_resort, metadata::log::LOG_NAME};
 use storage::{
     directory::{Directory, space::Purpose},
     disk::Space,
     log::Shutdown,
 };
-use uuid::Uuid;
 
-use super::{Missing, Partitions};
-use crate::partition::Partition;
+/// The directories of `log.dirs`. The list does not change while the broker runs, so each part that needs it has a clone.
+#[derive(Clone)]
+pub(super) struct LogDirectories {
+    node_id: i32,
+    opened: Arc<[Arc<Directory>]>,
+    /// The configured directories that could not be opened at startup.
+    unusable: Arc<[PathBuf]>,
+}
 
-impl Partitions {
-    /// The directory that the image says, if it works.
-    pub(super) fn named(&self, info: &PartitionInfo) -> Option<Arc<Directory>> {
-        let place = info.replicas.iter().position(|id| *id == self.node_id)?;
-        let wanted = info.directories.get(place)?;
-        let named = self
-            .directories
-            .iter()
-            .find(|directory| directory.id() == *wanted && !directory.is_offline());
-        named.cloned()
+impl LogDirectories {
+    pub(super) fn new(node_id: i32, opened: Vec<Arc<Directory>>, unusable: Vec<PathBuf>) -> Self {
+        Self { node_id, opened: opened.into(), unusable: unusable.into() }
     }
 
-    /// Where a replica is, if the controller does not know that yet.
-    pub(super) fn unknown_place(
-        &self,
-        replica: Result<Arc<Partition>, Missing>,
-        info: &PartitionInfo,
-    ) -> Option<Uuid> {
-        let directory = match replica {
-            Ok(partition) => partition.home().directory.id(),
-            // Its directory works, so only this report lets another replica lead.
-            Err(Missing::Offline) if 1 < info.replicas.len() && !self.is_noted_offline(info) => {
-                LOST_DIRECTORY
-            }
-            Err(_) => return None,
-        };
-        Some(directory).filter(|it| info.directory_of(self.node_id) != Some(*it))
+    pub(super) fn all(&self) -> &[Arc<Directory>] {
+        &self.opened
     }
 
-    /// Could the controller elect a replica here that has no log, because `image` still has it in a directory that works?
-    pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
-        self.index.load().by_id.values().any(|here| {
-            let topic = image.topic_by_id(here.id());
-            let mut offline = here.offline().filter_map(|(at, _)| topic?.partitions.get(&at));
-            offline.any(|info| 1 < info.replicas.len() && self.named(info).is_some())
-        })
+    pub(super) fn unusable(&self) -> &[PathBuf] {
+        &self.unusable
     }
 
-    /// Does the image have this broker's replica in a directory that has failed or is gone? Then it is not elected.
-    pub(super) fn is_noted_offline(&self, info: &PartitionInfo) -> bool {
-        info.directory_of(self.node_id).is_some_and(is_assigned) && self.named(info).is_none()
+    /// Returns the directories that have not failed.
+    pub(super) fn online(&self) -> impl Iterator<Item = &Arc<Directory>> {
+        self.opened.iter().filter(|directory| !directory.is_offline())
     }
 
-    /// Did this broker have a log that it does not find at its start? The directories `found` have a folder with its name.
-    pub(super) fn has_lost(
+    /// Returns the directories that have not failed and do not hang.
+    pub(super) fn responsive(&self) -> impl Iterator<Item = &Arc<Directory>> {
+        self.online().filter(|directory| !directory.is_hung())
+    }
+
+    /// Returns the directory that the metadata assigns to this broker's replica, if that directory is online.
+    pub(super) fn assigned(&self, info: &PartitionInfo) -> Option<Arc<Directory>> {
+        let position = info.replicas.iter().position(|id| *id == self.node_id)?;
+        let id = info.directories.get(position)?;
+        self.online().find(|directory| directory.id() == *id).cloned()
+    }
+
+    /// Whether the metadata has this broker's replica in a directory that has failed or is gone. Such a replica is not elected.
+    pub(super) fn is_assigned_offline(&self, info: &PartitionInfo) -> bool {
+        self.has_assignment(info) && self.assigned(info).is_none()
+    }
+
+    /// Whether this broker had a log that it does not find at startup. The directories in `found` have a folder with the log's name.
+    pub(super) fn has_lost_log(
         &self,
         name: &str,
         info: &PartitionInfo,
         found: &[Arc<Directory>],
     ) -> bool {
-        let own = &self.node_id;
+        let is_in_isr = info.isr.contains(&self.node_id);
+        let is_eligible = info.eligible_leader_replicas.contains(&self.node_id);
         if found.is_empty() {
             // A partition that was created after this broker had registered has not changed yet, and its ISR lacks the broker.
-            let was_here = 0 < info.partition_epoch || info.isr.contains(own);
-            // An eligible replica leads without a comparison. After a crash, its log may just not have been created yet.
-            let is_eligible = info.eligible_leader_replicas.contains(own);
-            let had_it = |it: Arc<Directory>| {
-                it.remembers(name)
-                    || it.may_be_replacement() && was_here
-                    || is_eligible && it.shutdown() == Shutdown::Clean
+            let was_here = 0 < info.partition_epoch || is_in_isr;
+            let had_log = |directory: Arc<Directory>| {
+                directory.remembers(name)
+                    || directory.may_be_replacement() && was_here
+                    // An eligible replica leads without a comparison. After a crash, its log may just not have been created yet.
+                    || is_eligible && directory.shutdown() == Shutdown::Clean
             };
-            return self.is_noted_offline(info) || self.named(info).is_some_and(had_it);
+            return self.is_assigned_offline(info) || self.assigned(info).is_some_and(had_log);
         }
         // A look into every folder would slow down a restart. A replica that must catch up first does no harm if it is empty.
-        let may_lead = !info.has_leader()
-            || info.isr.contains(own)
-            || info.eligible_leader_replicas.contains(own);
-        may_lead
-            && info.directory_of(*own).is_some_and(is_assigned)
-            && found.iter().all(|it| it.has_lost_segments(name))
+        let may_lead = !info.has_leader() || is_in_isr || is_eligible;
+        may_lead && self.has_assignment(info) && found.iter().all(|it| it.has_lost_segments(name))
     }
 
-    /// May an empty log take the place of a lost one? Not while it could be elected: the other replicas would delete their records
-    /// to follow it.
-    pub(super) fn may_replace(&self, image: &ClusterImage, info: &PartitionInfo) -> bool {
-        let own = &self.node_id;
-        let mut others = info.replicas.iter().filter(|id| *id != own);
-        let is_last = others.clone().all(|id| !image.brokers.contains_key(id));
-        let has_none = |id: &i32| match (image.brokers.get(id), info.directory_of(*id)) {
-            (Some(broker), Some(noted)) => !may_be_online(noted, &broker.log_dirs),
+    /// Whether an empty log may replace a lost one. It may not while it could be elected, because the other replicas would delete their
+    /// records to follow it.
+    pub(super) fn may_replace_lost_log(&self, image: &ClusterImage, info: &PartitionInfo) -> bool {
+        let mut others = info.replicas.iter().filter(|id| **id != self.node_id);
+        let is_last_replica = others.clone().all(|id| !image.brokers.contains_key(id));
+        let has_no_log = |id: &i32| match (image.brokers.get(id), info.directory_of(*id)) {
+            (Some(broker), Some(directory)) => !may_be_online(directory, &broker.log_dirs),
             (broker, _) => broker.is_none(),
         };
-        let is_trusted = info.isr.contains(own) || last_resort(info) == Some(*own);
+        let is_trusted =
+            info.isr.contains(&self.node_id) || last_resort(info) == Some(self.node_id);
         // If all replicas are lost, an unclean election needs an empty one to go on with.
-        let is_needed = info.has_leader() || others.all(has_none);
-        is_last || (self.is_noted_offline(info) && !is_trusted && is_needed)
+        let is_needed = info.has_leader() || others.all(has_no_log);
+        is_last_replica || (self.is_assigned_offline(info) && !is_trusted && is_needed)
     }
 
-    /// Is the log perhaps in a directory that has failed? An empty one in its place would be taken for it.
-    pub(super) fn may_be_out_of_reach(&self, info: &PartitionInfo) -> bool {
-        self.is_noted_offline(info) && self.has_failed_directory()
+    /// Whether the replica's log may be in a directory that has failed. An empty log in another directory would be mistaken for it.
+    pub(super) fn may_be_in_failed_directory(&self, info: &PartitionInfo) -> bool {
+        self.is_assigned_offline(info) && self.has_failed_directory()
     }
 
-    /// As [`Self::may_be_out_of_reach`], for an only replica that is missing at the start. The controller learns of a move between
-    /// directories only afterwards, so the image may still name the old one.
-    pub(super) fn may_have_moved_out_of_reach(&self, info: &PartitionInfo) -> bool {
-        let has_had_a_log = info.directory_of(self.node_id).is_some_and(is_assigned);
-        info.replicas.len() == 1 && has_had_a_log && self.has_failed_directory()
+    /// Whether the only replica of a partition, which is missing at startup, may have moved to a directory that has failed. The controller
+    /// learns of a move between directories only afterwards, so the metadata may still name the old one.
+    pub(super) fn may_have_moved_to_failed_directory(&self, info: &PartitionInfo) -> bool {
+        info.replicas.len() == 1 && self.has_assignment(info) && self.has_failed_directory()
     }
 
-    fn has_failed_directory(&self) -> bool {
-        !self.unusable.is_empty() || self.directories.iter().any(|it| it.is_offline())
+    /// Returns the number of open partition logs in each directory.
+    pub(super) fn log_counts(&self) -> Vec<usize> {
+        self.opened.iter().map(|directory| directory.open_logs_except(LOG_NAME)).collect()
     }
 
-    /// Where a new log goes: where the image says, or else the [`best`] directory.
+    /// Returns the directory for a new log, which is the assigned one or else the [`best`] one, and adds the log to `log_counts`.
     pub(super) fn choose(
         &self,
         image: &ClusterImage,
         info: &PartitionInfo,
-        counts: &mut [usize],
+        log_counts: &mut [usize],
     ) -> Option<Arc<Directory>> {
-        let named = self.named(info).and_then(|named| {
-            let is_it = |other| Arc::ptr_eq(other, &named);
-            self.directories.iter().position(is_it)
+        let assigned = self.assigned(info).and_then(|assigned| {
+            self.opened.iter().position(|directory| Arc::ptr_eq(directory, &assigned))
         });
-        let at = named.or_else(|| {
-            let online = self.directories.iter().enumerate();
-            let online = online.filter(|(_, it)| !it.is_offline());
-            let candidates = online.map(|(at, directory)| Candidate {
-                at,
+        let position = assigned.or_else(|| {
+            let online = self.opened.iter().enumerate().filter(|(_, it)| !it.is_offline());
+            let candidates = online.map(|(position, directory)| CandidateDirectory {
+                position,
                 is_hung: directory.is_hung(),
                 is_cordoned: image.has_cordoned(self.node_id, directory.id()),
                 is_full: !directory.fits(Purpose::Produce, 0),
                 space: directory.known_space(),
-                log_count: counts[at],
+                log_count: log_counts[position],
             });
             best(&candidates.collect::<Vec<_>>())
         })?;
-        counts[at] += 1;
-        Some(Arc::clone(&self.directories[at]))
+        log_counts[position] += 1;
+        Some(Arc::clone(&self.opened[position]))
     }
 
-    /// Begins the new logs for which there was no room. Blocks.
-    #[doc(hidden)]
-    pub fn begin_postponed(&self, now: i64) {
-        let image = {
-            let mut state = self.lock();
-            state.retries_lost = self.index.load().with_lost_logs().next().is_some();
-            state.image.clone().filter(|_| state.retries_lost)
-        };
-        if let Some(image) = image {
-            self.apply(&image, now);
-            self.attention.notify_one();
-        }
+    /// Whether the metadata names a directory for this broker's replica, which shows that the replica has had a log.
+    fn has_assignment(&self, info: &PartitionInfo) -> bool {
+        info.directory_of(self.node_id).is_some_and(is_assigned)
     }
 
-    /// How many partitions each directory has.
-    pub(super) fn counts(&self) -> Vec<usize> {
-        let directories = self.directories.iter();
-        directories.map(|it| it.open_logs_except(LOG_NAME)).collect()
+    fn has_failed_directory(&self) -> bool {
+        !self.unusable.is_empty() || self.opened.iter().any(|directory| directory.is_offline())
     }
 }
 
 /// A directory that could take a new log.
 #[derive(Debug, Clone, Copy)]
-struct Candidate {
-    /// Its place in `log.dirs`.
-    at: usize,
+struct CandidateDirectory {
+    /// The directory's position in [`LogDirectories::all`].
+    position: usize,
     is_hung: bool,
     is_cordoned: bool,
     is_full: bool,
@@ -185,28 +165,29 @@ struct Candidate {
     log_count: usize,
 }
 
-impl Candidate {
-    /// The lowest rank is used as long as a directory has it.
-    fn rank(&self) -> [bool; 4] {
-        let is_nearly_full = self.space.is_some_and(|it| it.usable < it.total / 10);
+impl CandidateDirectory {
+    /// Returns the reasons to avoid this directory, the gravest first. Only the directories with the lowest value get new logs.
+    fn drawbacks(&self) -> [bool; 4] {
+        let is_nearly_full = self.space.is_some_and(|space| space.usable < space.total / 10);
         [self.is_hung, self.is_cordoned, self.is_full, is_nearly_full]
     }
 }
 
-/// The directory with the most free bytes for each of its logs. Free space within a fifth of the largest counts as equal, so that
-/// similar disks get equal numbers of logs.
-fn best(candidates: &[Candidate]) -> Option<usize> {
-    let rank = candidates.iter().map(Candidate::rank).min()?;
-    let ranked = || candidates.iter().filter(|it| it.rank() == rank);
-    let most = ranked().filter_map(|it| Some(it.space?.usable)).max();
-    let most = most.unwrap_or(0).max(1);
-    let weight = |it: &Candidate| match it.space {
-        Some(space) if space.usable < most - most / 5 => u128::from(space.usable),
-        _ => u128::from(most),
+/// Returns the position of the directory with the most free bytes for each of its logs. Free space within a fifth of the largest counts
+/// as equal, so that similar disks get equal numbers of logs.
+fn best(candidates: &[CandidateDirectory]) -> Option<usize> {
+    let fewest_drawbacks = candidates.iter().map(CandidateDirectory::drawbacks).min()?;
+    let preferred = || candidates.iter().filter(|it| it.drawbacks() == fewest_drawbacks);
+    let most_free = preferred().filter_map(|it| Some(it.space?.usable)).max().unwrap_or(0).max(1);
+    let weight = |candidate: &CandidateDirectory| match candidate.space {
+        Some(space) if space.usable < most_free - most_free / 5 => u128::from(space.usable),
+        _ => u128::from(most_free),
     };
-    let load = |it: &Candidate, other: &Candidate| (it.log_count as u128 + 1) * weight(other);
-    let best = ranked().min_by(|a, b| load(a, b).cmp(&load(b, a)));
-    best.map(|it| it.at)
+    // Cross-multiplying compares the logs per free byte without a division.
+    let load = |candidate: &CandidateDirectory, other: &CandidateDirectory| {
+        (candidate.log_count as u128 + 1) * weight(other)
+    };
+    preferred().min_by(|a, b| load(a, b).cmp(&load(b, a))).map(|it| it.position)
 }
 
 #[cfg(test)]
@@ -217,14 +198,15 @@ mod tests {
     fn spread<const N: usize>(disks: [(u64, usize); N], new_logs: usize) -> [usize; N] {
         let mut gains = [0; N];
         for _ in 0..new_logs {
-            let candidates: [Candidate; N] = std::array::from_fn(|at| Candidate {
-                at,
-                is_hung: false,
-                is_cordoned: false,
-                is_full: disks[at].0 < 50,
-                space: Some(Space { total: 1000, usable: disks[at].0 }),
-                log_count: disks[at].1 + gains[at],
-            });
+            let candidates: [CandidateDirectory; N] =
+                std::array::from_fn(|position| CandidateDirectory {
+                    position,
+                    is_hung: false,
+                    is_cordoned: false,
+                    is_full: disks[position].0 < 50,
+                    space: Some(Space { total: 1000, usable: disks[position].0 }),
+                    log_count: disks[position].1 + gains[position],
+                });
             gains[best(&candidates).unwrap()] += 1;
         }
         gains

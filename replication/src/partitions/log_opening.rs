@@ -1,4 +1,4 @@
-//! Opening the log of a partition that an image has named, or beginning it.
+//! The opening of one replica's log, which is created if it does not exist.
 
 use std::sync::Arc;
 
@@ -11,49 +11,52 @@ use storage::{
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{PendingRemoval, replica_table::Slot};
+use super::{deleted_logs::PendingRemoval, replica_table::ReplicaState};
 use crate::partition::{Config, Home, Leadership, Name, Partition};
 
 const LOG: &str = "sordini_replication::partitions::opening";
 
-/// A log to be opened or begun.
-pub(super) struct Opening {
+/// A log that is to be opened or created.
+pub(super) struct LogOpening {
     pub(super) name: Name,
-    /// Where logs of this name were left, the most likely one first. What an earlier topic of the same
-    /// name has left is found out here.
-    pub(super) found: Vec<Arc<Directory>>,
-    /// Where a new one goes; `None` when no directory is left that works.
-    pub(super) directory: Option<Arc<Directory>>,
+    /// The directories that have a log of this name, the most likely one first. Such a log may belong to an earlier topic of that name.
+    pub(super) found_in: Vec<Arc<Directory>>,
+    /// The directory for a new log. It is `None` if no directory works, or if the log may be in one that has failed.
+    pub(super) new_directory: Option<Arc<Directory>>,
     pub(super) config: Config,
     pub(super) leadership: Leadership,
-    /// This broker has seen the partition's creation, so it has no earlier records.
+    /// This broker has seen the partition's creation, so the partition has no earlier records.
     pub(super) is_new: bool,
     pub(super) ended_transactions: Vec<EndedTransaction>,
     /// This broker can serve tiered topics.
     pub(super) has_remote_storage: bool,
 }
 
-/// What has become of it.
-pub(super) struct Opened {
+/// The outcome of a [`LogOpening`].
+pub(super) struct OpenedReplica {
     pub(super) name: Name,
-    pub(super) slot: Slot,
-    /// Logs of the same partition whose place this one has taken.
-    pub(super) doomed: Vec<PendingRemoval>,
+    pub(super) state: ReplicaState,
+    /// The partition's logs in other directories, which have been renamed for deletion.
+    pub(super) duplicates: Vec<PendingRemoval>,
 }
 
-impl Opening {
-    /// `set_topic_id` is told the directory, the log's name and its topic's id.
+impl LogOpening {
+    pub(super) fn creates_replicated_log(&self) -> bool {
+        self.found_in.is_empty() && 1 < self.leadership.replicas.len()
+    }
+
+    /// Opens or creates the log. If it has no topic id yet, `set_topic_id` is called with its directory, its name and the id.
     pub(super) fn run(
         self,
         node_id: i32,
         set_topic_id: impl Fn(&Directory, &str, Uuid) -> Result<(), Error>,
         now: i64,
-    ) -> Opened {
-        let mut doomed = Vec::new();
-        let opened = self.home(set_topic_id, &mut doomed, now);
-        let Self { name, config, leadership, found, is_new, ended_transactions, .. } = self;
+    ) -> OpenedReplica {
+        let mut duplicates = Vec::new();
+        let opened = self.open(set_topic_id, &mut duplicates, now);
+        let Self { name, config, leadership, found_in, is_new, ended_transactions, .. } = self;
         let is_ahead = |home: &Home| Some(leadership.leader_epoch) < home.log.latest_epoch();
-        let slot = match opened {
+        let state = match opened {
             // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
             Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
                 error!(target: LOG,
@@ -62,24 +65,24 @@ impl Opening {
                     "the partition is offline: its log has a later leader epoch than the metadata, which must be an old copy. See \
                      `sordini metadata recover`"
                 );
-                Slot::Offline
+                ReplicaState::Offline
             }
             Ok(Some(home)) => {
                 let partition =
                     Partition::new(name.clone(), node_id, home, config.rules, leadership, now);
                 if !is_new {
-                    partition.hold_if_tiered(found.is_empty());
+                    partition.hold_if_tiered(found_in.is_empty());
                 }
                 partition.end_after_undelete(ended_transactions, now);
-                Slot::Here(Arc::new(partition))
+                ReplicaState::Online(Arc::new(partition))
             }
             Ok(None) => {
                 error!(target: LOG, partition = %name, "the partition is offline: its log directory has failed, or no directory works");
-                Slot::Offline
+                ReplicaState::Offline
             }
             Err(err) if err.kind() == Kind::NoRoom => {
                 warn!(target: LOG, partition = %name, "the new replica is offline until its disk has room for a log");
-                Slot::Lost
+                ReplicaState::Lost
             }
             Err(err @ Error::NotOurs { .. }) => {
                 error!(target: LOG,
@@ -88,32 +91,33 @@ impl Opening {
                     "the partition is offline: its folder belongs to another topic. If the file system ignores case, topics whose names \
                      differ only in case cannot share it"
                 );
-                Slot::Offline
+                ReplicaState::Offline
             }
             Err(err) => {
                 error!(target: LOG, partition = %name, %err, "cannot open the partition's log; the partition is offline");
-                Slot::Offline
+                ReplicaState::Offline
             }
         };
-        Opened { name, slot, doomed }
+        OpenedReplica { name, state, duplicates }
     }
 
-    fn home(
+    /// Returns `None` if there is neither a log nor a directory for a new one.
+    fn open(
         &self,
         set_topic_id: impl Fn(&Directory, &str, Uuid) -> Result<(), Error>,
-        doomed: &mut Vec<PendingRemoval>,
+        duplicates: &mut Vec<PendingRemoval>,
         now: i64,
     ) -> Result<Option<Home>, Error> {
         let name = self.name.to_string();
         let mut own: Vec<(&Arc<Directory>, Option<Uuid>)> = Vec::new();
-        for found in &self.found {
-            match found.topic_id(&name)? {
-                Some(id) if id != self.name.topic_id => set_aside(found, &name, now),
-                known => own.push((found, known)),
+        for directory in &self.found_in {
+            match directory.topic_id(&name)? {
+                Some(id) if id != self.name.topic_id => set_aside_as_stray(directory, &name, now),
+                stored_id => own.push((directory, stored_id)),
             }
         }
         let mut own = own.into_iter();
-        let (directory, known) = match (own.next(), &self.directory) {
+        let (directory, stored_id) = match (own.next(), &self.new_directory) {
             (Some(own), _) => own,
             (None, Some(directory)) => {
                 (directory, directory.own_topic_id(&name, self.name.topic_id)?)
@@ -121,7 +125,7 @@ impl Opening {
             (None, None) => return Ok(None),
         };
         let log = directory.open_log(&name, self.config.log.clone(), now)?;
-        if known.is_none() {
+        if stored_id.is_none() {
             set_topic_id(directory, &name, self.name.topic_id)?;
         }
         match self.leadership.replicas.len() {
@@ -131,16 +135,20 @@ impl Opening {
             _ => log.restore_lost_start(now)?,
         }
         for (other, _) in own {
-            doomed.extend(self.supersede(other, &log, now));
+            duplicates.extend(self.delete_duplicate(other, &log, now));
         }
         let directory = Arc::clone(directory);
         Ok(Some(Home { log, directory }))
     }
 
-    /// Does away with a second log of the partition, which a stop between the two renames of a move has
-    /// left: were it to stay, it could one day be taken for the first. It is kept if it is longer, which
-    /// no move leaves behind.
-    fn supersede(&self, other: &Arc<Directory>, log: &Log, now: i64) -> Option<PendingRemoval> {
+    /// Deletes a second log of the partition, which a stop between the two renames of a move has left. If it stayed, a later start could
+    /// mistake it for the first. A second log that is longer is kept as a stray one, because no move leaves that behind.
+    fn delete_duplicate(
+        &self,
+        other: &Arc<Directory>,
+        log: &Log,
+        now: i64,
+    ) -> Option<PendingRemoval> {
         let name = self.name.to_string();
         let dir = other.path().display();
         let renamed = other.open_log(&name, self.config.log.clone(), now).and_then(|second| {
@@ -165,8 +173,8 @@ impl Opening {
     }
 }
 
-/// Renames a log of which the cluster does not know, and keeps it.
-pub(super) fn set_aside(directory: &Directory, name: &str, now: i64) {
+/// Renames a log that the cluster does not know, and keeps it for the operator.
+pub(super) fn set_aside_as_stray(directory: &Directory, name: &str, now: i64) {
     let dir = directory.path().display();
     let renamed = directory
         .open_log(name, storage::config::Config::default(), now)

@@ -1,117 +1,94 @@
 //! The logs of replicas that were moved to other brokers while this one did not follow the metadata.
 //!
 //! The metadata alone does not prove that such a log is needless: it may come from a backup, or an unclean election may have given up
-//! records that are only here. So the log becomes a stray one first. It is deleted when the partition's replicas are in sync, and its leader
-//! has confirmed that it has the log's last record. If the broker stops before that, the log stays.
+//! records that are only here. So the log becomes a stray one first. It is deleted when the partition's replicas are in sync, and its
+//! leader has confirmed that it has the log's last record. If the broker stops before that, the log stays.
 //!
 //! The high watermark would not do in place of the log's end: records above its last checkpoint may have been acknowledged.
 
 use std::{path::PathBuf, sync::Arc};
 
 use cluster::{ClusterImage, PartitionInfo};
-use network::mutex::lock;
-use storage::directory::{Directory, State};
+use storage::{
+    directory::{Directory, State},
+    lock_order::RankedMutex,
+};
 use tracing::{error, info};
 
-use super::{Partitions, deleted_logs::PendingRemoval, log_opening::set_aside};
+use super::{config_resolver::ConfigResolver, deleted_logs::PendingRemoval, ranks};
 use crate::partition::{Home, Name};
 
 const LOG: &str = "sordini_replication::partitions::keeping";
 
+pub(super) struct MovedLogs {
+    node_id: i32,
+    unconfirmed: RankedMutex<Vec<Moved>, { ranks::MOVED_LOGS }>,
+}
+
 /// A stray log of a partition that the metadata has on other brokers.
 #[doc(hidden)]
+// RENAME: MovedLog
 pub struct Moved {
     pub name: Name,
-    /// The leader epoch of the last record, and the offset after it. `None` for a log without records.
+    /// The leader epoch of the last record, and the offset after it. It is `None` for a log without records.
     pub end: Option<(i32, i64)>,
     directory: Arc<Directory>,
     folder: String,
     size_bytes: u64,
 }
 
-impl Moved {
-    pub fn path(&self) -> PathBuf {
-        self.directory.path().join(&self.folder)
-    }
-}
-
-#[doc(hidden)]
-impl Partitions {
-    /// The logs that were found to have moved since the last call.
-    pub fn take_moved(&self) -> Vec<Moved> {
-        std::mem::take(&mut *lock(&self.moved))
+impl MovedLogs {
+    pub(super) fn new(node_id: i32) -> Self {
+        Self { node_id, unconfirmed: RankedMutex::default() }
     }
 
-    /// Deletes a log whose records the leader has. Its files stay for `file.delete.delay.ms`. Blocks.
-    pub fn delete_moved(&self, moved: &Moved, now: i64) {
-        let Moved { name, directory, size_bytes, .. } = moved;
-        match directory.delete_stray(&moved.folder) {
-            Ok(Some(folder)) => {
-                info!(target: LOG, partition = %name, size_bytes, "the leader has the records of a replica that was moved away: it is deleted here");
-                let delay_ms = (self.config_of)(&Default::default()).log.file_delete_delay_ms;
-                let mut removal = PendingRemoval::new(directory, folder, now, delay_ms);
-                removal.size_bytes = *size_bytes;
-                self.doom([removal]);
-            }
-            Ok(None) => (),
-            Err(err) => {
-                error!(target: LOG, partition = %name, %err, "cannot delete the log of a replica that was moved away")
-            }
-        }
+    /// Returns the logs that were set aside since the last call.
+    pub(super) fn take(&self) -> Vec<Moved> {
+        std::mem::take(&mut *self.unconfirmed.lock())
     }
 
-    /// Renames a log that was there at the start, and that `image` does not give to this broker.
-    pub(super) fn set_unclaimed_aside(
+    /// Opens a log that was found at startup, and [sets it aside](Self::set_aside) if its replica has moved.
+    pub(super) fn set_aside_unopened(
         &self,
         image: &ClusterImage,
         directory: &Arc<Directory>,
         folder: &str,
         now: i64,
-    ) {
-        let as_moved = || {
-            let (topic, index) = folder.rsplit_once('-')?;
-            let topic = image.topic(topic)?;
-            let name = Name {
-                topic: Arc::clone(&topic.name),
-                topic_id: directory.topic_id(folder).ok()??,
-                index: index.parse().ok()?,
-            };
-            self.on_other_brokers(image, &name).filter(|_| name.topic_id == topic.id)?;
-            let home = Home {
-                log: directory.open_log(folder, Default::default(), now).ok()?,
-                directory: Arc::clone(directory),
-            };
-            self.set_moved_aside(image, &name, &home)
+    ) -> Option<()> {
+        let (topic, index) = folder.rsplit_once('-')?;
+        let topic = image.topic(topic)?;
+        let name = Name {
+            topic: Arc::clone(&topic.name),
+            topic_id: directory.topic_id(folder).ok()??,
+            index: index.parse().ok()?,
         };
-        if as_moved().is_none() {
-            set_aside(directory, folder, now);
-        }
+        self.remote_partition(image, &name).filter(|_| name.topic_id == topic.id)?;
+        let home = Home {
+            log: directory.open_log(folder, Default::default(), now).ok()?,
+            directory: Arc::clone(directory),
+        };
+        self.set_aside(image, &name, &home)
     }
 
-    /// Renames the log and keeps it for [`Self::take_moved`]. `None` if `image` does not show that it has moved, and nothing was done.
-    pub(super) fn set_moved_aside(
-        &self,
-        image: &ClusterImage,
-        name: &Name,
-        home: &Home,
-    ) -> Option<()> {
+    /// Renames a log to a stray one, and keeps it for [`Self::take`]. Returns `None` if the log still has its name, because `image` does
+    /// not show that its replica has moved, or because the rename has failed.
+    pub(super) fn set_aside(&self, image: &ClusterImage, name: &Name, home: &Home) -> Option<()> {
         let Home { log, directory } = home;
-        // The removal of a replica raises the leader epoch. Metadata without a later one is older than this log.
-        self.on_other_brokers(image, name)
-            .filter(|it| log.latest_epoch() < Some(it.leader_epoch))?;
+        // The removal of a replica raises the leader epoch. Metadata without a later epoch is older than this log.
+        self.remote_partition(image, name)
+            .filter(|info| log.latest_epoch() < Some(info.leader_epoch))?;
         let size_bytes = log.size();
         let end_offset = log.end_offset();
-        let end = match size_bytes {
-            0 => None,
-            _ => Some((
-                log.epochs().into_iter().rfind(|(_, start)| *start < end_offset)?.0,
-                end_offset,
-            )),
+        let end = if size_bytes == 0 {
+            None
+        } else {
+            let (epoch, _) = log.epochs().into_iter().rfind(|(_, start)| *start < end_offset)?;
+            Some((epoch, end_offset))
         };
-        // The caller tries again, and reports the error.
+        // After an error, the caller tries to rename the log again, and reports the error.
         let folder = directory.rename(log, &name.to_string(), State::Stray).ok()?;
         info!(target: LOG, partition = %name, folder, "the replica was moved away: its log stays until the leader confirms its records");
-        lock(&self.moved).push(Moved {
+        self.unconfirmed.lock().push(Moved {
             name: name.clone(),
             end,
             directory: Arc::clone(directory),
@@ -121,12 +98,36 @@ impl Partitions {
         Some(())
     }
 
-    fn on_other_brokers<'a>(
+    /// Returns the partition's metadata, if only other brokers have its replicas.
+    fn remote_partition<'a>(
         &self,
         image: &'a ClusterImage,
         name: &Name,
     ) -> Option<&'a PartitionInfo> {
         let info = image.topic_by_id(name.topic_id)?.partitions.get(&name.index)?;
         (!info.replicas.contains(&self.node_id)).then_some(&**info)
+    }
+}
+
+impl Moved {
+    pub fn path(&self) -> PathBuf {
+        self.directory.path().join(&self.folder)
+    }
+
+    /// Renames the stray log to a deleted one, and returns the removal of its files.
+    pub(super) fn delete(&self, configs: &ConfigResolver, now: i64) -> Option<PendingRemoval> {
+        let Self { name, directory, size_bytes, .. } = self;
+        match directory.delete_stray(&self.folder) {
+            Ok(Some(folder)) => {
+                info!(target: LOG, partition = %name, size_bytes, "the leader has the records of a replica that was moved away: it is deleted here");
+                let delay_ms = configs.default_delete_delay_ms();
+                Some(PendingRemoval::new(directory, folder, now, delay_ms).with_size(*size_bytes))
+            }
+            Ok(None) => None,
+            Err(err) => {
+                error!(target: LOG, partition = %name, %err, "cannot delete the log of a replica that was moved away");
+                None
+            }
+        }
     }
 }

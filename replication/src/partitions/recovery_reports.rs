@@ -1,7 +1,4 @@
-//! A broker's part in [unclean recovery](controller::decisions::recovery): the note of what a power cut leaves intact, and the reports.
-//!
-//! The note is in the log directories and names a broker epoch. It counts only for that epoch, so a copy from an earlier process claims
-//! nothing.
+//! The reports on this broker's logs that the controller needs for an [unclean recovery](controller::decisions::recovery).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,60 +7,78 @@ use std::{
 
 use cluster::{ClusterImage, PartitionInfo, Topic};
 use controller::decisions::recovery::{BrokerReport, Key, Report, awaits_sync, wants_reports};
-use network::mutex::lock;
-use storage::directory::Registration;
+use storage::lock_order::RankedMutex;
 use tokio::sync::watch;
-use tracing::error;
 use uuid::Uuid;
 
 use super::{
-    Partitions,
-    replica_table::{Index, Slot, TopicPartitions},
+    log_directories::LogDirectories,
+    ranks,
+    replica_table::{ReplicaMap, ReplicaState, ReplicaTable},
 };
-use crate::partition::{Config, checkpoint_start_offsets};
+use crate::partition::checkpoint_start_offsets;
 
-const LOG: &str = "sordini_replication::partitions::recovery";
-
-/// The note in the log directories.
-#[derive(Default)]
-pub(super) struct Noted {
-    /// `None` until the broker has registered in a cluster with other brokers.
-    note: Option<Registration>,
-    /// More topics may be synced than the note says.
-    is_stale: bool,
+pub(super) struct RecoveryReports {
+    node_id: i32,
+    directories: LogDirectories,
+    /// The topics with a partition that [wants reports](wants_reports). Receivers are also woken when there is more to report.
+    topic_ids: watch::Sender<BTreeSet<Uuid>>,
+    /// The partition epoch in which each of those partitions was synced.
+    synced_epochs: RankedMutex<BTreeMap<Key, i32>, { ranks::SYNCED_EPOCHS }>,
 }
 
-#[doc(hidden)]
-impl Partitions {
-    /// The logs that the controller may want to compare, and the syncs that it waits for.
-    pub fn reports(&self) -> BrokerReport {
-        let index = self.index.load();
+impl RecoveryReports {
+    pub(super) fn new(node_id: i32, directories: LogDirectories) -> Self {
+        Self {
+            node_id,
+            directories,
+            topic_ids: watch::Sender::default(),
+            synced_epochs: RankedMutex::default(),
+        }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<BTreeSet<Uuid>> {
+        self.topic_ids.subscribe()
+    }
+
+    /// Updates the topics to report on, after the `changed` topics of `image` have been applied.
+    pub(super) fn update_topics(&self, image: &ClusterImage, changed: &[&Arc<Topic>]) {
+        let is_reported = |topic: &Topic| topic.partitions.values().any(|info| wants_reports(info));
+        self.topic_ids.send_if_modified(|ids| {
+            ids.retain(|id| image.topic_by_id(*id).is_some_and(|topic| is_reported(topic)));
+            let mut reported = changed.iter().filter(|topic| is_reported(topic)).peekable();
+            let has_changes = reported.peek().is_some();
+            ids.extend(reported.map(|topic| topic.id));
+            has_changes
+        });
+    }
+
+    /// Describes the logs of partitions without a leader, and the syncs of the others.
+    pub(super) fn build(&self, table: &ReplicaTable) -> BrokerReport {
+        let replicas = table.load();
         let mut report = BrokerReport::default();
-        for (key, slot, info) in self.to_report(&index) {
-            match slot {
-                _ if info.has_leader() => {
-                    report.synced.extend(lock(&self.synced).get_key_value(&key))
-                }
-                Slot::Here(partition) => _ = report.logs.insert(key, partition.report()),
-                Slot::Lost if !self.may_be_out_of_reach(info) => {
-                    let leader_epoch = info.leader_epoch;
-                    let log = None;
-                    report.logs.insert(key, Report { leader_epoch, log });
-                }
-                Slot::Lost | Slot::Offline | Slot::Tiered(_) => (),
+        for (key, state, info) in self.reported_replicas(&replicas) {
+            if info.has_leader() {
+                report.synced.extend(self.synced_epochs.lock().get_key_value(&key));
+            } else if let Some(partition) = state.partition() {
+                report.logs.insert(key, partition.report());
+            } else if state.is_lost() && !self.directories.may_be_in_failed_directory(info) {
+                report.logs.insert(key, Report { leader_epoch: info.leader_epoch, log: None });
             }
         }
         report
     }
 
-    /// Syncs the logs whose ISR a replica has left, with one call for each log directory. Blocks.
-    pub fn sync_after_isr_shrinks(&self) {
-        let (index, before) = (self.index.load_full(), lock(&self.synced).clone());
+    /// Syncs the logs whose ISR has lost a replica, with one call for each log directory.
+    pub(super) fn sync_after_isr_shrinks(&self, table: &ReplicaTable) {
+        let replicas = table.load_full();
+        let before = self.synced_epochs.lock().clone();
         let mut synced = BTreeMap::new();
         let mut outcomes = BTreeMap::new();
-        for (key, slot, info) in self.to_report(&index) {
+        for (key, state, info) in self.reported_replicas(&replicas) {
             let is_due = awaits_sync(info) && info.isr.contains(&self.node_id);
-            let Some(partition) = slot.partition().filter(|it| is_due && !it.is_suspended()) else {
+            let Some(partition) = state.partition().filter(|it| is_due && !it.is_suspended())
+            else {
                 continue;
             };
             let directory = Arc::clone(&partition.home().directory);
@@ -75,134 +90,35 @@ impl Partitions {
                 synced.insert(key, info.partition_epoch);
             }
         }
-        *lock(&self.synced) = synced;
-        self.reported.send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
+        *self.synced_epochs.lock() = synced;
+        self.topic_ids.send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
     }
 
-    /// Gives logs the start offsets without which the controller does not elect them. Blocks.
-    pub fn advance_start_offsets(&self, deletions: &BrokerReport) {
-        let index = self.index.load_full();
-        let advanced = self.to_report(&index).filter_map(|(key, slot, _)| {
+    /// Raises the start offsets of logs to those in `deletions`, and checkpoints them.
+    pub(super) fn advance_start_offsets(&self, table: &ReplicaTable, deletions: &BrokerReport) {
+        let replicas = table.load_full();
+        let advanced = self.reported_replicas(&replicas).filter_map(|(key, state, _)| {
             let report = deletions.logs.get(&key)?;
-            let partition = slot.partition()?;
-            let start = report.log.as_ref()?.start_offset?;
-            // The controller repeats its request, and an error of the disk takes the directory offline.
-            partition.advance_start_offset(report.leader_epoch, start).ok()?;
+            let partition = state.partition()?;
+            let start_offset = report.log.as_ref()?.start_offset?;
+            // Errors are ignored: the controller repeats its request, and an error of the disk takes the directory offline.
+            partition.advance_start_offset(report.leader_epoch, start_offset).ok()?;
             Some(Arc::clone(partition))
         });
         let outcomes = checkpoint_start_offsets(&Vec::from_iter(advanced));
-        self.reported.send_if_modified(|_| outcomes.iter().any(Result::is_ok));
+        self.topic_ids.send_if_modified(|_| outcomes.iter().any(Result::is_ok));
     }
 
-    /// The ids of the topics that [`Self::reports`] covers. It changes whenever that may have more.
-    pub fn watch_reported(&self) -> watch::Receiver<BTreeSet<Uuid>> {
-        self.reported.subscribe()
-    }
-
-    fn to_report<'a>(
+    fn reported_replicas<'a>(
         &self,
-        index: &'a Index,
-    ) -> impl Iterator<Item = (Key, &'a Slot, &'a PartitionInfo)> {
-        let ids = self.reported.borrow().clone();
-        let topics = ids.into_iter().filter_map(|id| index.by_id.get(&id));
-        topics.flat_map(|topic| {
-            topic.slots.iter().filter_map(|(at, slot)| {
-                let info = topic.topic.partitions.get(at)?;
-                wants_reports(info).then(|| ((topic.id(), *at), slot, &**info))
+        replicas: &'a ReplicaMap,
+    ) -> impl Iterator<Item = (Key, &'a ReplicaState, &'a PartitionInfo)> {
+        let ids = self.topic_ids.borrow().clone();
+        ids.into_iter().filter_map(|id| replicas.topic_by_id(id)).flat_map(|topic| {
+            topic.states().filter_map(|(index, state)| {
+                let info = topic.metadata().partitions.get(&index)?;
+                wants_reports(info).then(|| ((topic.id(), index), state, &**info))
             })
         })
-    }
-
-    /// `changed` topics of `image` have been applied.
-    pub(super) fn note_reported(&self, image: &ClusterImage, changed: &[&Arc<Topic>]) {
-        let is_reported = |topic: &Topic| topic.partitions.values().any(|it| wants_reports(it));
-        self.reported.send_if_modified(|ids| {
-            ids.retain(|id| image.topic_by_id(*id).is_some_and(|it| is_reported(it)));
-            let mut news = changed.iter().filter(|it| is_reported(it)).peekable();
-            let is_news = news.peek().is_some();
-            ids.extend(news.map(|it| it.id));
-            is_news
-        });
-    }
-
-    /// Must precede the registration, so that a crash in it does not make the directories look like old copies. Blocks.
-    pub fn note_incarnation(&self, id: Uuid) {
-        for directory in self.directories.iter().filter(|it| !it.is_offline()) {
-            if let Err(err) = directory.note_incarnation(id) {
-                error!(target: LOG, %err, "cannot note the broker's registration");
-            }
-        }
-    }
-
-    /// Notes this process's broker epoch, unless the cluster has no other broker. The caller applies `image`, which has the
-    /// registration, and has opened no log yet if it is the first.
-    pub(super) fn note_registration(&self, image: &ClusterImage) {
-        let mut noted = lock(&self.noted);
-        let own = image.brokers.get(&self.node_id);
-        if let Some(own) = own.filter(|_| noted.note.is_none() && 1 < image.brokers.len()) {
-            let note = Registration {
-                broker_epoch: own.epoch,
-                incarnation_ids: vec![own.incarnation_id],
-                ..Registration::default()
-            };
-            self.write_note(&mut noted, note);
-            noted.is_stale = true;
-        }
-    }
-
-    /// Must precede giving `config` to a log of the topic: the note never names a topic whose records count before they are synced.
-    pub(super) fn prepare_note(&self, topic_id: Uuid, config: &Config) {
-        let mut noted = lock(&self.noted);
-        let Some(note) = &noted.note else { return };
-        let is_named = note.synced_topics.contains(&topic_id);
-        if is_named == (config.log.flush_messages == 1) {
-            return;
-        }
-        if is_named {
-            // All go, so that a change of the broker's default costs two writes and not one for each topic.
-            let mut note = note.clone();
-            note.synced_topics.clear();
-            self.write_note(&mut noted, note);
-        }
-        noted.is_stale = true;
-    }
-
-    /// Names the topics with `flush.messages=1`. Their logs were flushed when they got that config.
-    pub(super) fn complete_note(&self) {
-        // The note may say less than is true, so it can wait.
-        if self.directories.iter().any(|it| it.is_hung()) {
-            return;
-        }
-        // No config changes meanwhile.
-        let _told = lock(&self.told);
-        let mut noted = lock(&self.noted);
-        let is_stale = std::mem::take(&mut noted.is_stale);
-        let Some(known) = noted.note.as_ref().filter(|_| is_stale) else {
-            return;
-        };
-        let is_synced = |topic: &&Arc<TopicPartitions>| {
-            let mut logs = topic.slots.values().map(Slot::partition).peekable();
-            logs.peek().is_some()
-                && logs.all(|it| it.is_some_and(|it| it.log().config().flush_messages == 1))
-        };
-        let index = self.index.load();
-        let note = Registration {
-            broker_epoch: known.broker_epoch,
-            incarnation_ids: known.incarnation_ids.clone(),
-            synced_topics: index.by_id.values().filter(is_synced).map(|it| it.id()).collect(),
-        };
-        if note != *known {
-            self.write_note(&mut noted, note);
-        }
-    }
-
-    fn write_note(&self, noted: &mut Noted, note: Registration) {
-        for directory in self.directories.iter().filter(|it| !it.is_offline()) {
-            // A directory that fails takes no more records, so its last note stays true.
-            if let Err(err) = directory.note_registration(&note) {
-                error!(target: LOG, %err, "cannot note the broker's registration");
-            }
-        }
-        noted.note = Some(note);
     }
 }

@@ -1,166 +1,178 @@
-//! Moving a replica to another log directory of this broker.
+//! The move of a replica to another log directory of this broker.
 //!
-//! The log is copied under another name (`-future`) while the original goes on serving. When little is
-//! left, appends wait for a moment: the rest is copied and synced, the copy takes the original's place,
-//! and the original's files go as those of a deleted topic do.
+//! The log is copied under another name (`-future`) while the original goes on serving. When little is left, the move switches logs:
+//! appends wait while the rest is copied and synced, and the copy takes the original's place. The original is then deleted like the log
+//! of a reassigned replica.
 //!
-//! - A stop before that moment leaves a copy that the next start throws away. A stop between the two
-//!   renames leaves two whole logs, and nothing was appended to either since: the next start uses the one
-//!   that the controller knows of and deletes the other. There is never none.
-//! - A move can be called off, or sent elsewhere, until the copy has taken the original's place.
-//! - Only what is copied before that moment counts for the limit on how fast replicas are moved.
+//! - A stop before the switch leaves a copy that the next start removes. A stop between the two renames leaves two complete logs, and
+//!   nothing was appended to either since. The next start uses the one that the controller knows, and deletes the other. At no moment is
+//!   there no log.
+//! - A move can be cancelled, or given another target, until the copy has taken the original's place.
+//! - Only the bytes that are copied before the switch count towards the rate limit.
 //! - A move is given up as soon as the rest of the log would take the target below its reserve.
 //! - A batch that was verified for its transaction in the original may be appended to the copy.
-//! - If the original is cut back meanwhile, because another leader does not have its end, it is copied again.
+//! - If the original is truncated meanwhile, because a new leader lacks its end, it is copied again.
 
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
-use network::{mutex::lock, task};
 use protocol::batch::{Batch, BatchError, Header};
 use storage::{
     directory::{Directory, State, space::Purpose},
     error::{Error, Kind},
+    lock_order::RankedMutex,
     log::Log,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Checkpointed, Partitions, PendingRemoval, relocation_throttle::Pace};
+use super::{ranks, relocation_throttle::RelocationThrottle};
 use crate::partition::{Home, Partition};
 
-/// Read and written at a time.
-const CHUNK: usize = 1 << 20;
+/// A move reads and writes this many bytes at a time.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// What has been copied is made durable when less than this is left.
-const REST_MAX: u64 = 4 << 20;
+/// The copy is flushed for the first time when it lacks at most this many bytes.
+const FIRST_FLUSH_LAG_BYTES: u64 = 4 << 20;
 
-/// Appends, and all who want the partition meanwhile, are made to wait when less than this is left: it is
-/// copied and made durable before they may go on.
-const LAST_MAX: u64 = 64 << 10;
+/// The switch begins when the copy lacks at most this many bytes. Appends, and all other users of the partition's lock, wait until those
+/// bytes are copied and flushed.
+const SWITCH_LAG_BYTES: u64 = 64 << 10;
 
-/// Chunks, after which they wait whatever is left: somebody writes as fast as this copies.
-const CHUNKS_MAX: usize = 64;
+/// After the first flush and this many further chunks, the switch begins whatever the copy lacks. Producers are then writing as fast as
+/// the move copies.
+const CATCH_UP_CHUNKS_MAX: usize = 64;
 
-/// Replicas on their way, by topic id and partition index.
+/// The moves between log directories that are under way.
 #[derive(Debug, Default)]
 pub(super) struct Relocations {
-    underway: Mutex<HashMap<(Uuid, i32), Arc<Relocation>>>,
-    pace: Pace,
+    underway: RankedMutex<HashMap<PartitionKey, Arc<Relocation>>, { ranks::RELOCATIONS }>,
+    throttle: RelocationThrottle,
 }
 
-/// A replica on its way to another directory.
+/// A topic's id and a partition's index.
+type PartitionKey = (Uuid, i32);
+
+/// The move of one replica to another log directory.
 #[derive(Debug)]
 pub struct Relocation {
     partition: Arc<Partition>,
     to: Arc<Directory>,
-    /// Not there before the copy has begun.
+    /// The future log, which is set when copying begins.
     copy: OnceLock<Arc<Log>>,
-    called_off: AtomicBool,
-    /// The last step is under way, which holds the partition's lock.
+    is_cancelled: AtomicBool,
+    /// The switch is under way, which holds the partition's lock.
     is_switching: AtomicBool,
 }
 
-/// Why a replica stays where it is.
-enum Stay {
-    CalledOff,
-    /// The original was cut back: the copy may have what is no longer in it.
-    Parted,
+/// The reason why a replica stays in its directory.
+enum RelocationError {
+    Cancelled,
+    /// The original was truncated, so the copy may have records that the original no longer has.
+    Diverged,
     Failed(Error),
 }
 
-impl From<Error> for Stay {
+impl From<Error> for RelocationError {
     fn from(err: Error) -> Self {
         Self::Failed(err)
     }
 }
 
-impl Partitions {
-    /// Begins to move a replica, and returns at once. A move to somewhere else is called off; where the
-    /// replica is already, it stays.
-    pub fn relocate(
-        self: &Arc<Self>,
+impl Relocations {
+    /// Registers a move for the caller to [run](Self::run), and cancels an earlier move to a different directory. Returns `None` if the
+    /// replica is in `to` already, or on its way there.
+    pub(super) fn register(
+        &self,
         partition: &Arc<Partition>,
         to: Arc<Directory>,
-        clock: fn() -> i64,
-    ) {
+    ) -> Option<Arc<Relocation>> {
         let key = key(partition);
-        let mut underway = self.relocations.lock();
+        let mut underway = self.underway.lock();
         if let Some(earlier) = underway.get(&key) {
             if Arc::ptr_eq(&earlier.to, &to) {
-                return;
+                return None;
             }
-            earlier.called_off.store(true, Ordering::Release);
+            earlier.is_cancelled.store(true, Ordering::Release);
             underway.remove(&key);
         }
         if Arc::ptr_eq(&partition.home().directory, &to) {
-            return;
+            return None;
         }
         let relocation = Arc::new(Relocation {
             partition: Arc::clone(partition),
             to,
             copy: OnceLock::new(),
-            called_off: AtomicBool::new(false),
+            is_cancelled: AtomicBool::new(false),
             is_switching: AtomicBool::new(false),
         });
         underway.insert(key, Arc::clone(&relocation));
-        drop(underway);
-        let partitions = Arc::clone(self);
-        // Nobody waits for it: what there is to say is logged, and the directories can be looked at.
-        drop(task::spawn_blocking(move || {
-            partitions.run(&relocation, clock);
-        }));
+        Some(relocation)
     }
 
-    /// Has `to` room for the replica, beside the rest of the other moves to its file system? True if no copy would begin.
-    #[doc(hidden)]
-    pub fn has_room_to_relocate(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
+    /// Whether `to` has room for the replica, beside the rest of the other moves to its file system. True if no copy would begin.
+    pub(super) fn has_room(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
         if Arc::ptr_eq(&partition.home().directory, to) {
             return true;
         }
         let mut size = partition.log().size();
         let file_system = |it: &Directory| it.file_system().map(Arc::as_ptr);
-        for other in self.relocations() {
+        for other in self.underway() {
             if key(&other.partition) == key(partition) {
                 if Arc::ptr_eq(&other.to, to) {
                     return true;
                 }
             } else if file_system(&other.to) == file_system(to) {
-                size += other.rest();
+                size += other.remaining_bytes();
             }
         }
         to.fits(Purpose::Move, size)
     }
 
-    /// Limits how many bytes a second are copied for all moves together. `None`: as many as the disks can.
-    pub fn limit_relocations(&self, bytes_per_second: Option<u64>) {
-        self.relocations.pace.limit(bytes_per_second);
+    pub(super) fn set_rate_limit(&self, bytes_per_second: Option<u64>) {
+        self.throttle.set_limit(bytes_per_second);
     }
 
-    /// The moves that are under way.
-    pub fn relocations(&self) -> Vec<Arc<Relocation>> {
-        self.relocations.lock().values().cloned().collect()
+    pub(super) fn underway(&self) -> Vec<Arc<Relocation>> {
+        self.underway.lock().values().cloned().collect()
     }
 
-    fn run(&self, relocation: &Arc<Relocation>, clock: fn() -> i64) {
+    /// Whether a move holds the partition's lock for its switch, and writes to a directory that hangs.
+    pub(super) fn is_switching_to_hung(&self, partition: &Partition) -> bool {
+        let relocation = self.underway.lock().get(&key(partition)).cloned();
+        relocation.is_some_and(|it| it.is_switching.load(Ordering::SeqCst) && it.to.is_hung())
+    }
+
+    /// Carries out a move, and logs its outcome. Blocks.
+    ///
+    /// `on_moved` is called after the switch, while the move still counts as under way. It gets the old log, and the folder that this was
+    /// renamed to, unless the rename has failed.
+    pub(super) fn run(
+        &self,
+        relocation: &Arc<Relocation>,
+        clock: fn() -> i64,
+        on_moved: impl Fn(&Home, Option<String>),
+    ) {
         let Relocation { partition, to, .. } = &**relocation;
         let name = partition.name().to_string();
         let moved = loop {
             let original = partition.log();
-            let cuts = original.truncations();
-            match self.relocate_now(relocation, &name, cuts, clock) {
-                // What is cut off while it is read looks damaged.
-                Err(Stay::Parted | Stay::Failed(_)) if original.truncations() != cuts => (),
-                moved => break moved,
+            let truncations = original.truncations();
+            let moved = self.copy_and_switch(relocation, &name, truncations, clock, &on_moved);
+            // After a truncation the move starts again. Records that are truncated while they are read look damaged.
+            let may_be_truncated =
+                matches!(moved, Err(RelocationError::Diverged | RelocationError::Failed(_)));
+            if !may_be_truncated || original.truncations() == truncations {
+                break moved;
             }
         };
-        let mut underway = self.relocations.lock();
+        let mut underway = self.underway.lock();
         let key = key(partition);
         // Another move of the same replica may have begun.
         if underway.get(&key).is_some_and(|newest| Arc::ptr_eq(newest, relocation)) {
@@ -170,13 +182,13 @@ impl Partitions {
         let dir = to.path().display();
         match moved {
             Ok(()) => return info!(partition = name, %dir, "moved to another log directory"),
-            Err(Stay::CalledOff | Stay::Parted) => {
+            Err(RelocationError::Cancelled | RelocationError::Diverged) => {
                 info!(partition = name, %dir, "the move was cancelled")
             }
-            Err(Stay::Failed(err)) if err.kind() == Kind::NoRoom => {
+            Err(RelocationError::Failed(err)) if err.kind() == Kind::NoRoom => {
                 warn!(partition = name, %dir, "the move is given up, because the log directory has no room for the replica any more");
             }
-            Err(Stay::Failed(err)) => {
+            Err(RelocationError::Failed(err)) => {
                 error!(partition = name, %dir, %err, "cannot move to the log directory");
             }
         }
@@ -187,14 +199,16 @@ impl Partitions {
         }
     }
 
-    fn relocate_now(
+    /// Makes one attempt at a move. `truncations` is the original's count of truncations before the attempt.
+    fn copy_and_switch(
         &self,
         relocation: &Relocation,
         name: &str,
-        cuts: u64,
+        truncations: u64,
         clock: fn() -> i64,
-    ) -> Result<(), Stay> {
-        let Relocation { partition, to, copy, called_off, is_switching } = relocation;
+        on_moved: impl Fn(&Home, Option<String>),
+    ) -> Result<(), RelocationError> {
+        let Relocation { partition, to, copy, is_cancelled, is_switching } = relocation;
         let original = partition.log();
         let config = (*original.config()).clone();
         let log = match copy.get() {
@@ -204,28 +218,30 @@ impl Partitions {
                 copy.get_or_init(|| log)
             }
         };
-        let _as_it_is = original.keep_from_compaction();
+        let _no_compaction = original.keep_from_compaction();
         to.set_topic_id(&log.name(), partition.name().topic_id)?;
-        begin(&original, log, clock())?;
-        let check = || match called_off.load(Ordering::Acquire) {
-            true => Err(Stay::CalledOff),
-            false if !to.fits(Purpose::Move, relocation.rest()) => {
+        start_copy(&original, log, clock())?;
+        let check = || {
+            if is_cancelled.load(Ordering::Acquire) {
+                Err(RelocationError::Cancelled)
+            } else if to.fits(Purpose::Move, relocation.remaining_bytes()) {
+                Ok(())
+            } else {
                 Err(Error::no_room(to.path()).into())
             }
-            false => Ok(()),
         };
-        let copy_next = || -> Result<bool, Stay> {
+        let copy_next = || -> Result<bool, RelocationError> {
             let before = log.size();
-            let is_more = copy_some(&original, log, clock())?;
+            let has_more = copy_chunk(&original, log, clock())?;
             let copied = log.size().saturating_sub(before);
-            self.relocations.pace.keep(copied, clock, check)?;
-            Ok(is_more)
+            self.throttle.record_and_wait(copied, clock, check)?;
+            Ok(has_more)
         };
         check()?;
-        while log.size() + REST_MAX < original.size() && copy_next()? {}
+        while log.size() + FIRST_FLUSH_LAG_BYTES < original.size() && copy_next()? {}
         to.flush(log, log.end_offset())?;
-        for _ in 0..CHUNKS_MAX {
-            if log.size() + LAST_MAX >= original.size() || !copy_next()? {
+        for _ in 0..CATCH_UP_CHUNKS_MAX {
+            if log.size() + SWITCH_LAG_BYTES >= original.size() || !copy_next()? {
                 break;
             }
         }
@@ -233,15 +249,15 @@ impl Partitions {
 
         let mut renamed = Ok(String::new());
         is_switching.store(true, Ordering::SeqCst);
-        let left = partition.rehome(|home, led_epoch| {
+        let switched = partition.rehome(|home, led_epoch| {
             check()?;
             if to.is_hung() {
-                return Err(Stay::CalledOff);
+                return Err(RelocationError::Cancelled);
             }
-            if home.log.truncations() != cuts {
-                return Err(Stay::Parted);
+            if home.log.truncations() != truncations {
+                return Err(RelocationError::Diverged);
             }
-            while copy_some(&home.log, log, clock())? {}
+            while copy_chunk(&home.log, log, clock())? {}
             log.succeed(&home.log, clock())?;
             log.set_config((*home.log.config()).clone());
             log.delete_records(home.log.start_offset())?;
@@ -257,48 +273,23 @@ impl Partitions {
                 warn!(partition = name, %err, "cannot record how far the log is compacted; it will be compacted from its start");
             }
             renamed = home.directory.rename(&home.log, name, State::Deleted);
-            Ok::<_, Stay>(Home {
+            Ok::<_, RelocationError>(Home {
                 log: Arc::clone(log),
                 directory: Arc::clone(to),
             })
         });
         is_switching.store(false, Ordering::SeqCst);
-        let Some(left) = left? else {
-            return Err(Stay::CalledOff);
+        let Some(old_home) = switched? else {
+            return Err(RelocationError::Cancelled);
         };
         // A repair or a copy that has waited for the move is now the work of the other directory.
         to.wake_repairs();
-        // The high watermark belongs in another directory's checkpoint now.
-        let directories = self.directories.iter().zip(&self.checkpointed);
-        for (_, checkpointed) in directories.filter(|(it, _)| !it.is_hung()) {
-            *lock(checkpointed) = Checkpointed::default();
+        if let Err(err) = &renamed {
+            let dir = old_home.directory.path().display();
+            error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");
         }
-        let state = self.lock();
-        match renamed {
-            Ok(doomed) => self.doom([PendingRemoval::of(&left, doomed, clock())]),
-            Err(err) => {
-                let dir = left.directory.path().display();
-                error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");
-            }
-        }
-        lock(&self.unplaced).insert(partition.name().topic_id);
-        drop(state);
-        self.attention.notify_one();
+        on_moved(&old_home, renamed.ok());
         Ok(())
-    }
-}
-
-impl Relocations {
-    /// Whether the last step of a move holds the partition's lock, and writes to a directory that hangs.
-    pub(super) fn switches_to_hung(&self, partition: &Partition) -> bool {
-        let name = partition.name();
-        let underway = self.lock().get(&(name.topic_id, name.index)).cloned();
-        underway.is_some_and(|it| it.is_switching.load(Ordering::SeqCst) && it.to.is_hung())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Uuid, i32), Arc<Relocation>>> {
-        // Each change of the map is one call: a panic has not left half of one.
-        lock(&self.underway)
     }
 }
 
@@ -311,13 +302,13 @@ impl Relocation {
         &self.to
     }
 
-    /// The bytes that are still to be copied.
-    fn rest(&self) -> u64 {
+    /// Returns the number of bytes that are still to be copied.
+    fn remaining_bytes(&self) -> u64 {
         let copied = self.copy.get().map_or(0, |copy| copy.size());
         self.partition.log().size().saturating_sub(copied)
     }
 
-    /// How large the copy is, and how many offsets it is behind.
+    /// Returns the size of the copy in bytes, and its lag in offsets.
     pub fn progress(&self) -> (u64, i64) {
         let end = self.partition.log().end_offset();
         match self.copy.get() {
@@ -327,38 +318,38 @@ impl Relocation {
     }
 }
 
-fn key(partition: &Partition) -> (Uuid, i32) {
+fn key(partition: &Partition) -> PartitionKey {
     (partition.name().topic_id, partition.name().index)
 }
 
-/// Makes the copy start where the original does, or where its first batch does: that may begin below
-/// the start offset, and in a compacted log above.
-fn begin(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
+/// Makes the copy start at the original's start offset, or at its first batch if that begins below the start offset. In a compacted log,
+/// the first batch may also begin above it.
+fn start_copy(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
     let start = original.start_offset();
     let local_start = original.local_start_offset();
     copy.set_config((*original.config()).clone());
     if start < local_start {
         return copy.begin_at(start, &original.state_at(local_start, now)?, now);
     }
-    let batches = batches(original, start)?;
+    let batches = read_batches(original, start)?;
     let first = batches.first().map(|first| first.header().base_offset);
     let start = first.map_or(start, |first| first.min(start));
     copy.begin_copy(start, original.producer_state(now)?, now)
 }
 
-/// Copies a chunk. `false` when there is nothing left.
-fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
+/// Copies the next chunk. Returns `false` if nothing is left to copy.
+fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
     let next = copy.end_offset();
     let end = original.end_offset();
     if end <= next {
         return Ok(false);
     }
-    let read = match batches(original, next) {
+    let read = match read_batches(original, next) {
         // Retention has overtaken the copy, or the start offset lies within the first batch.
         Err(Error::OffsetOutOfRange { .. } | Error::NotLocal { .. }) => {
             let start = original.local_start_offset();
-            begin(original, copy, now)?;
-            batches(original, start)
+            start_copy(original, copy, now)?;
+            read_batches(original, start)
         }
         read => read,
     };
@@ -375,9 +366,9 @@ fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
     }
 }
 
-/// Whole batches from the one with `offset` on.
-fn batches(log: &Log, offset: i64) -> Result<Vec<Batch>, Error> {
-    let slice = log.read(offset, CHUNK, true, log.end_offset())?;
+/// Reads a chunk of whole batches, beginning with the batch that has `offset`.
+fn read_batches(log: &Log, offset: i64) -> Result<Vec<Batch>, Error> {
+    let slice = log.read(offset, CHUNK_BYTES, true, log.end_offset())?;
     let mut bytes = slice.read()?;
     let mut batches = Vec::new();
     while let Some(batch) = next_batch(&mut bytes) {
@@ -390,7 +381,7 @@ fn batches(log: &Log, offset: i64) -> Result<Vec<Batch>, Error> {
     Ok(batches)
 }
 
-/// `None` at the end, or where the last batch is cut off.
+/// Takes the next batch off `bytes`. Returns `None` at their end, or if the last batch is incomplete.
 fn next_batch(bytes: &mut Bytes) -> Option<Result<Batch, BatchError>> {
     let size = Header::parse(bytes).ok()?.size;
     (size <= bytes.len()).then(|| Batch::parse(bytes.split_to(size)))

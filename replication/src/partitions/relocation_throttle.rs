@@ -1,50 +1,46 @@
-//! How fast replicas are moved to other log directories, all of them together (`replica.alter.log.dirs.io.max.bytes.per.second`).
+//! The rate limit that all moves between log directories share (`replica.alter.log.dirs.io.max.bytes.per.second`).
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-use network::mutex::lock;
+use storage::lock_order::RankedMutex;
 
+use super::ranks;
 use crate::replica::throttle::Throttle;
 
-/// Waiting is cut into pieces, because the move may be called off, or the limit changed.
-const NAP: Duration = Duration::from_millis(50);
+/// A throttled move sleeps at most this long at a time, because it may be cancelled, or the limit may change.
+const SLEEP_MAX: Duration = Duration::from_millis(50);
 
 const UNLIMITED: u64 = u64::MAX;
 
-/// How long the rate is measured: 11 spans of a second (`alter.log.dirs.replication.quota.window.num`).
-const SPAN_MS: i64 = 1000;
-const SPANS_MAX: usize = 11;
+/// The rate is measured over 11 windows of one second each (`alter.log.dirs.replication.quota.window.num`).
+const WINDOW_MS: i64 = 1000;
+const WINDOW_COUNT: usize = 11;
 
 #[derive(Debug)]
-pub(super) struct Pace {
-    /// Bytes a second.
-    limit: AtomicU64,
-    copied: Mutex<Throttle>,
+pub(super) struct RelocationThrottle {
+    bytes_per_second: AtomicU64,
+    copied: RankedMutex<Throttle, { ranks::RELOCATION_THROTTLE }>,
 }
 
-impl Default for Pace {
+impl Default for RelocationThrottle {
     fn default() -> Self {
         Self {
-            limit: AtomicU64::new(UNLIMITED),
-            copied: Mutex::new(Throttle::new(SPAN_MS, SPANS_MAX)),
+            bytes_per_second: AtomicU64::new(UNLIMITED),
+            copied: RankedMutex::new(Throttle::new(WINDOW_MS, WINDOW_COUNT)),
         }
     }
 }
 
-impl Pace {
-    pub(super) fn limit(&self, bytes_per_second: Option<u64>) {
-        let limit = bytes_per_second.unwrap_or(UNLIMITED);
-        self.limit.store(limit, Relaxed);
+impl RelocationThrottle {
+    pub(super) fn set_limit(&self, bytes_per_second: Option<u64>) {
+        self.bytes_per_second.store(bytes_per_second.unwrap_or(UNLIMITED), Relaxed);
     }
 
-    /// Counts `bytes` that were copied, and waits until more may be. Ends early with what `check` says against the move.
-    pub(super) fn keep<E>(
+    /// Counts `bytes` as copied, and waits until more may be copied. An error from `check` ends the wait.
+    pub(super) fn record_and_wait<E>(
         &self,
         mut bytes: u64,
         clock: fn() -> i64,
@@ -52,18 +48,17 @@ impl Pace {
     ) -> Result<(), E> {
         loop {
             check()?;
-            let limit = self.limit.load(Relaxed);
+            let limit = self.bytes_per_second.load(Relaxed);
             if limit == UNLIMITED {
                 return Ok(());
             }
             let now = clock();
-            let mut copied = lock(&self.copied);
-            let Some(until) = copied.record(std::mem::take(&mut bytes), limit, now) else {
+            let Some(until) = self.copied.lock().record(std::mem::take(&mut bytes), limit, now)
+            else {
                 return Ok(());
             };
-            drop(copied);
             let left = Duration::from_millis(u64::try_from(until - now).unwrap_or(0));
-            std::thread::sleep(left.min(NAP));
+            std::thread::sleep(left.min(SLEEP_MAX));
         }
     }
 }

@@ -1,73 +1,228 @@
-//! The partitions of a log directory that hangs. They are suspended and not closed, because the directory may come back.
+//! The leaders, ISRs and configs that the open partitions take from the newest cluster image.
+//!
+//! Roles can be ahead of the applied image, so that an election does not wait for logs that an earlier image is still opening.
 
 use std::sync::Arc;
 
-use network::mutex::lock;
-use storage::directory::Directory;
+use cluster::{ClusterImage, PartitionInfo, ResourceKind};
+use storage::lock_order::RankedMutex;
 
 use super::{
-    Partitions,
-    image_application::{leadership, limit_min_isr},
+    config_resolver::ConfigResolver,
+    ranks,
+    registration_note::RegistrationNote,
+    replica_table::{ReplicaState, ReplicaTable},
 };
-use crate::partition::Partition;
+use crate::{
+    partition::{Config, Leadership, Partition},
+    replica::fetchers::Fetchers,
+};
 
-#[doc(hidden)]
-impl Partitions {
-    /// Marks `directory` as hung. Its partitions refuse all requests from now on. Never waits. Call [`Self::replace_fetchers`] next.
-    pub fn suspend(&self, directory: &Arc<Directory>) {
-        directory.set_hung(true);
-        let all = self.all().into_iter();
-        all.filter(|it| self.hangs(it)).for_each(|it| it.suspend());
+pub(super) struct ReplicaRoles {
+    configs: ConfigResolver,
+    /// The newest image whose roles the partitions have.
+    image: RankedMutex<ClusterImage, { ranks::REPLICA_ROLES }>,
+    /// The note depends on `flush.messages`, so it changes together with the configs.
+    note: RegistrationNote,
+}
+
+impl ReplicaRoles {
+    pub(super) fn new(configs: ConfigResolver, note: RegistrationNote) -> Self {
+        Self { configs, image: RankedMutex::new(ClusterImage::empty("")), note }
     }
 
-    /// Gives all partitions that are not suspended to new fetchers. An old one may be stuck in an append, with partitions of healthy
-    /// directories. May wait for the disk.
-    pub fn replace_fetchers(&self) {
-        self.fetchers.abandon();
-        let all = self.all();
-        // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
-        let served = all.iter().filter(|it| !it.is_suspended());
-        served.for_each(|it| it.flush_if_held());
-        self.fetchers.follow(&all);
+    pub(super) fn registration_note(&self) -> &RegistrationNote {
+        &self.note
     }
 
-    /// Lets the partitions serve again whose directories are no longer marked as hung, with the newest leaders and configs. May wait
-    /// for the disk.
-    pub fn unsuspend(&self, now: i64) {
-        let told = lock(&self.told);
-        let mut config_of = self.configs(&told);
-        let mut partitions = self.all();
-        partitions.retain(|it| it.is_suspended() && !self.hangs(it));
-        for partition in &partitions {
-            let name = partition.name();
-            let topic = told.topic_by_id(name.topic_id);
-            // Otherwise it is about to be deleted.
-            if let Some(info) = topic.and_then(|it| it.partitions.get(&name.index)) {
-                let config = config_of(&name.topic);
-                self.prepare_note(name.topic_id, &config);
-                partition.unsuspend(
-                    leadership(info, &config),
-                    &config,
-                    || self.hangs(partition),
-                    now,
-                );
+    /// Calls `read` with the newest image. No role changes until it returns.
+    pub(super) fn with_newest_image<T>(&self, read: impl FnOnce(&ClusterImage) -> T) -> T {
+        read(&self.image.lock())
+    }
+
+    /// Gives the open partitions the roles of `image`, unless they have those of a newer one.
+    pub(super) fn switch(
+        &self,
+        table: &ReplicaTable,
+        fetchers: &Fetchers,
+        image: &ClusterImage,
+        now: i64,
+    ) {
+        let mut newest = self.image.lock();
+        if newest.offset < image.offset {
+            self.update(table, fetchers, &newest, image, now);
+            *newest = image.clone();
+        }
+    }
+
+    /// Gives the newest roles to partitions that were opened with `image`. They were not in the table during any switch since then.
+    pub(super) fn catch_up(
+        &self,
+        table: &ReplicaTable,
+        fetchers: &Fetchers,
+        image: &ClusterImage,
+        now: i64,
+    ) {
+        self.update(table, fetchers, image, &self.image.lock(), now);
+    }
+
+    /// Gives all partitions their configs again, after the broker's defaults have changed.
+    pub(super) fn reconfigure(&self, table: &ReplicaTable) {
+        self.configure_all(table, &self.image.lock());
+        self.refresh_note(table);
+    }
+
+    /// Ends the suspension of the partitions for which `is_hung` returns false, and gives them the newest roles.
+    pub(super) fn unsuspend(
+        &self,
+        table: &ReplicaTable,
+        fetchers: &Fetchers,
+        is_hung: impl Fn(&Partition) -> bool,
+        now: i64,
+    ) {
+        {
+            let image = self.image.lock();
+            let mut config_of = self.configs.for_image(&image);
+            let mut partitions = table.partitions();
+            partitions.retain(|partition| partition.is_suspended() && !is_hung(partition));
+            for partition in &partitions {
+                let name = partition.name();
+                let topic = image.topic_by_id(name.topic_id);
+                // A partition that the image lacks is about to be deleted.
+                if let Some(info) = topic.and_then(|topic| topic.partitions.get(&name.index)) {
+                    let config = config_of(&name.topic);
+                    self.note.prepare_for(name.topic_id, &config);
+                    partition.unsuspend(
+                        leadership(info, &config),
+                        &config,
+                        || is_hung(partition),
+                        now,
+                    );
+                    limit_min_isr(partition, info);
+                }
+            }
+            fetchers.follow(&partitions);
+        }
+        self.refresh_note(table);
+    }
+
+    /// Brings the synced topics in the registration note up to date. No config changes meanwhile.
+    pub(super) fn refresh_note(&self, table: &ReplicaTable) {
+        // The note may say less than is true, so it can wait for a directory that hangs.
+        if self.note.is_writable() {
+            let _image = self.image.lock();
+            self.note.refresh(table);
+        }
+    }
+
+    /// Passes the changes between two images to the open partitions. The caller holds the lock.
+    ///
+    /// Leaders come before configs. With a lower `min.insync.replicas` and its old ISR, a former leader would commit records that the
+    /// eligible leader replicas lack.
+    fn update(
+        &self,
+        table: &ReplicaTable,
+        fetchers: &Fetchers,
+        before: &ClusterImage,
+        image: &ClusterImage,
+        now: i64,
+    ) {
+        let replicas = table.load_full();
+        let mut config_of = self.configs.for_image(image);
+        for topic in image.topics_changed_since(before) {
+            let Some(local) = replicas.topic_by_id(topic.id) else {
+                continue;
+            };
+            // These partitions are about to go offline, and must not begin to lead before that.
+            if self.configs.lacks_tiering_for(image, topic) {
+                continue;
+            }
+            let overrides = |image: &ClusterImage| {
+                image.config(ResourceKind::Topic, &topic.name).map(Arc::as_ptr)
+            };
+            // This is `None` if all partitions need the new config.
+            let old =
+                before.topic_by_id(topic.id).filter(|_| overrides(before) == overrides(image));
+            let config = config_of(&topic.name);
+            let mut changed = Vec::new();
+            for (&index, info) in &topic.partitions {
+                let old_info = old.and_then(|old| old.partitions.get(&index));
+                if old_info.is_some_and(|old| Arc::ptr_eq(old, info)) {
+                    continue;
+                }
+                let Some(partition) = local.state(index).and_then(ReplicaState::partition) else {
+                    continue;
+                };
+                partition.lead(leadership(info, &config), now);
+                if !info.last_known_eligible_leader_replicas.is_empty() {
+                    partition.doubt(&info.last_known_eligible_leader_replicas);
+                }
+                if old.is_none() {
+                    self.note.prepare_for(topic.id, &config);
+                    partition.configure(&config);
+                }
                 limit_min_isr(partition, info);
+                changed.push(partition);
+            }
+            fetchers.follow(changed);
+        }
+        if self.configs.default_min_isr(before) != self.configs.default_min_isr(image) {
+            self.configure_all(table, image);
+        }
+    }
+
+    fn configure_all(&self, table: &ReplicaTable, image: &ClusterImage) {
+        let mut config_of = self.configs.for_image(image);
+        for local in table.load().topics() {
+            let config = config_of(local.name());
+            self.note.prepare_for(local.id(), &config);
+            let topic = image.topic_by_id(local.id());
+            for partition in local.iter() {
+                partition.configure(&config);
+                if let Some(info) = topic.and_then(|it| it.partitions.get(&partition.name().index))
+                {
+                    limit_min_isr(partition, info);
+                }
             }
         }
-        self.fetchers.follow(&partitions);
-        drop(config_of);
-        drop(told);
-        self.complete_note();
     }
+}
 
-    /// Whether the partition's directory hangs, or the one that it holds its lock to move into.
-    fn hangs(&self, partition: &Partition) -> bool {
-        partition.home().directory.is_hung() || self.relocations.switches_to_hung(partition)
+pub(super) fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {
+    Leadership {
+        leader: info.leader,
+        leader_epoch: info.leader_epoch,
+        partition_epoch: info.partition_epoch,
+        replicas: info.replicas.clone(),
+        isr: info.isr.clone(),
+        min_insync_replicas: config.min_insync_replicas.min(min_isr_max(info)),
     }
+}
 
-    /// The directories that have not failed, and do not hang.
-    pub fn responsive(&self) -> impl Iterator<Item = &Arc<Directory>> {
-        let directories = self.directories.iter();
-        directories.filter(|it| !it.is_offline() && !it.is_hung())
+/// Applies [`min_isr_max`]. This must follow each new config of a partition, because a config restores the full `min.insync.replicas`.
+fn limit_min_isr(partition: &Partition, info: &PartitionInfo) {
+    if min_isr_max(info) < info.replicas.len() {
+        partition.limit_min_isr(info.partition_epoch, min_isr_max(info));
+    }
+}
+
+/// Returns the upper limit of a partition's `min.insync.replicas` while a reassignment adds one replica.
+///
+/// A partition with fewer replicas than `min.insync.replicas` needs only those. A replica that is being added must not raise that number,
+/// or `acks=all` would be refused until it has caught up.
+///
+/// The controller does count the new replica, and so assumes that the high watermark is frozen. That is safe while all other replicas are
+/// in the ISR and none is eligible to lead from outside, because the reassignment ends when the new replica joins.
+fn min_isr_max(info: &PartitionInfo) -> usize {
+    match info.adding_replicas[..] {
+        [added]
+            if info.removing_replicas.len() <= 1
+                && !info.isr.contains(&added)
+                && info.eligible_leader_replicas.is_empty()
+                && info.isr.len() + 1 == info.replicas.len() =>
+        {
+            info.isr.len()
+        }
+        _ => usize::MAX,
     }
 }

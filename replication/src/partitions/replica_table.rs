@@ -1,64 +1,151 @@
-//! Which partitions are here, by topic: what is looked up for every request.
+//! The table of this broker's replicas, in which every request looks up its partitions.
+//!
+//! A lookup takes no lock. A change is made to a copy of the [`ReplicaMap`], which then replaces the published one.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use arc_swap::{ArcSwap, Guard};
 use cluster::{Map, Topic};
 use storage::directory::Directory;
 use uuid::Uuid;
 
 use crate::partition::Partition;
 
-/// The partitions of one topic that this broker has.
+#[derive(Default)]
+pub(super) struct ReplicaTable {
+    current: ArcSwap<ReplicaMap>,
+}
+
+/// This broker's replicas at one moment, by topic.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ReplicaMap {
+    by_name: Map<Arc<str>, Arc<TopicPartitions>>,
+    by_id: Map<Uuid, Arc<TopicPartitions>>,
+}
+
+/// The partitions of one topic that have a replica on this broker.
 #[derive(Debug, Clone)]
 pub struct TopicPartitions {
-    pub(super) topic: Arc<Topic>,
-    pub(super) slots: BTreeMap<i32, Slot>,
-    /// A shortcut into `slots` by index, because each level of that tree costs a batch a cache miss. [`Index::insert`] derives it.
-    open: Vec<Option<Arc<Partition>>>,
+    topic: Arc<Topic>,
+    replicas: BTreeMap<i32, ReplicaState>,
+    /// The online partitions of `replicas` by partition index, because each level of that tree costs a batch a cache miss.
+    online: Vec<Option<Arc<Partition>>>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Slot {
-    Here(Arc<Partition>),
-    /// Its log could not be opened, or its directory has failed.
+pub(super) enum ReplicaState {
+    Online(Arc<Partition>),
+    /// The log could not be opened, or its directory has failed.
     Offline,
-    /// Its log was missing at the start, and no empty log may replace it yet. Or it is new, and the disk has no room to begin it.
+    /// The log was missing at startup, and no empty log may replace it yet. Or the replica is new, and the disk has no room for its log.
     Lost,
-    /// Its topic is [tiered](super::tiered). These directories have a log of its name.
+    /// The topic is [tiered](super::tiered), and this broker has no tiered storage. These directories have a log with the replica's name.
     Tiered(Vec<Arc<Directory>>),
 }
 
-impl Slot {
-    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
-        match self {
-            Self::Here(partition) => Some(partition),
-            Self::Offline | Self::Lost | Self::Tiered(_) => None,
-        }
+/// The reason why this broker cannot serve a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: MissingPartition released
+pub enum Missing {
+    /// The topic or the partition does not exist.
+    Unknown,
+    /// Only other brokers have replicas of the partition. `leader` is -1 while it has no leader.
+    Elsewhere { leader: i32, epoch: i32 }, // A released name.
+    /// The replica's log directory has failed, its log is lost, or its topic is tiered and this broker has no tiered storage.
+    Offline,
+}
+
+impl ReplicaTable {
+    pub(super) fn load(&self) -> Guard<Arc<ReplicaMap>> {
+        self.current.load()
     }
 
-    pub(super) fn is_lost(&self) -> bool {
-        matches!(self, Self::Lost)
+    /// Returns the current map for a caller that keeps it for long.
+    pub(super) fn load_full(&self) -> Arc<ReplicaMap> {
+        self.current.load_full()
     }
 
-    /// May there be files that this broker has not recovered?
-    pub(super) fn has_unopened_log(&self) -> bool {
-        match self {
-            Self::Here(_) | Self::Lost => false,
-            Self::Offline => true,
-            Self::Tiered(found) => !found.is_empty(),
-        }
+    /// Returns a copy of the current map, to be changed and published.
+    pub(super) fn copy(&self) -> ReplicaMap {
+        ReplicaMap::clone(&self.load())
+    }
+
+    /// Replaces the map. The caller has held the lock of the image applier since it made the copy.
+    pub(super) fn publish(&self, replicas: ReplicaMap) {
+        self.current.store(Arc::new(replicas));
+    }
+
+    /// Returns the online partitions, in no particular order.
+    pub(super) fn partitions(&self) -> Vec<Arc<Partition>> {
+        self.load().topics().flat_map(|topic| topic.iter().cloned()).collect()
     }
 }
 
-/// Why there is no partition to work with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
-    /// The topic does not have it.
-    Unknown,
-    /// It has replicas on other brokers only. `leader` is -1 while there is none.
-    Elsewhere { leader: i32, epoch: i32 },
-    /// Its log directory has failed, its log is lost, or its topic is tiered.
-    Offline,
+impl ReplicaMap {
+    pub(super) fn topic(&self, name: &str) -> Option<&Arc<TopicPartitions>> {
+        self.by_name.get(name)
+    }
+
+    pub(super) fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicPartitions>> {
+        self.by_id.get(&id)
+    }
+
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<TopicPartitions>> {
+        self.by_id.values()
+    }
+
+    pub(super) fn topic_count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(super) fn state(&self, topic_id: Uuid, index: i32) -> Option<&ReplicaState> {
+        self.topic_by_id(topic_id)?.state(index)
+    }
+
+    pub(super) fn states(&self) -> impl Iterator<Item = &ReplicaState> {
+        self.topics().flat_map(|topic| topic.replicas.values())
+    }
+
+    pub(super) fn topics_with_lost_logs(&self) -> impl Iterator<Item = Uuid> {
+        self.topics()
+            .filter(|topic| topic.replicas.values().any(ReplicaState::is_lost))
+            .map(|topic| topic.id())
+    }
+
+    /// Stores the metadata of `topic`, and sets the states of the given replicas. Its other replicas stay as they are.
+    pub(super) fn update(&mut self, topic: &Arc<Topic>, states: Vec<(i32, ReplicaState)>) {
+        let mut replicas = self.replicas_of(topic);
+        replicas.extend(states);
+        self.insert(topic, replicas);
+    }
+
+    /// Stores the metadata of `topic`, and keeps only the replicas for which `keep` returns true.
+    pub(super) fn retain(&mut self, topic: &Arc<Topic>, keep: impl Fn(i32, &ReplicaState) -> bool) {
+        let mut replicas = self.replicas_of(topic);
+        replicas.retain(|index, state| keep(*index, state));
+        self.insert(topic, replicas);
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<TopicPartitions>> {
+        let topic = self.by_id.remove(&id)?;
+        // A new topic may have taken the name.
+        if self.topic(topic.name()).is_some_and(|named| named.id() == id) {
+            self.by_name.remove(topic.name());
+        }
+        Some(topic)
+    }
+
+    fn replicas_of(&self, topic: &Topic) -> BTreeMap<i32, ReplicaState> {
+        self.topic_by_id(topic.id).map(|local| local.replicas.clone()).unwrap_or_default()
+    }
+
+    fn insert(&mut self, topic: &Arc<Topic>, replicas: BTreeMap<i32, ReplicaState>) {
+        let indexes = (0..).take(topic.partitions.len());
+        let online = indexes.map(|index| replicas.get(&index)?.partition().cloned()).collect();
+        let local = Arc::new(TopicPartitions { topic: Arc::clone(topic), replicas, online });
+        self.by_name.insert(Arc::clone(&topic.name), Arc::clone(&local));
+        self.by_id.insert(topic.id, local);
+    }
 }
 
 impl TopicPartitions {
@@ -71,71 +158,68 @@ impl TopicPartitions {
     }
 
     pub fn get(&self, index: i32) -> Result<Arc<Partition>, Missing> {
-        if let Some(Some(partition)) = usize::try_from(index).ok().and_then(|at| self.open.get(at))
+        if let Ok(position) = usize::try_from(index)
+            && let Some(Some(partition)) = self.online.get(position)
         {
             return Ok(Arc::clone(partition));
         }
-        match self.slots.get(&index) {
-            Some(Slot::Here(partition)) => Ok(Arc::clone(partition)),
-            Some(Slot::Offline | Slot::Lost | Slot::Tiered(_)) => Err(Missing::Offline),
-            None => Err(match self.topic.partitions.get(&index) {
-                Some(info) => Missing::Elsewhere { leader: info.leader, epoch: info.leader_epoch },
-                None => Missing::Unknown,
-            }),
+        if let Some(state) = self.state(index) {
+            return state.partition().cloned().ok_or(Missing::Offline);
         }
+        let info = self.topic.partitions.get(&index).ok_or(Missing::Unknown)?;
+        Err(Missing::Elsewhere { leader: info.leader, epoch: info.leader_epoch }) // A released name.
     }
 
+    /// Returns the online partitions, in the order of their indexes.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.slots.values().filter_map(Slot::partition)
+        self.replicas.values().filter_map(ReplicaState::partition)
     }
 
-    /// The replicas without an open log: their indexes, and the names of their logs.
+    /// Returns the topic's metadata from the last applied image that changed it.
+    pub(super) fn metadata(&self) -> &Arc<Topic> {
+        &self.topic
+    }
+
+    pub(super) fn state(&self, index: i32) -> Option<&ReplicaState> {
+        self.replicas.get(&index)
+    }
+
+    /// Returns the partition index and the state of each replica.
+    pub(super) fn states(&self) -> impl Iterator<Item = (i32, &ReplicaState)> {
+        self.replicas.iter().map(|(index, state)| (*index, state))
+    }
+
+    /// Returns the partition index and the log name of each replica that has no open log.
     pub(super) fn offline(&self) -> impl Iterator<Item = (i32, String)> {
-        let offline = self.slots.iter().filter(|(_, slot)| slot.partition().is_none());
-        offline.map(|(at, _)| (*at, format!("{}-{at}", self.name())))
+        self.states()
+            .filter(|(_, state)| state.partition().is_none())
+            .map(|(index, _)| (index, log_name(&self.topic, index)))
     }
 }
 
-#[derive(Debug, Clone, Default)]
-pub(super) struct Index {
-    pub(super) by_name: Map<Arc<str>, Arc<TopicPartitions>>,
-    pub(super) by_id: Map<Uuid, Arc<TopicPartitions>>,
-}
-
-impl Index {
-    pub(super) fn slots(&self) -> impl Iterator<Item = &Slot> {
-        self.by_id.values().flat_map(|topic| topic.slots.values())
-    }
-
-    /// The ids of the topics that have a lost log.
-    pub(super) fn with_lost_logs(&self) -> impl Iterator<Item = Uuid> {
-        let topics = self.by_id.values();
-        let hit = topics.filter(|topic| topic.slots.values().any(Slot::is_lost));
-        hit.map(|topic| topic.id())
-    }
-
-    /// Takes over what is new of a topic, and adds partitions to those that are here.
-    pub(super) fn extend(&mut self, topic: &Arc<Topic>, opened: Vec<(i32, Slot)>) {
-        let known = self.by_id.get(&topic.id);
-        let mut slots = known.map(|known| known.slots.clone()).unwrap_or_default();
-        slots.extend(opened);
-        self.insert(TopicPartitions { topic: Arc::clone(topic), slots, open: Vec::new() });
-    }
-
-    pub(super) fn insert(&mut self, mut topic: TopicPartitions) {
-        let indexes = (0..).take(topic.topic.partitions.len());
-        topic.open = indexes.map(|at| topic.slots.get(&at)?.partition().cloned()).collect();
-        let topic = Arc::new(topic);
-        self.by_name.insert(Arc::clone(topic.name()), Arc::clone(&topic));
-        self.by_id.insert(topic.id(), topic);
-    }
-
-    pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<TopicPartitions>> {
-        let topic = self.by_id.remove(&id)?;
-        // A new topic of the same name may have taken its place.
-        if self.by_name.get(topic.name()).is_some_and(|named| named.id() == id) {
-            self.by_name.remove(topic.name());
+impl ReplicaState {
+    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
+        match self {
+            Self::Online(partition) => Some(partition),
+            Self::Offline | Self::Lost | Self::Tiered(_) => None,
         }
-        Some(topic)
     }
+
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Self::Lost)
+    }
+
+    /// Whether the replica may have files that this broker has not recovered.
+    pub(super) fn has_unopened_log(&self) -> bool {
+        match self {
+            Self::Online(_) | Self::Lost => false,
+            Self::Offline => true,
+            Self::Tiered(directories) => !directories.is_empty(),
+        }
+    }
+}
+
+/// Returns the name of a partition's log, which is also the name of its folder.
+pub(super) fn log_name(topic: &Topic, index: i32) -> String {
+    format!("{}-{index}", topic.name)
 }

@@ -1,0 +1,86 @@
+//! The effective config of a topic, from its overrides in the cluster image and the broker's defaults.
+
+use std::{collections::HashMap, sync::Arc};
+
+use cluster::{ClusterImage, Configs, Resource, ResourceKind, Topic, is_tiered};
+use protocol::topic_name;
+
+use super::ConfigOf;
+use crate::partition::Config;
+
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
+
+#[derive(Clone)]
+pub(super) struct ConfigResolver {
+    node_id: i32,
+    config_of: Arc<ConfigOf>,
+}
+
+impl ConfigResolver {
+    pub(super) fn new(node_id: i32, config_of: Box<ConfigOf>) -> Self {
+        Self { node_id, config_of: Arc::from(config_of) }
+    }
+
+    /// Returns a function from a topic's name to its config. Resolving a config is slow and many topics have the same overrides, so the
+    /// function resolves each set of overrides once.
+    pub(super) fn for_image<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+    ) -> impl FnMut(&str) -> Config + 'a {
+        static NO_OVERRIDES: Configs = Configs::new();
+        let mut resolved = HashMap::new();
+        move |topic| {
+            let overrides =
+                image.config(ResourceKind::Topic, topic).map_or(&NO_OVERRIDES, |it| &**it);
+            if topic_name::is_internal(topic) && overrides.contains_key(REMOTE_STORAGE_ENABLE) {
+                // An internal topic is never tiered, because a coordinator loads its state from the local disk.
+                let mut overrides = overrides.clone();
+                overrides.remove(REMOTE_STORAGE_ENABLE);
+                return self.resolve(image, &overrides);
+            }
+            resolved.entry(overrides).or_insert_with(|| self.resolve(image, overrides)).clone()
+        }
+    }
+
+    pub(super) fn log_config(&self, overrides: &Configs) -> storage::config::Config {
+        (self.config_of)(overrides).log
+    }
+
+    /// Returns the `file.delete.delay.ms` of a topic without overrides.
+    pub(super) fn default_delete_delay_ms(&self) -> i64 {
+        self.log_config(&Configs::new()).file_delete_delay_ms
+    }
+
+    /// Returns the dynamic `min.insync.replicas` of this broker, or else that of all brokers.
+    pub(super) fn default_min_isr(&self, image: &ClusterImage) -> Option<usize> {
+        let value = |resource: &Resource| {
+            image.configs_of(resource)?.get(MIN_INSYNC_REPLICAS)?.trim().parse().ok()
+        };
+        value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
+    }
+
+    /// Whether this broker can serve tiered topics.
+    pub(super) fn has_remote_storage(&self) -> bool {
+        let tiered = [(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned())].into();
+        self.log_config(&tiered).tiering.is_some()
+    }
+
+    /// Whether the topic is [tiered](super::tiered), and this broker has no tiered storage.
+    pub(super) fn lacks_tiering_for(&self, image: &ClusterImage, topic: &Topic) -> bool {
+        let overrides = image.config(ResourceKind::Topic, &topic.name);
+        is_tiered(image, topic) && overrides.is_some_and(|it| self.log_config(it).tiering.is_none())
+    }
+
+    fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> Config {
+        let mut config = (self.config_of)(overrides);
+        // An ISR and its minimum must come from one image, because the controller names eligible leader replicas by both. The broker's
+        // own configuration may be an image behind.
+        if !overrides.contains_key(MIN_INSYNC_REPLICAS)
+            && let Some(count) = self.default_min_isr(image)
+        {
+            config.min_insync_replicas = count;
+        }
+        config
+    }
+}

@@ -1,0 +1,122 @@
+//! The note in each log directory that tells [unclean recovery](controller::decisions::recovery) which topics a power cut leaves intact.
+//!
+//! The note names a broker epoch, and counts only for that epoch. A copy from an earlier process therefore claims nothing.
+
+use cluster::ClusterImage;
+use storage::{directory::Registration, lock_order::RankedMutex};
+use tracing::error;
+use uuid::Uuid;
+
+use super::{
+    log_directories::LogDirectories,
+    ranks,
+    replica_table::{ReplicaTable, TopicPartitions},
+};
+use crate::partition::Config;
+
+const LOG: &str = "sordini_replication::partitions::recovery";
+
+pub(super) struct RegistrationNote {
+    node_id: i32,
+    directories: LogDirectories,
+    state: RankedMutex<NoteState, { ranks::REGISTRATION_NOTE }>,
+}
+
+#[derive(Default)]
+struct NoteState {
+    /// The note as it was last written. It is `None` until the broker has registered in a cluster with other brokers.
+    written: Option<Registration>,
+    /// More topics may be synced than the note says.
+    is_stale: bool,
+}
+
+impl RegistrationNote {
+    pub(super) fn new(node_id: i32, directories: LogDirectories) -> Self {
+        Self { node_id, directories, state: RankedMutex::default() }
+    }
+
+    /// Adds a process that is about to register to the notes on disk.
+    pub(super) fn add_incarnation(&self, id: Uuid) {
+        for directory in self.directories.online() {
+            if let Err(err) = directory.note_incarnation(id) {
+                error!(target: LOG, %err, "cannot note the broker's registration");
+            }
+        }
+    }
+
+    /// Writes this process's broker epoch once, unless the cluster has no other broker. The caller is applying `image`, and has opened no
+    /// log yet if that is the first one.
+    pub(super) fn record_epoch(&self, image: &ClusterImage) {
+        let mut state = self.state.lock();
+        if state.written.is_none()
+            && 1 < image.brokers.len()
+            && let Some(broker) = image.brokers.get(&self.node_id)
+        {
+            let note = Registration {
+                broker_epoch: broker.epoch,
+                incarnation_ids: vec![broker.incarnation_id],
+                ..Registration::default()
+            };
+            self.write(&mut state, note);
+            state.is_stale = true;
+        }
+    }
+
+    /// Prepares the note for a topic's new config, and must be called before a log gets that config. The note never names a topic whose
+    /// records are acknowledged before they are synced.
+    pub(super) fn prepare_for(&self, topic_id: Uuid, config: &Config) {
+        let mut state = self.state.lock();
+        let Some(note) = &state.written else { return };
+        let is_named = note.synced_topics.contains(&topic_id);
+        if is_named == (config.log.flush_messages == 1) {
+            return;
+        }
+        if is_named {
+            // All topics are removed, so that a change of the broker's default costs two writes and not one for each topic.
+            let mut note = note.clone();
+            note.synced_topics.clear();
+            self.write(&mut state, note);
+        }
+        state.is_stale = true;
+    }
+
+    /// Whether no directory hangs, so that a write of the note would return.
+    pub(super) fn is_writable(&self) -> bool {
+        !self.directories.all().iter().any(|directory| directory.is_hung())
+    }
+
+    /// Names the topics with `flush.messages=1`, whose logs were flushed when they got that config. No config may change meanwhile.
+    pub(super) fn refresh(&self, table: &ReplicaTable) {
+        let mut state = self.state.lock();
+        let is_stale = std::mem::take(&mut state.is_stale);
+        let Some(written) = state.written.as_ref().filter(|_| is_stale) else {
+            return;
+        };
+        let replicas = table.load();
+        let note = Registration {
+            broker_epoch: written.broker_epoch,
+            incarnation_ids: written.incarnation_ids.clone(),
+            synced_topics: replicas.topics().filter(|it| is_synced(it)).map(|it| it.id()).collect(),
+        };
+        if note != *written {
+            self.write(&mut state, note);
+        }
+    }
+
+    fn write(&self, state: &mut NoteState, note: Registration) {
+        for directory in self.directories.online() {
+            // A directory that fails takes no more records, so its last note stays true.
+            if let Err(err) = directory.note_registration(&note) {
+                error!(target: LOG, %err, "cannot note the broker's registration");
+            }
+        }
+        state.written = Some(note);
+    }
+}
+
+/// Whether the topic has replicas here, and all of them are online and flush each record.
+fn is_synced(topic: &TopicPartitions) -> bool {
+    let mut partitions = topic.states().map(|(_, state)| state.partition()).peekable();
+    partitions.peek().is_some()
+        && partitions.all(|it| it.is_some_and(|it| it.log().config().flush_messages == 1))
+}
