@@ -32,15 +32,15 @@
 //! `tests/simulation` checks these rules together.
 
 pub mod answer;
-mod cache;
+mod cache_releaser;
 mod fetcher;
 pub mod fetchers;
 pub mod follower;
+mod full_disk;
 pub mod leader;
-mod moves;
+mod move_budget;
 mod requests;
 pub mod sender;
-mod starts;
-mod starved;
+mod start_offsets;
 
 pub use cluster::throttle;

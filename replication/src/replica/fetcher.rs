@@ -7,7 +7,7 @@
 //! A partition may be added while the leader holds a Fetch back. It is then fetched over a second connection until the first
 //! request is answered. Otherwise producers with `acks=all` would wait as long.
 
-mod step;
+mod partition_response;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -40,13 +40,13 @@ use tracing::{error, info, warn};
 
 use super::{
     answer::{Answer, FetchError, purpose},
-    cache::Releaser,
+    cache_releaser::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
     follower::{Key, Position, Source, Wanted},
-    moves::Backlog,
+    full_disk::Starved,
+    move_budget::Backlog,
     requests::{caller, forgotten, request},
-    starts::StartOffsets,
-    starved::Starved,
+    start_offsets::StartOffsets,
 };
 use crate::partition::{Error as PartitionError, Partition, committing::flush_together};
 

@@ -28,10 +28,10 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
 use super::{
-    cache::Unreleased,
+    cache_releaser::Unreleased,
     fetcher,
     follower::{Key, Wanted},
-    moves::Budget,
+    move_budget::Budget,
     throttle::Throttle,
 };
 use crate::partition::{Error as PartitionError, Name, Partition};
