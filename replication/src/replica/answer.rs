@@ -1,6 +1,6 @@
-//! What a leader's answer to a Fetch does to a follower's log.
+//! Applies one partition of a Fetch response to the follower's log.
 //!
-//! An answer may come late. It changes a log only while that is as it was when the follower asked: see
+//! A response may arrive late. It changes the log only if the leader epoch and the log end offset are still those of the request: see
 //! [`following`](crate::partition::following).
 
 use std::ops::Range;
@@ -15,54 +15,53 @@ use storage::{
 
 use super::follower::{self, EpochEnd, Key, Position, Recovery, Source, Wanted};
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
-pub use crate::released::answer::*;
+pub use crate::released::answer::*; // A released name.
 
-/// What the leader says of a partition.
+/// The leader's response for one partition.
+// RENAME: PartitionResponse released
 #[derive(Debug)]
 pub enum Answer {
-    /// Records that continue the log, or none.
+    /// The batches that continue the follower's log. There may be none.
     Records(Vec<Batch>, LeaderState),
-    /// The two logs have diverged: an epoch that both may have, and where it ends in the leader's log.
+    /// The logs have diverged. The leader names an epoch that both logs may have, and the end offset of that epoch in its own log.
     Diverged(EpochEnd),
-    /// Where the leader's log begins and ends. It is asked for after [`FetchError::OutOfRange`].
+    /// The leader's log start offset and log end offset, which the follower requests after [`FetchError::OutOfRange`].
     Bounds(Range<i64>),
 }
 
-/// Why an answer about a partition was not applied.
+/// The reason why the response for a partition was not applied.
 #[derive(Debug)]
 pub enum FetchError {
-    /// The leader cannot serve the partition now, for this reason.
+    /// The leader cannot serve the partition at the moment. The text is the reason.
     Later(String),
-    /// The leader does not have the offset.
+    /// The fetch offset is outside the leader's log.
     OutOfRange,
-    /// The leader has the offset only in remote storage.
+    /// The leader has the fetch offset only in remote storage.
     MovedToTier,
     /// The leader's records are damaged, or do not continue the log.
     Unusable(String),
     /// The leader is in a newer epoch than this broker knows.
     Fenced,
-    /// This broker cannot write to the partition's log.
+    /// This broker cannot write to its own log of the partition.
     Here(PartitionError),
 }
 
 impl FetchError {
-    /// Lets the partition wait, as long as the trouble may last. Returns the number of errors in a row, or 0 if it does not
-    /// wait for a time.
-    pub fn settle(&self, source: &mut Source, key: Key, backoff_max_ms: i64, now: i64) -> u32 {
+    /// Pauses the partition in the fetch session, for as long as an error of this kind may last. After a backoff it returns the number of
+    /// consecutive errors. It returns 0 if the partition waits for a new leader epoch instead.
+    pub fn settle(&self, session: &mut Source, key: Key, backoff_max_ms: i64, now: i64) -> u32 {
         match self {
-            Self::Later(_) => return source.back_off_refused(key, backoff_max_ms, now),
+            Self::Later(_) => return session.back_off_after_refusal(key, backoff_max_ms, now),
             Self::OutOfRange | Self::MovedToTier | Self::Unusable(_) => {
-                return source.back_off(key, backoff_max_ms, now);
+                return session.back_off(key, backoff_max_ms, now);
             }
-            Self::Here(PartitionError::FencedLeaderEpoch) => source.leave(key),
-            Self::Here(_) | Self::Fenced => source.fail(key),
+            Self::Here(PartitionError::FencedLeaderEpoch) => session.leave(key),
+            Self::Here(_) | Self::Fenced => session.fail(key),
         }
         0
     }
-}
 
-impl FetchError {
-    /// Has this broker's disk no room for the records?
+    /// Whether this broker's disk has no room for the records.
     pub(super) fn is_no_room(&self) -> bool {
         matches!(self, Self::Here(err) if err.kind() == Kind::NoRoom)
     }
@@ -75,14 +74,14 @@ impl From<PartitionError> for FetchError {
 }
 
 impl Answer {
-    /// Reads the answer to what a follower has `asked`.
+    /// Parses the leader's response to `request`.
     pub fn read(
         data: PartitionData,
         partition: &Partition,
-        asked: &Wanted,
+        request: &Wanted,
     ) -> Result<Self, FetchError> {
         match ErrorCode::try_from_code(data.error_code) {
-            // Nothing else in the answer may be applied before: this log's end has diverged from the leader's (KAFKA-14704).
+            // The end of this log has diverged from the leader's, so the rest of the response must not be applied (KAFKA-14704).
             None if 0 <= data.diverging_epoch.epoch => Ok(Self::Diverged(EpochEnd {
                 epoch: data.diverging_epoch.epoch,
                 end_offset: data.diverging_epoch.end_offset,
@@ -92,16 +91,14 @@ impl Answer {
                     high_watermark: data.high_watermark,
                     log_start_offset: data.log_start_offset,
                 };
-                let batches = match data.records.unwrap_or_default() {
-                    none if none.is_empty() => Vec::new(),
-                    records => whole(records)?,
-                };
+                let records = data.records.unwrap_or_default();
+                let batches = if records.is_empty() { Vec::new() } else { parse_batches(records)? };
                 Ok(Self::Records(batches, leader))
             }
             Some(ErrorCode::OffsetOutOfRange) => Err(FetchError::OutOfRange),
             Some(ErrorCode::OffsetMovedToTieredStorage) => Err(FetchError::MovedToTier),
             Some(ErrorCode::FencedLeaderEpoch)
-                if partition.leadership().leader_epoch == asked.leader_epoch =>
+                if partition.leadership().leader_epoch == request.leader_epoch =>
             {
                 Err(FetchError::Fenced)
             }
@@ -116,36 +113,37 @@ impl Answer {
         matches!(self, Self::Records(batches, _) if !batches.is_empty())
     }
 
-    /// Does it take more than an append to apply this? Then it may wait for the disk.
-    pub(super) fn is_slow(&self) -> bool {
+    /// Whether applying the response takes more than an append, and may therefore block on the disk.
+    pub(super) fn may_block(&self) -> bool {
         matches!(self, Self::Diverged(_) | Self::Bounds(_))
     }
 
-    /// Changes the follower's log, and returns where it ends then.
+    /// Appends to the follower's log or truncates it, and returns the position for the next fetch.
     pub fn apply(
         self,
         partition: &Partition,
-        asked: &Wanted,
+        request: &Wanted,
         now: i64,
     ) -> Result<Position, FetchError> {
         let position = match self {
             Self::Records(batches, leader) => {
                 let home = partition.home();
-                if !batches.is_empty() && !home.log.has_room_for(&batches, purpose(partition)) {
-                    // The leader's log start offset may free space.
-                    partition.append_fetched(asked, &[], leader, now)?;
+                if !batches.is_empty() && !home.log.has_room_for(&batches, write_purpose(partition))
+                {
+                    // The leader's log start offset is still applied, because it may free space.
+                    partition.append_fetched(request, &[], leader, now)?;
                     let no_room = StorageError::no_room(home.directory.path());
                     return Err(FetchError::Here(no_room.into()));
                 }
-                partition.append_fetched(asked, &batches, leader, now)
+                partition.append_fetched(request, &batches, leader, now)
             }
             Self::Diverged(leader) => {
-                partition.truncate_to(asked, partition.truncation_offset(leader), now)
+                partition.truncate_to(request, partition.truncation_offset(leader), now)
             }
-            Self::Bounds(leader) => match follower::recover(asked.position.offset, leader) {
-                Recovery::Truncate(to) => partition.truncate_to(asked, to, now),
-                Recovery::StartOver(start) => partition.start_over(asked, start, now),
-                // The leader may refuse the offset again, so the partition waits.
+            Self::Bounds(leader) => match follower::recover(request.position.offset, leader) {
+                Recovery::Truncate(to) => partition.truncate_to(request, to, now),
+                Recovery::StartOver(start) => partition.start_over(request, start, now),
+                // The leader may refuse the offset again, so the error makes the partition back off.
                 Recovery::Retry => return Err(FetchError::OutOfRange),
             },
         };
@@ -153,12 +151,13 @@ impl Answer {
     }
 }
 
-/// Only a member of the ISR may write clients' records into the reserve.
-pub(super) fn purpose(partition: &Partition) -> Purpose {
+/// Returns the purpose that decides how much disk space an append may use. Only a member of the ISR may write clients' records into the
+/// reserve.
+pub(super) fn write_purpose(partition: &Partition) -> Purpose {
     if partition.is_in_isr() { Purpose::Follow } else { Purpose::Produce }
 }
 
-fn whole(records: Bytes) -> Result<Vec<Batch>, FetchError> {
+fn parse_batches(records: Bytes) -> Result<Vec<Batch>, FetchError> {
     Batch::whole(records).map_err(|err| FetchError::Unusable(err.to_string()))
 }
 
@@ -173,30 +172,30 @@ mod tests {
 
     #[test]
     fn a_leader_that_applies_its_election_late_is_fetched_from_within_100_ms() {
-        let waits = waits(&FetchError::Later("NotLeaderOrFollower".to_owned()));
+        let backoffs = backoffs(&FetchError::Later("NotLeaderOrFollower".to_owned()));
         let mut late_ms = 0;
-        for wait in &waits {
+        for wait in &backoffs {
             assert!(*wait < 100 || 5000 <= late_ms, "{wait} ms after {late_ms} ms");
             late_ms += wait;
         }
-        assert_eq!(waits.last(), Some(&BACKOFF_MAX_MS));
+        assert_eq!(backoffs.last(), Some(&BACKOFF_MAX_MS));
     }
 
     #[test]
     fn damaged_records_are_fetched_ever_more_rarely() {
-        let waits = waits(&FetchError::Unusable("a bad CRC".to_owned()));
-        assert_eq!(waits[..7], [20, 40, 80, 160, 320, 640, 1000]);
+        let backoffs = backoffs(&FetchError::Unusable("a bad CRC".to_owned()));
+        assert_eq!(backoffs[..7], [20, 40, 80, 160, 320, 640, 1000]);
     }
 
-    /// The waits (ms) of a partition that has this trouble again and again.
-    fn waits(error: &FetchError) -> Vec<i64> {
-        let mut source = Source::default();
+    /// Returns the backoffs, in ms, of a partition that gets `error` a hundred times in a row.
+    fn backoffs(error: &FetchError) -> Vec<i64> {
+        let mut session = Source::default();
         let key = (Uuid::nil(), 0);
         let position = Position { offset: 0, last_epoch: -1, log_start_offset: 0 };
-        source.follow(key, 1, position);
+        session.follow(key, 1, position);
         let wait = |_| {
-            error.settle(&mut source, key, BACKOFF_MAX_MS, 0);
-            source.next_due().expect("the partition waits")
+            error.settle(&mut session, key, BACKOFF_MAX_MS, 0);
+            session.next_due().expect("the partition waits")
         };
         (0..100).map(wait).collect()
     }

@@ -1,7 +1,8 @@
 //! Keeps the logs that this broker follows from filling the page cache.
 //!
-//! With three replicas, two thirds of what a broker writes is not read there. It would displace what consumers of this broker's own
-//! partitions read. Dirty pages of a replica that catches up would also make the kernel throttle every other append.
+//! With three replicas, two thirds of the bytes that a broker writes are never read on that broker. They would evict the pages that the
+//! consumers of the partitions it leads are reading. The dirty pages of a replica that catches up would also make the kernel throttle every
+//! other append.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -9,37 +10,43 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::partition::Partition;
 
-/// A log is released each time that it has grown by so many bytes.
-const STEP: usize = 16 << 20;
+/// A log's pages are released each time that it has grown by this many bytes.
+const RELEASE_INTERVAL_BYTES: usize = 16 << 20;
 
-/// How many bytes a log has got since it was last released.
+/// The number of bytes appended to a log since its pages were last released.
 #[derive(Debug, Default)]
-pub(super) struct Unreleased(AtomicUsize);
+pub(super) struct UnreleasedBytes(AtomicUsize);
 
-/// Releases the logs of one fetcher, one at a time. The fetcher never waits for that.
-pub(super) struct Releaser {
-    /// See [`Settings::cached_bytes`](super::fetchers::Settings::cached_bytes).
-    kept: Option<u64>,
+/// Releases the cached pages of one fetcher's logs, one log at a time. The work runs on a blocking thread, and the fetcher never waits for
+/// it.
+pub(super) struct CacheReleaser {
+    /// See [`FetcherSettings::cached_bytes`](super::fetchers::Settings::cached_bytes).
+    cached_bytes: Option<u64>,
     running: Option<JoinHandle<()>>,
 }
 
-impl Releaser {
-    pub(super) fn new(kept: Option<u64>) -> Self {
-        Self { kept, running: None }
+impl CacheReleaser {
+    pub(super) fn new(cached_bytes: Option<u64>) -> Self {
+        Self { cached_bytes, running: None }
     }
 
-    /// Notes that `size` bytes were appended to the partition's log.
-    pub(super) fn appended(&mut self, partition: &Partition, unreleased: &Unreleased, size: usize) {
-        let Some(kept) = self.kept else { return };
-        let is_due = STEP <= unreleased.0.fetch_add(size, Relaxed) + size;
-        if !is_due || self.running.as_ref().is_some_and(|it| !it.is_finished()) {
+    /// Counts `size` bytes that were appended to the partition's log, and starts a release if one is due.
+    pub(super) fn record_append(
+        &mut self,
+        partition: &Partition,
+        unreleased: &UnreleasedBytes,
+        size: usize,
+    ) {
+        let Some(cached_bytes) = self.cached_bytes else { return };
+        let is_due = RELEASE_INTERVAL_BYTES <= unreleased.0.fetch_add(size, Relaxed) + size;
+        if !is_due || self.running.as_ref().is_some_and(|release| !release.is_finished()) {
             return;
         }
         unreleased.0.store(0, Relaxed);
         let log = partition.log();
-        // The cleaner reads a compacted log, and so does a coordinator that takes over.
+        // A compacted log stays cached: the log cleaner reads it, and so does a coordinator that takes over.
         if !log.config().compact {
-            self.running = Some(spawn_blocking(move || log.release_cache(kept)));
+            self.running = Some(spawn_blocking(move || log.release_cache(cached_bytes)));
         }
     }
 }

@@ -1,11 +1,11 @@
-//! A task that fetches partitions from one broker, which leads them.
+//! A replica fetcher: the task that fetches partitions from one leading broker.
 //!
-//! It sends one Fetch at a time, in an incremental session: the request names only partitions that have changed. The leader
-//! answers when there are new records, or after `replica.fetch.wait.max.ms`. Idle partitions therefore cost one small request
-//! in that time, however many there are.
+//! The fetcher sends one Fetch at a time in an incremental fetch session, so a request lists only the partitions that have changed. The
+//! leader responds when it has new records, or after `replica.fetch.wait.max.ms`. Idle partitions therefore cost one small request in that
+//! time, however many there are.
 //!
-//! A partition may be added while the leader holds a Fetch back. It is then fetched over a second connection until the first
-//! request is answered. Otherwise producers with `acks=all` would wait as long.
+//! A partition may be added while the session's Fetch is waiting at the leader. Until that Fetch returns, the partition is fetched by a
+//! *side fetch*: a request without a session, over a second connection. Otherwise producers with `acks=all` would wait just as long.
 
 mod partition_response;
 
@@ -39,286 +39,307 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{Answer, FetchError, purpose},
-    cache_releaser::Releaser,
-    fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
+    answer::{Answer, FetchError, write_purpose}, // A released name.
+    cache_releaser::CacheReleaser,
+    fetchers::{
+        FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
+    },
     follower::{Key, Position, Source, Wanted},
-    full_disk::Starved,
-    move_budget::Backlog,
-    requests::{caller, forgotten, request},
-    start_offsets::StartOffsets,
+    full_disk::FullDiskBackoff,
+    move_budget::MoveProgress,
+    requests::{caller, fetch_request, forgotten_topics},
+    start_offsets::StartOffsetWriter,
 };
 use crate::partition::{Error as PartitionError, Partition, committing::flush_together};
 
-/// The newest version of Fetch that is sent.
-const FETCH: i16 = 18;
-/// The first version in which the follower's id and epoch have a field of their own.
-const REPLICA_STATE: i16 = 15;
-/// The first version that names topics by their ids.
-const TOPIC_IDS: i16 = 13;
+/// The newest version of Fetch that a fetcher sends.
+const FETCH_VERSION_MAX: i16 = 18;
+/// The first version of Fetch that has the follower's id and broker epoch in the field `replica_state`.
+const REPLICA_STATE_VERSION: i16 = 15;
+/// The first version of Fetch that identifies topics by id.
+const TOPIC_IDS_VERSION: i16 = 13;
 
-/// Errors of a partition in a row after which they are logged. It has failed for more than half a second then.
-const LASTING: u32 = 6;
-/// The same for refusals, which are retried sooner.
-const LASTING_REFUSALS: u32 = 10;
+/// The number of consecutive errors of a partition at which a warning is logged. By then it has failed for more than half a second.
+const WARN_AFTER_ERRORS: u32 = 6;
+/// The number of consecutive refusals at which a warning is logged. It is higher because refusals are retried sooner.
+const WARN_AFTER_REFUSALS: u32 = 10;
 
-/// The pause after a request without an answer. Each further failure in a row doubles it.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The backoff after a request has failed. Each consecutive failure doubles it.
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// How long the leader may hold back a Fetch on the second connection. Partitions that are added meanwhile wait as long.
-const APART_WAIT_MS: i32 = 10;
+/// The `max_wait_ms` of a side fetch. A partition that is added during a side fetch waits at most this long.
+const SIDE_FETCH_WAIT_MS: i32 = 10;
 
-/// How long the leader may hold back a Fetch while start offsets are being checkpointed. DeleteRecords waits for the Fetch after it.
+/// The `max_wait_ms` of a Fetch while start offsets are being checkpointed. It is short because DeleteRecords waits for the next Fetch,
+/// which reports them.
 const CHECKPOINT_WAIT_MS: i32 = 10;
 
-/// How long a replica on a full disk waits before its first Fetch. A leader that has handed over would otherwise be back in the ISR before
-/// the next write, and hold that write up for `replica.lag.time.max.ms`.
+/// The delay, in ms, before the first Fetch of a replica on a full disk. Without it, a leader that has just handed over would be back in
+/// the ISR before the next write, and delay that write for `replica.lag.time.max.ms`.
 const FULL_DISK_DELAY_MS: i64 = 3000;
 
-/// How often a moved replica that waits for its flush is checked.
-const SYNC_CHECK_MS: i64 = 5;
+/// The interval, in ms, between checks whether a moved replica has been flushed.
+const FLUSH_CHECK_MS: i64 = 5;
 
-/// How often a replica that waits for a copy of its records is checked.
+/// The interval, in ms, between checks whether a replica still waits for its log to be copied from the leader.
 const COPY_CHECK_MS: i64 = 100;
 
-/// Runs until `commands` ends. Counts the responses of its session in `fetches`.
+/// Runs a fetcher until the channel `commands` is closed. `fetch_count` counts the responses of its session.
 pub(super) async fn run(
-    shared: Arc<Shared>,
+    context: Arc<FetcherContext>,
     id: FetcherId,
-    handover: Handover,
-    fetches: Arc<AtomicU64>,
-    mut commands: UnboundedReceiver<Command>,
+    transfer: PartitionTransfer,
+    fetch_count: Arc<AtomicU64>,
+    mut commands: UnboundedReceiver<FetcherCommand>,
 ) {
-    let FetcherId { broker, lane, .. } = id;
+    let FetcherId { broker, kind, .. } = id;
     let mut fetcher = Fetcher {
-        caller: caller(&shared.settings, id),
-        releaser: Releaser::new(shared.settings.cached_bytes),
-        shared,
+        caller: caller(&context.settings, id),
+        cache_releaser: CacheReleaser::new(context.settings.cached_bytes),
+        context,
         broker,
-        lane,
-        handover,
-        source: Source::default(),
+        kind,
+        transfer,
+        session: Source::default(),
         partitions: HashMap::new(),
         moves: HashMap::new(),
-        syncing: HashMap::new(),
-        copying: BTreeSet::new(),
-        for_backlog: Vec::new(),
-        woken_at: 0,
-        starts: StartOffsets::default(),
-        starved: Starved::default(),
+        awaiting_flush: HashMap::new(),
+        awaiting_copy: BTreeSet::new(),
+        pending_transfers: Vec::new(),
+        resumed_at: 0,
+        start_offsets: StartOffsetWriter::default(),
+        full_disk: FullDiskBackoff::default(),
         connection: None,
-        second: None,
-        pause: Duration::ZERO,
+        side_connection: None,
+        backoff: Duration::ZERO,
     };
     while !commands.is_closed() {
         while let Ok(command) = commands.try_recv() {
-            fetcher.obey(command);
+            fetcher.handle_command(command);
         }
-        fetcher.change_lanes();
-        fetcher.wake();
-        if !fetcher.source.is_fetching() {
-            if fetcher.source.is_empty() {
+        fetcher.transfer_pending();
+        fetcher.resume_due();
+        if !fetcher.session.is_fetching() {
+            if fetcher.session.is_empty() {
                 fetcher.disconnect();
-                fetcher.pause = Duration::ZERO;
+                fetcher.backoff = Duration::ZERO;
             }
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(command) => fetcher.obey(command),
+                    Some(command) => fetcher.handle_command(command),
                     None => return,
                 },
-                () = fetcher.due() => (),
+                () = fetcher.sleep_until_due() => (),
             }
             continue;
         }
-        let outcome = fetcher.fetch(&mut commands).await;
-        let Err(end) = outcome else {
-            fetches.fetch_add(1, Ordering::Relaxed);
-            continue;
+        let err = match fetcher.fetch(&mut commands).await {
+            Ok(()) => {
+                fetch_count.fetch_add(1, Ordering::Relaxed);
+                continue;
+            }
+            Err(FetchAbort::Stopped) => return,
+            Err(FetchAbort::Failed(err)) => err,
         };
-        let End::Failed(err) = end else { return };
         fetcher.disconnect();
-        if fetcher.pause.is_zero() {
-            fetcher.shared.lost(broker);
+        if fetcher.backoff.is_zero() {
+            fetcher.context.record_loss(broker);
             warn!(broker, err = %with_cause(&err), "cannot fetch from the leader of partitions: trying again");
         }
-        fetcher.pause = (fetcher.pause * 2)
-            .clamp(PAUSE_MIN, fetcher.shared.settings.backoff_max.max(PAUSE_MIN));
-        let pause = tokio::time::sleep(fetcher.pause);
-        tokio::pin!(pause);
+        fetcher.backoff = (fetcher.backoff * 2)
+            .clamp(RETRY_BACKOFF_MIN, fetcher.context.settings.backoff_max.max(RETRY_BACKOFF_MIN));
+        let backoff = tokio::time::sleep(fetcher.backoff);
+        tokio::pin!(backoff);
         loop {
             tokio::select! {
                 command = commands.recv() => match command {
-                    // A broker that was just elected is alive.
-                    Some(command @ Command::Follow(..)) => {
-                        fetcher.obey(command);
+                    // The broker has just been elected leader of a partition, so it is alive and the backoff can end.
+                    Some(command @ FetcherCommand::Follow(..)) => {
+                        fetcher.handle_command(command);
                         break;
                     }
-                    Some(command) => fetcher.obey(command),
+                    Some(command) => fetcher.handle_command(command),
                     None => return,
                 },
-                () = &mut pause => break,
+                () = &mut backoff => break,
             }
         }
     }
 }
 
-/// Why a request got no answer.
-enum End {
-    Failed(Failure),
-    /// The broker stops.
+/// The reason why a Fetch got no usable response.
+enum FetchAbort {
+    Failed(RequestError),
+    /// This broker is shutting down.
     Stopped,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum RequestError {
     #[error("the broker has no address on the inter-broker listener")]
     NoAddress,
     #[error(transparent)]
     Peer(#[from] peer::Error),
-    /// The broker's newest version of Fetch.
-    #[error("the broker's newest Fetch is version {0}, but version {TOPIC_IDS} is needed")]
+    /// The leader is too old. The number is its newest version of Fetch.
+    #[error("the broker's newest Fetch is version {0}, but version {TOPIC_IDS_VERSION} is needed")]
     TooOld(i16),
-    #[error("the broker answers {0:?}")]
+    #[error("the broker responds with {0:?}")]
     Refused(ErrorCode),
 }
 
-fn with_cause(failure: &Failure) -> String {
+fn with_cause(failure: &RequestError) -> String {
     std::error::Error::source(failure)
         .map_or_else(|| failure.to_string(), |cause| format!("{failure}: {cause}"))
 }
 
 struct Fetcher {
-    shared: Arc<Shared>,
+    context: Arc<FetcherContext>,
     caller: Caller,
-    /// The broker that leads.
+    /// The id of the broker that this fetcher fetches from.
     broker: i32,
-    lane: Lane,
-    handover: Handover,
-    releaser: Releaser,
-    source: Source,
-    partitions: HashMap<Key, (Arc<Partition>, Arc<Progress>)>,
+    kind: FetcherKind,
+    transfer: PartitionTransfer,
+    cache_releaser: CacheReleaser,
+    session: Source,
+    partitions: HashMap<Key, FetchedPartition>,
     /// The partitions that the balancer is moving to this broker.
-    moves: HashMap<Key, Backlog>,
-    /// Those of them that are not fetched until they are flushed up to this offset.
-    syncing: HashMap<Key, i64>,
-    /// The partitions that are not fetched until their records have been copied anew.
-    copying: BTreeSet<Key>,
-    /// The partitions that are not fetched here any more, and go to [`Lane::Backlog`] when no request is under way.
-    for_backlog: Vec<(Key, Arc<Progress>)>,
-    /// When waits were last checked (ms). A request ends no other wait.
-    woken_at: i64,
-    starts: StartOffsets,
-    starved: Starved,
-    /// `None` before the first request, and after a failure.
+    moves: HashMap<Key, MoveProgress>,
+    /// The moved partitions that are paused until their logs are flushed, each with the offset that the flush must reach.
+    awaiting_flush: HashMap<Key, i64>,
+    /// The partitions that are paused until their logs have been copied from the leader again, because they have missed a purge.
+    awaiting_copy: BTreeSet<Key>,
+    /// The paused partitions that go to the [`FetcherKind::Backlog`] fetcher as soon as no request is in flight.
+    pending_transfers: Vec<(Key, Arc<FetchProgress>)>,
+    /// The time, in ms, of the last [`Self::resume_due`]. The next request uses it as `now`, so that it resumes no partition unchecked.
+    resumed_at: i64,
+    start_offsets: StartOffsetWriter,
+    full_disk: FullDiskBackoff,
+    /// The session's connection. It is `None` before the first request and after a failure.
     connection: Option<Peer>,
-    /// For partitions that are added while a Fetch waits on the first connection.
-    second: Option<Peer>,
-    /// Zero while the broker answers.
-    pause: Duration,
+    /// The connection for side fetches.
+    side_connection: Option<Peer>,
+    /// The current backoff between failed requests. It is zero while the leader responds.
+    backoff: Duration,
 }
 
-/// The part of a Fetch response for one partition.
-struct Received {
+/// A partition that is assigned to this fetcher.
+#[derive(Clone)]
+struct FetchedPartition {
+    partition: Arc<Partition>,
+    progress: Arc<FetchProgress>,
+}
+
+/// The facts about one partition of a Fetch response that are needed after its records have been appended.
+struct ReceivedPartition {
     key: Key,
     partition: Arc<Partition>,
-    progress: Arc<Progress>,
+    progress: Arc<FetchProgress>,
     from_offset: i64,
-    /// Of the records.
-    size: usize,
+    /// The size of the records in the response.
+    size_bytes: usize,
     high_watermark: i64,
-    /// Until when the replication quota delays the next Fetch (ms).
+    /// The time, in ms, until which the replication quota delays the partition's next Fetch.
     throttled_until: Option<i64>,
-    is_of_session: bool,
+    is_from_session: bool,
 }
 
-/// A Fetch without a session that has no answer yet.
-type Apart = Pin<Box<dyn Future<Output = Result<(Peer, FetchResponse), Failure>> + Send>>;
+/// A Fetch without a session that is in flight on the second connection.
+struct SideFetch {
+    response: PendingResponse,
+    /// The partitions of the request, sorted by key.
+    requests: Vec<(Key, Wanted)>,
+}
+
+type PendingResponse =
+    Pin<Box<dyn Future<Output = Result<(Peer, FetchResponse), RequestError>> + Send>>;
 
 impl Fetcher {
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: FetcherCommand) {
         match command {
-            Command::Follow(partition, leader_epoch, progress) => {
+            FetcherCommand::Follow(partition, leader_epoch, progress) => {
                 let name = partition.name();
                 let key = (name.topic_id, name.index);
-                self.source.follow(key, leader_epoch, partition.position());
-                self.starved.remove(key);
+                self.session.follow(key, leader_epoch, partition.position());
+                self.full_disk.remove(key);
                 self.moves.remove(&key);
-                let now = self.shared.now();
-                if self.shared.move_rate(&partition).is_some() {
-                    self.moves.insert(key, Backlog::default());
-                    // Many small partitions need one Fetch each.
-                    if let Some(due) = lock(&self.shared.moves).due(now) {
-                        self.source.throttle(key, due);
+                let now = self.context.now();
+                if self.context.move_rate(&partition).is_some() {
+                    self.moves.insert(key, MoveProgress::default());
+                    // Without this check, many small partitions would escape the rate limit, since each needs only one Fetch.
+                    if let Some(due) = lock(&self.context.move_budget).due(now) {
+                        self.session.throttle(key, due);
                     }
-                    self.sync_move(key, &partition);
+                    self.wait_for_flush(key, &partition);
                 }
                 if !partition.is_in_isr() && !has_room(&partition, 0) {
-                    self.source.throttle(key, now + FULL_DISK_DELAY_MS);
+                    self.session.throttle(key, now + FULL_DISK_DELAY_MS);
                 }
                 self.wait_for_copy(key, &partition);
-                self.partitions.insert(key, (partition, progress));
+                self.partitions.insert(key, FetchedPartition { partition, progress });
             }
-            Command::Leave(key) => self.leave(key),
+            FetcherCommand::Leave(key) => self.leave(key),
         }
     }
 
     fn leave(&mut self, key: Key) {
-        self.source.leave(key);
-        self.starved.remove(key);
+        self.session.leave(key);
+        self.full_disk.remove(key);
         self.moves.remove(&key);
-        self.syncing.remove(&key);
-        self.copying.remove(&key);
+        self.awaiting_flush.remove(&key);
+        self.awaiting_copy.remove(&key);
         self.partitions.remove(&key);
     }
 
-    /// Fetches partitions again when their wait is over, or when their disk has room.
-    fn wake(&mut self) {
-        let now = self.shared.now();
-        self.woken_at = now;
+    /// Resumes the partitions whose pause has ended, or whose disk has room again.
+    fn resume_due(&mut self) {
+        let now = self.context.now();
+        self.resumed_at = now;
         let fits = |key, size| {
-            self.partitions.get(&key).is_none_or(|(partition, _)| has_room(partition, size))
+            self.partitions.get(&key).is_none_or(|fetched| has_room(&fetched.partition, size))
         };
-        for key in self.starved.take_fitting(now, fits) {
-            self.source.throttle(key, now);
+        for key in self.full_disk.take_fitting(now, fits) {
+            self.session.throttle(key, now);
         }
-        self.syncing.retain(|key, end| {
-            let waits =
-                self.partitions.get(key).is_some_and(|(it, _)| it.log().flushed_offset() < *end);
+        self.awaiting_flush.retain(|key, end| {
+            let waits = self
+                .partitions
+                .get(key)
+                .is_some_and(|fetched| fetched.partition.log().flushed_offset() < *end);
             if waits {
-                self.source.throttle(*key, now + SYNC_CHECK_MS);
+                self.session.throttle(*key, now + FLUSH_CHECK_MS);
             }
             waits
         });
-        // The session's responses call this too, so only waits that are over cost a look.
-        if self.source.next_due().is_some_and(|due| due <= now) {
-            for key in std::mem::take(&mut self.copying) {
-                if let Some((partition, _)) = self.partitions.get(&key).cloned() {
+        // This method runs after every response, so it checks these partitions only when some pause has ended.
+        if self.session.next_due().is_some_and(|due| due <= now) {
+            for key in std::mem::take(&mut self.awaiting_copy) {
+                if let Some(FetchedPartition { partition, .. }) = self.partitions.get(&key).cloned()
+                {
                     self.wait_for_copy(key, &partition);
                 }
             }
         }
-        self.source.wake(now);
+        self.session.wake(now);
     }
 
     fn wait_for_copy(&mut self, key: Key, partition: &Partition) {
         if partition.missed_purge().is_some() {
-            self.copying.insert(key);
-            self.source.throttle(key, self.shared.now() + COPY_CHECK_MS);
+            self.awaiting_copy.insert(key);
+            self.session.throttle(key, self.context.now() + COPY_CHECK_MS);
         }
     }
 
-    /// The next request begins a new session, on a new connection.
+    /// Closes both connections. The next request begins a new session.
     fn disconnect(&mut self) {
         self.connection = None;
-        self.second = None;
-        self.source.lost();
+        self.side_connection = None;
+        self.session.lost();
     }
 
-    /// Returns when the next waiting partition may be fetched again; never if none waits.
-    fn due(&self) -> impl Future<Output = ()> + use<> {
-        let due = self.source.next_due().into_iter();
-        let due = due.chain(self.starved.next_check()).min();
-        let due = due.map(|due| self.shared.instant(due));
+    /// Returns a future that completes when a paused partition is next due. It never completes if none is paused.
+    fn sleep_until_due(&self) -> impl Future<Output = ()> + use<> {
+        let due_ms = self.session.next_due().into_iter().chain(self.full_disk.next_check()).min();
+        let due = due_ms.map(|due_ms| self.context.instant(due_ms));
         async move {
             match due {
                 Some(due) => tokio::time::sleep_until(due.into()).await,
@@ -327,238 +348,262 @@ impl Fetcher {
         }
     }
 
-    /// Sends the session's next request and applies the answer.
-    async fn fetch(&mut self, commands: &mut UnboundedReceiver<Command>) -> Result<(), End> {
-        for key in self.starts.poll() {
-            if let Some((partition, _)) = self.partitions.get(&key) {
-                let partition = Arc::clone(partition);
-                self.moved(key, &partition, partition.position());
+    /// Sends the session's next request and applies the response. Until that arrives, it handles commands and makes side fetches.
+    async fn fetch(
+        &mut self,
+        commands: &mut UnboundedReceiver<FetcherCommand>,
+    ) -> Result<(), FetchAbort> {
+        for key in self.start_offsets.poll() {
+            if let Some(fetched) = self.partitions.get(&key) {
+                let partition = Arc::clone(&fetched.partition);
+                self.update_position(key, &partition, partition.position());
             }
         }
-        let ask = self.source.ask(self.woken_at);
-        let mut request = request(&self.shared.settings, ask.wanted)
-            .with_session_id(ask.session_id)
-            .with_session_epoch(ask.session_epoch)
-            .with_forgotten_topics_data(forgotten(ask.forgotten));
-        if self.starts.is_writing() {
+        let next = self.session.ask(self.resumed_at);
+        let mut request = fetch_request(&self.context.settings, next.wanted)
+            .with_session_id(next.session_id)
+            .with_session_epoch(next.session_epoch)
+            .with_forgotten_topics_data(forgotten_topics(next.forgotten));
+        if self.start_offsets.is_writing() {
             request.max_wait_ms = request.max_wait_ms.min(CHECKPOINT_WAIT_MS);
         }
         let connection = self.connection.take();
         let call = self.call(connection, request);
         tokio::pin!(call);
-        // The request over the second connection, and what it says of partitions.
-        let mut apart: Option<(Apart, Vec<(Key, Wanted)>)> = None;
-        let mut may_ask_apart = true;
+        let mut side_fetch: Option<SideFetch> = None;
+        let mut may_side_fetch = true;
         let (mut peer, response) = loop {
-            // The broker's machine may have vanished. When it leads again, nothing must wait for its old connections.
-            if self.source.is_empty() {
+            // No partition is left. The leader's machine may have vanished, and nothing must wait for these connections when it leads
+            // again.
+            if self.session.is_empty() {
                 self.disconnect();
                 return Ok(());
             }
-            if apart.is_none() && may_ask_apart {
-                apart = self.ask_apart();
+            if side_fetch.is_none() && may_side_fetch {
+                side_fetch = self.start_side_fetch();
             }
-            let answer = async {
-                match &mut apart {
-                    Some((apart, _)) => apart.await,
+            let side_response = async {
+                match &mut side_fetch {
+                    Some(side_fetch) => side_fetch.response.as_mut().await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                answer = &mut call => break answer.map_err(End::Failed)?,
+                result = &mut call => break result.map_err(FetchAbort::Failed)?,
                 command = commands.recv() => match command {
-                    Some(command) => self.obey(command),
-                    None => return Err(End::Stopped),
+                    Some(command) => self.handle_command(command),
+                    None => return Err(FetchAbort::Stopped),
                 },
-                answer = answer => {
-                    let asked = apart.take().map(|(_, asked)| asked).unwrap_or_default();
-                    match answer {
+                result = side_response => {
+                    let requests = side_fetch.take().map(|fetch| fetch.requests).unwrap_or_default();
+                    match result {
                         Ok((mut peer, response)) => {
-                            self.take(&mut peer, response, Some(&asked)).await;
-                            self.second = Some(peer);
+                            self.apply_response(&mut peer, response, Some(&requests)).await;
+                            self.side_connection = Some(peer);
                         }
                         // The session's own request will fail too, and its error is logged.
-                        Err(_) => may_ask_apart = false,
+                        Err(_) => may_side_fetch = false,
                     }
                 }
-                () = self.due() => self.wake(),
+                () = self.sleep_until_due() => self.resume_due(),
             }
         };
         match ErrorCode::try_from_code(response.error_code) {
-            None => self.source.answered(response.session_id),
-            // The next request names all partitions again.
+            None => self.session.answered(response.session_id),
+            // The next request begins a new session, and lists all partitions.
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
-                self.source.lost();
+                self.session.lost();
             }
-            Some(code) => return Err(End::Failed(Failure::Refused(code))),
+            Some(code) => return Err(FetchAbort::Failed(RequestError::Refused(code))),
         }
-        if !self.pause.is_zero() {
-            self.pause = Duration::ZERO;
-            self.shared.regained(self.broker);
+        if !self.backoff.is_zero() {
+            self.backoff = Duration::ZERO;
+            self.context.clear_loss(self.broker);
             info!(broker = self.broker, "fetching from the leader again");
         }
-        self.take(&mut peer, response, None).await;
+        self.apply_response(&mut peer, response, None).await;
         self.connection = Some(peer);
         Ok(())
     }
 
-    /// Fetches partitions that have changed since the session's last request.
-    fn ask_apart(&mut self) -> Option<(Apart, Vec<(Key, Wanted)>)> {
-        let changed = self.source.changed();
+    /// Starts a side fetch of the partitions that have changed since the session's last request, if there are any.
+    fn start_side_fetch(&mut self) -> Option<SideFetch> {
+        let changed = self.session.changed();
         if changed.is_empty() {
             return None;
         }
-        let request =
-            request(&self.shared.settings, changed.clone()).with_max_wait_ms(APART_WAIT_MS);
-        let connection = self.second.take();
-        Some((Box::pin(self.call(connection, request)), changed))
+        let request = fetch_request(&self.context.settings, changed.clone())
+            .with_max_wait_ms(SIDE_FETCH_WAIT_MS);
+        let connection = self.side_connection.take();
+        Some(SideFetch { response: Box::pin(self.call(connection, request)), requests: changed })
     }
 
-    /// Sends a Fetch over `connection` or a new one, and returns the connection with the answer.
+    /// Sends a Fetch over `connection`, or over a new one. The future returns the connection together with the response.
     fn call(
         &self,
         connection: Option<Peer>,
         request: FetchRequest,
-    ) -> impl Future<Output = Result<(Peer, FetchResponse), Failure>> + Send + use<> {
-        let shared = Arc::clone(&self.shared);
+    ) -> impl Future<Output = Result<(Peer, FetchResponse), RequestError>> + Send + use<> {
+        let context = Arc::clone(&self.context);
         let broker = self.broker;
         let caller = self.caller.clone();
         async move {
-            let settings = &shared.settings;
-            // Brokers close connections that are idle for long.
+            let settings = &context.settings;
+            // The leader closes a connection that has been idle for long.
             let mut peer = match connection.and_then(Peer::if_open) {
                 Some(peer) => peer,
                 None => {
-                    let address = (settings.address_of)(broker).ok_or(Failure::NoAddress)?;
-                    Peer::connect(&address, &caller, settings.patience).await?
+                    let address = (settings.address_of)(broker).ok_or(RequestError::NoAddress)?;
+                    Peer::connect(&address, &caller, settings.socket_timeout()).await?
                 }
             };
             let replica = BrokerId(settings.node_id);
-            let version = peer.version::<FetchRequest>(FETCH)?;
+            let version = peer.version::<FetchRequest>(FETCH_VERSION_MAX)?;
             let request = match version {
-                ..TOPIC_IDS => return Err(Failure::TooOld(version)),
-                TOPIC_IDS..REPLICA_STATE => request.with_replica_id(replica),
+                ..TOPIC_IDS_VERSION => return Err(RequestError::TooOld(version)),
+                TOPIC_IDS_VERSION..REPLICA_STATE_VERSION => request.with_replica_id(replica),
                 _ => request.with_replica_state(
                     ReplicaState::default()
                         .with_replica_id(replica)
                         .with_replica_epoch(settings.broker_epoch.load(Ordering::Relaxed)),
                 ),
             };
-            let patience = settings.wait_max + settings.patience;
-            let response = peer.call(version, &request, patience).await?;
+            let timeout = settings.wait_max + settings.socket_timeout();
+            let response = peer.call(version, &request, timeout).await?;
             Ok((peer, response))
         }
     }
 
-    /// Applies an answer: the session's, or the answer to a request without a session, which has `asked` for this, sorted by key.
-    async fn take(
+    /// Applies a response to the logs. `side_requests` is `None` for a response of the session. For a side fetch it has the partitions of
+    /// the request, sorted by key.
+    async fn apply_response(
         &mut self,
         peer: &mut Peer,
         response: FetchResponse,
-        asked: Option<&[(Key, Wanted)]>,
+        side_requests: Option<&[(Key, Wanted)]>,
     ) {
-        let now = self.shared.settings.now;
+        let now = self.context.settings.now;
         let mut unflushed = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let wanted = match asked {
-                    None => self.source.asked(key),
-                    Some(asked) => asked
+                let request = match side_requests {
+                    None => self.session.asked(key),
+                    Some(requests) => requests
                         .binary_search_by_key(&key, |(key, _)| *key)
                         .ok()
-                        .map(|at| asked[at].1)
-                        .filter(|wanted| self.source.wants(key, *wanted)),
+                        .map(|at| requests[at].1)
+                        .filter(|request| self.session.wants(key, *request)),
                 };
-                let Some(wanted) = wanted else { continue };
-                let Some((partition, progress)) = self.partitions.get(&key).cloned() else {
+                let Some(request) = request else { continue };
+                let Some(FetchedPartition { partition, progress }) =
+                    self.partitions.get(&key).cloned()
+                else {
                     continue;
                 };
                 let size = data.records.as_ref().map_or(0, Bytes::len);
-                let received = Received {
+                let received = ReceivedPartition {
                     key,
-                    from_offset: wanted.position.offset,
-                    size,
+                    from_offset: request.position.offset,
+                    size_bytes: size,
                     high_watermark: data.high_watermark,
-                    throttled_until: self.shared.received(partition.name(), size),
-                    is_of_session: asked.is_none(),
+                    throttled_until: self.context.record_received(partition.name(), size),
+                    is_from_session: side_requests.is_none(),
                     partition,
                     progress,
                 };
-                self.starved.remove(key);
-                let answer = Answer::read(data, &received.partition, &wanted);
-                if self.is_for_backlog(&received.partition, wanted, &answer) {
-                    self.source.fail(key);
-                    self.for_backlog.push((key, received.progress));
+                self.full_disk.remove(key);
+                let parsed = Answer::read(data, &received.partition, &request);
+                if self.needs_backlog_fetcher(&received.partition, request, &parsed) {
+                    self.session.fail(key);
+                    self.pending_transfers.push((key, received.progress));
                     continue;
                 }
-                let outcome = self.step(peer, &received.partition, wanted, answer).await;
+                let outcome =
+                    self.apply_partition(peer, &received.partition, request, parsed).await;
                 let reached = match &outcome {
                     Ok(position) => Some(*position),
                     Err(error) => error.is_no_room().then(|| received.partition.position()),
                 };
-                // A fetcher that was replaced may have appended too.
-                let has_grown = |it: &Position| 0 < size || received.from_offset < it.offset;
-                match reached.filter(|it| has_grown(it) && received.partition.is_flush_due(now)) {
+                // The log may have grown although the response has no records, if the fetcher that this one has replaced appended to it.
+                let has_grown =
+                    |position: &Position| 0 < size || received.from_offset < position.offset;
+                match reached
+                    .filter(|position| has_grown(position) && received.partition.is_flush_due(now))
+                {
                     Some(position) => unflushed.push((received, position, outcome)),
-                    None => self.conclude(received, outcome),
+                    None => self.schedule_next_fetch(received, outcome),
                 }
             }
         }
-        // The leader counts on the positions in the next Fetch, so they must be on disk by then.
+        // The leader takes the offsets in the next Fetch as acknowledgements, so the records must be on disk by then.
         for (_, flushed) in flush_together(
-            unflushed.iter().map(|(it, position, _)| (Arc::clone(&it.partition), position.offset)),
+            unflushed
+                .iter()
+                .map(|(received, position, _)| (Arc::clone(&received.partition), position.offset)),
         ) {
             let _ = flushed.await;
         }
         for (received, position, outcome) in unflushed {
-            // The flush is over, so this call only reports its failure.
+            // The flush has finished, so this call only reports whether it failed.
             let flushed = received.partition.flush_fetched(position, now()).await;
-            self.conclude(received, flushed.map_err(FetchError::from).and(outcome));
+            self.schedule_next_fetch(received, flushed.map_err(FetchError::from).and(outcome));
         }
     }
 
-    /// Decides when a partition is fetched next, and from which offset.
-    fn conclude(&mut self, received: Received, outcome: Result<Position, FetchError>) {
-        let Received { key, ref partition, ref progress, size, high_watermark, .. } = received;
+    /// Decides when the partition is fetched next, and from which offset.
+    fn schedule_next_fetch(
+        &mut self,
+        received: ReceivedPartition,
+        outcome: Result<Position, FetchError>,
+    ) {
+        let ReceivedPartition {
+            key,
+            ref partition,
+            ref progress,
+            size_bytes: size,
+            high_watermark,
+            ..
+        } = received;
         match outcome {
             Err(error) if error.is_no_room() => {
-                // A part of the records may be in the log.
+                // Some of the records may be in the log.
                 let position = partition.position();
-                progress.lags((high_watermark - position.offset).max(0));
-                self.moved(key, partition, position);
-                let until = self.starved.add(key, size, self.shared.now());
-                self.source.throttle(key, until);
+                progress.set_lag((high_watermark - position.offset).max(0));
+                self.update_position(key, partition, position);
+                let until = self.full_disk.add(key, size, self.context.now());
+                self.session.throttle(key, until);
             }
             Ok(position) => {
                 let lag = (high_watermark - position.offset).max(0);
-                progress.lags(lag);
-                self.releaser.appended(partition, &progress.unreleased, size);
-                self.moved(key, partition, position);
-                let due = self.count_move(
+                progress.set_lag(lag);
+                self.cache_releaser.record_append(partition, &progress.unreleased, size);
+                self.update_position(key, partition, position);
+                let due = self.charge_move(
                     key,
                     partition,
                     size,
                     position.offset - received.from_offset,
                     lag,
                 );
-                // A replica that has everything may be in sync. It must not slow producers down.
+                // A replica without lag may be in the ISR, where throttling it would slow producers down.
                 if let Some(until) = received.throttled_until.max(due).filter(|_| 0 < lag) {
-                    self.source.throttle(key, until);
+                    self.session.throttle(key, until);
                 }
                 if 0 < size && position.offset == received.from_offset {
                     self.wait_for_copy(key, partition);
                 }
-                if received.is_of_session {
-                    self.change_lane(key, partition, progress, lag);
+                if received.is_from_session {
+                    self.transfer_if_needed(key, partition, progress, lag);
                 }
             }
-            Err(error) => self.note(key, partition, progress, error),
+            Err(error) => self.handle_error(key, partition, progress, error),
         }
     }
 
-    /// If the balancer is moving the partition here: counts a response for the limit, and returns when the next is due.
-    fn count_move(
+    /// Charges a response to the rate limit for moves, if the balancer is moving the partition to this broker. Returns the time until which
+    /// the limit delays the next Fetch.
+    fn charge_move(
         &mut self,
         key: Key,
         partition: &Partition,
@@ -566,101 +611,123 @@ impl Fetcher {
         offsets: i64,
         lag: i64,
     ) -> Option<i64> {
-        let backlog = self.moves.get_mut(&key).filter(|it| !it.has_caught_up())?;
-        let progress = backlog.progress(size as u64, offsets, lag);
+        let progress = self.moves.get_mut(&key).filter(|progress| !progress.has_caught_up())?;
+        let charged_bytes = progress.record_response(size as u64, offsets, lag);
         if lag == 0 {
-            self.sync_move(key, partition);
+            self.wait_for_flush(key, partition);
         }
-        let rate = self.shared.move_rate(partition)?;
-        let now = self.shared.now();
-        let mut budget = lock(&self.shared.moves);
-        budget.spend(progress, rate, now);
+        let rate = self.context.move_rate(partition)?;
+        let now = self.context.now();
+        let mut budget = lock(&self.context.move_budget);
+        budget.spend(charged_bytes, rate, now);
         budget.due(now)
     }
 
-    /// The next Fetch may end the move, and the old replica is then deleted. It waits until the copy is on disk, and for ever if that fails.
-    fn sync_move(&mut self, key: Key, partition: &Partition) {
+    /// Pauses a moved partition until its log is on disk, or for ever if the flush fails. Its next Fetch may complete the move, after which
+    /// the old replica is deleted.
+    fn wait_for_flush(&mut self, key: Key, partition: &Partition) {
         let end = partition.position().offset;
         if partition.log().flushed_offset() < end {
             drop(partition.flush(end));
-            self.syncing.insert(key, end);
-            self.source.throttle(key, self.shared.now() + SYNC_CHECK_MS);
+            self.awaiting_flush.insert(key, end);
+            self.session.throttle(key, self.context.now() + FLUSH_CHECK_MS);
         }
     }
 
-    fn moved(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
-        self.source.moved(key, position);
+    /// Records the partition's new position, and schedules a checkpoint if its log start offset is not on disk yet.
+    fn update_position(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
+        self.session.moved(key, position);
         if position.log_start_offset < partition.home().log.start_offset() {
-            self.starts.add(key, partition);
+            self.start_offsets.add(key, partition);
         }
     }
 
-    /// Called between two requests of the session. A replica that has caught up stays until it is in sync, so that it does not
-    /// go back and forth under load.
-    fn change_lane(&mut self, key: Key, partition: &Partition, progress: &Arc<Progress>, lag: i64) {
-        let lane = match self.lane {
-            _ if partition.is_in_isr() => Lane::in_sync(partition),
-            _ if 0 < lag => Lane::Backlog,
-            lane => lane,
+    /// Transfers the partition to a fetcher of another kind if its state calls for that. No request of the session may be in flight.
+    ///
+    /// A replica that has caught up stays with the backlog fetcher until it is in the ISR, so that it does not go back and forth under
+    /// load.
+    fn transfer_if_needed(
+        &mut self,
+        key: Key,
+        partition: &Partition,
+        progress: &Arc<FetchProgress>,
+        lag: i64,
+    ) {
+        let kind = if partition.is_in_isr() {
+            FetcherKind::for_isr_member(partition)
+        } else if 0 < lag {
+            FetcherKind::Backlog
+        } else {
+            self.kind
         };
-        if lane != self.lane && self.handover.give(&self.shared, key, progress, lane) {
+        if kind != self.kind && self.transfer.assign_to(&self.context, key, progress, kind) {
             self.leave(key);
         }
     }
 
-    /// Called between two requests of the session, for the partitions that no response moves to their lane.
-    fn change_lanes(&mut self) {
-        for (key, progress) in std::mem::take(&mut self.for_backlog) {
-            if self.handover.give(&self.shared, key, &progress, Lane::Backlog) {
+    /// Transfers the partitions that no response will transfer. No request of the session may be in flight.
+    fn transfer_pending(&mut self) {
+        for (key, progress) in std::mem::take(&mut self.pending_transfers) {
+            if self.transfer.assign_to(&self.context, key, &progress, FetcherKind::Backlog) {
                 self.leave(key);
             }
         }
-        if self.lane == Lane::Backlog {
-            // The next write to an idle replica that has joined the ISR would otherwise wait for the whole backlog.
-            let in_sync = self.partitions.iter().filter(|(_, (it, _))| it.is_in_isr());
-            for (key, (partition, progress)) in
-                Vec::from_iter(in_sync.map(|(key, it)| (*key, it.clone())))
-            {
-                self.change_lane(key, &partition, &progress, 0);
+        if self.kind == FetcherKind::Backlog {
+            // An idle replica that has joined the ISR must leave this fetcher, or its next write would wait behind the whole backlog.
+            let in_sync: Vec<_> = self
+                .partitions
+                .iter()
+                .filter(|(_, fetched)| fetched.partition.is_in_isr())
+                .map(|(key, fetched)| (*key, fetched.clone()))
+                .collect();
+            for (key, FetchedPartition { partition, progress }) in in_sync {
+                self.transfer_if_needed(key, &partition, &progress, 0);
             }
         }
     }
 
-    fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, error: FetchError) {
+    /// Pauses a partition after an error, and logs the error if it matters.
+    fn handle_error(
+        &mut self,
+        key: Key,
+        partition: &Partition,
+        progress: &FetchProgress,
+        error: FetchError,
+    ) {
         let name = partition.name();
         let broker = self.broker;
-        let max = clock::millis(self.shared.settings.backoff_max);
-        let errors = error.settle(&mut self.source, key, max, self.shared.now());
+        let backoff_max_ms = clock::millis(self.context.settings.backoff_max);
+        let error_count = error.settle(&mut self.session, key, backoff_max_ms, self.context.now());
         match error {
             // Most of these errors end when both brokers know the new leader.
             FetchError::Later(why) => {
-                if errors == LASTING_REFUSALS {
+                if error_count == WARN_AFTER_REFUSALS {
                     warn!(partition = %name, broker, why, "the leader refuses to serve the partition to this follower: trying again");
                 }
             }
             FetchError::OutOfRange => {
-                if errors == LASTING {
-                    warn!(partition = %name, broker, "the leader refuses an offset that it has by its own account: trying again");
+                if error_count == WARN_AFTER_ERRORS {
+                    warn!(partition = %name, broker, "the leader refuses an offset that is within the range it reports: trying again");
                 }
             }
-            // The task that begins the replica logs its own errors.
+            // The task that restores the replica from remote storage logs its own errors.
             FetchError::MovedToTier => (),
             FetchError::Unusable(why) => {
-                if errors == 1 {
-                    warn!(partition = %name, broker, why, "the leader's answer cannot be used: fetching the records again");
+                if error_count == 1 {
+                    warn!(partition = %name, broker, why, "the leader's response cannot be used: fetching the records again");
                 }
             }
-            // There is a new leader epoch. The next command for the partition goes to this task or to another one.
+            // There is a new leader epoch. The next command for the partition goes to this fetcher or to another one.
             FetchError::Here(PartitionError::FencedLeaderEpoch) => {
                 self.partitions.remove(&key);
             }
-            // The partition is followed anew when its log directory responds.
+            // The partition is followed again when its log directory stops hanging.
             FetchError::Here(err) if err.kind() == Kind::Hung => (),
             FetchError::Here(err) => {
                 error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.fail();
             }
-            // In every move and restart, some followers learn of the epoch after their leader. An alert fires if this lasts.
+            // In every move and restart, some followers learn of the new epoch later than their leader. An alert fires if this lasts.
             FetchError::Fenced => {
                 info!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
                 progress.fail();
@@ -672,7 +739,7 @@ impl Fetcher {
 fn has_room(partition: &Partition, size: usize) -> bool {
     let home = partition.home();
     let purpose = match home.log.class() {
-        Class::Records => purpose(partition),
+        Class::Records => write_purpose(partition),
         Class::State | Class::Metadata => Purpose::State,
     };
     home.directory.fits(purpose, size as u64)

@@ -1,10 +1,11 @@
-//! Which partitions are fetched from which broker.
+//! Assigns each partition that this broker follows to a replica fetcher.
 //!
-//! A [fetcher](super::fetcher) is a task with its own connection to one leading broker. It starts with the first partition that
-//! follows this broker. `num.replica.fetchers` fetchers share the partitions of one leading broker.
+//! A [fetcher](super::fetcher) is a task with its own connection to one leading broker. It starts when it gets its first partition. The
+//! partitions of one leading broker are spread over `num.replica.fetchers` fetchers.
 //!
-//! Replicas that are behind have fetchers of their own ([`Lane`]). Their answers are large and come from the leader's disk. In
-//! the same Fetch they would hold up the replicas in sync, and with them every producer with `acks=all`. So would partitions that wait for a flush.
+//! Replicas that are catching up have fetchers of their own (see [`FetcherKind`]). Their responses are large and come from the leader's
+//! disk. In a shared Fetch they would delay the members of the ISR, and with them every producer with `acks=shared_state`. Partitions that wait for
+//! a flush after each response are kept apart for the same reason.
 //!
 //! A broker that leads all of its partitions has no fetcher, and takes no lock here.
 
@@ -28,27 +29,28 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
 use super::{
-    cache_releaser::Unreleased,
+    cache_releaser::UnreleasedBytes,
     fetcher,
     follower::{Key, Wanted},
-    move_budget::Budget,
+    move_budget::MoveBudget,
     throttle::Throttle,
 };
 use crate::partition::{Error as PartitionError, Name, Partition};
 
-/// How this broker fetches from others.
+/// The settings of this broker's replica fetchers.
+// RENAME: FetcherSettings released
 pub struct Settings {
     pub node_id: i32,
-    /// The epoch of this broker's registration; -1 before. Leaders admit a replica to the in-sync set only with the
+    /// The epoch of this broker's registration, or -1 until it has registered. A leader admits a replica to the ISR only with the broker
     /// epoch that the cluster knows.
     pub broker_epoch: Arc<AtomicI64>,
-    /// `host:port` of a broker on the inter-broker listener; `None` if the cluster knows no such address.
+    /// Returns a broker's `host:port` on the inter-broker listener, or `None` if the cluster knows no such address.
     pub address_of: Box<dyn Fn(i32) -> Option<String> + Send + Sync>,
-    /// How connections to that listener are secured.
+    /// The TLS and SASL settings for connections to that listener.
     pub security: Security,
-    /// Does `follower.replication.throttled.replicas` name the partition's replica on this broker?
+    /// Returns whether `follower.replication.throttled.replicas` lists this broker's replica of the partition.
     pub is_throttled: Box<dyn Fn(&Name) -> bool + Send + Sync>,
-    /// The wall clock (ms since the epoch).
+    /// Returns the wall-clock time, in ms since the Unix epoch.
     pub now: fn() -> i64,
     /// `replica.fetch.wait.max.ms`
     pub wait_max: Duration,
@@ -60,59 +62,69 @@ pub struct Settings {
     pub partition_max_bytes: i32,
     /// `replica.fetch.backoff.ms`
     pub backoff_max: Duration,
-    /// `replica.socket.timeout.ms`: how long an answer may take, on top of `wait_max`.
-    pub patience: Duration,
+    /// `replica.socket.timeout.ms`: the time that a response may take in addition to `wait_max`.
+    pub patience: Duration, // A released name.
     /// `replication.quota.window.size.seconds` and `replication.quota.window.num`
     pub quota_window: (Duration, usize),
-    /// How many of the newest bytes of a followed log stay in the page cache; `None` leaves that to the kernel.
+    /// The number of bytes at the end of a followed log that stay in the page cache. `None` leaves the decision to the kernel.
     pub cached_bytes: Option<u64>,
 }
 
-/// Is told of a partition whose next records the leader has only in remote storage, and of the request that has shown it.
+impl Settings {
+    pub(super) fn socket_timeout(&self) -> Duration {
+        self.patience // A released name.
+    }
+}
+
+/// A callback for a partition whose next records the leader has only in remote storage. It also gets the request that the leader refused.
+// RENAME: MovedToTierCallback released
 pub type MovedToTier = dyn Fn(&Arc<Partition>, Wanted) + Send + Sync;
 
-/// The bytes a second for all of the balancer's moves to this broker, if the partition is one of them.
+/// A callback that recognizes a partition which the balancer is moving to this broker. It returns the rate, in bytes per second, that all
+/// such moves share.
 #[doc(hidden)]
-pub type MoveRate = dyn Fn(&Name) -> Option<u64> + Send + Sync;
+pub type MoveRateCallback = dyn Fn(&Name) -> Option<u64> + Send + Sync;
 
-/// What all fetchers share.
-pub(super) struct Shared {
+/// The settings, rate limits and counters that all fetchers share.
+pub(super) struct FetcherContext {
     pub(super) settings: Settings,
     limits: ArcSwap<Limits>,
     throttle: Mutex<Throttle>,
     received_bytes: AtomicU64,
+    /// The leaders that a fetcher cannot reach, each with the time at which it lost the connection.
     losses: Mutex<HashMap<i32, Instant>>,
-    began: Instant,
+    clock_start: Instant,
     moved_to_tier: OnceLock<Box<MovedToTier>>,
-    move_rate: OnceLock<Box<MoveRate>>,
-    pub(super) moves: Mutex<Budget>,
+    move_rate: OnceLock<Box<MoveRateCallback>>,
+    pub(super) move_budget: Mutex<MoveBudget>,
 }
 
-impl Shared {
-    pub(super) fn moved_to_tier(&self, partition: &Arc<Partition>, asked: Wanted) {
+impl FetcherContext {
+    pub(super) fn notify_moved_to_tier(&self, partition: &Arc<Partition>, request: Wanted) {
         if let Some(moved) = self.moved_to_tier.get() {
-            moved(partition, asked);
+            moved(partition, request);
         }
     }
 
-    /// `None` unless the balancer is moving the partition to this broker.
+    /// Returns the rate limit for moves in bytes per second, or `None` unless the balancer is moving the partition to this broker.
     pub(super) fn move_rate(&self, partition: &Partition) -> Option<u64> {
         let rate = self.move_rate.get().filter(|_| !partition.is_in_isr())?;
         rate(partition.name())
     }
 
-    /// Notes that a broker's connection has ended, or that a new one is refused.
-    pub(super) fn lost(&self, broker: i32) {
+    /// Records that the connection to a leader has broken, or that a new one was refused.
+    pub(super) fn record_loss(&self, broker: i32) {
         lock(&self.losses).insert(broker, Instant::now());
     }
 
-    /// Notes that the broker answers again.
-    pub(super) fn regained(&self, broker: i32) {
+    /// Records that the leader responds again.
+    pub(super) fn clear_loss(&self, broker: i32) {
         lock(&self.losses).remove(&broker);
     }
 
-    /// Counts bytes that were fetched for a partition. If it exceeds its quota, returns when it may be fetched again.
-    pub(super) fn received(&self, name: &Name, bytes: usize) -> Option<i64> {
+    /// Counts the bytes that were fetched for a partition. If they exceed the replication quota, returns the time at which the partition
+    /// may be fetched again.
+    pub(super) fn record_received(&self, name: &Name, bytes: usize) -> Option<i64> {
         let bytes = bytes as u64;
         self.received_bytes.fetch_add(bytes, Ordering::Relaxed);
         let limit = self.limits.load().throttled_rate?;
@@ -123,35 +135,35 @@ impl Shared {
         throttle.record(bytes, limit, self.now())
     }
 
-    /// Milliseconds on a clock that never goes back.
+    /// Returns the time in ms on a monotonic clock.
     pub(super) fn now(&self) -> i64 {
-        clock::millis(self.began.elapsed())
+        clock::millis(self.clock_start.elapsed())
     }
 
-    /// The instant of a time that [`Shared::now`] counts in.
+    /// Converts a time from [`Self::now`] to an instant.
     pub(super) fn instant(&self, at: i64) -> Instant {
-        self.began + Duration::from_millis(u64::try_from(at).unwrap_or(0))
+        self.clock_start + Duration::from_millis(u64::try_from(at).unwrap_or(0))
     }
 }
 
-/// What a fetcher is told to do.
-pub(super) enum Command {
+/// A command from [`Fetchers`] to one fetcher.
+pub(super) enum FetcherCommand {
     /// Fetch the partition in this leader epoch.
-    Follow(Arc<Partition>, i32, Arc<Progress>),
+    Follow(Arc<Partition>, i32, Arc<FetchProgress>),
     /// Stop fetching the partition.
     Leave(Key),
 }
 
-/// What the fetcher reports of a partition.
+/// The state of a partition that its fetcher shares with [`Fetchers`], for metrics. Each assignment in a new leader epoch has its own.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct FetchProgress {
     lag: AtomicI64,
     failed: AtomicBool,
-    pub(super) unreleased: Unreleased,
+    pub(super) unreleased: UnreleasedBytes,
 }
 
-impl Progress {
-    pub(super) fn lags(&self, records: i64) {
+impl FetchProgress {
+    pub(super) fn set_lag(&self, records: i64) {
         self.lag.store(records, Ordering::Relaxed);
     }
 
@@ -161,111 +173,120 @@ impl Progress {
 }
 
 /// A partition that this broker follows.
+// RENAME: FollowedPartition released
 #[derive(Debug)]
 pub struct Followed {
     pub name: Name,
     pub leader: i32,
-    /// The number of the fetcher, among those that fetch from this leader.
+    /// The index of the partition's fetcher among those that fetch from this leader.
     pub fetcher: usize,
-    /// The number of committed records that are missing here.
+    /// The number of committed records that this replica lacks.
     pub lag: i64,
-    /// The partition is not fetched until there is a new leader epoch. The log says why.
+    /// The partition is not fetched until there is a new leader epoch. The broker's log has the reason.
     pub has_failed: bool,
 }
 
-/// How much a fetcher has worked.
+/// The activity of one fetcher, for metrics.
+// RENAME: FetcherActivity released
 #[derive(Debug)]
 pub struct Activity {
-    /// Tells it from the other fetchers of this broker.
+    /// A name that is unique among the fetchers of this broker.
     pub name: String,
     pub started: Instant,
-    /// Fetch requests that got a response.
+    /// The number of Fetch requests that got a response.
     pub fetches: u64,
 }
 
+/// All replica fetchers of this broker.
 pub struct Fetchers {
-    shared: Arc<Shared>,
-    /// Set when the first partition follows another broker.
-    state: OnceLock<Arc<Mutex<State>>>,
+    context: Arc<FetcherContext>,
+    /// The state is created when the first partition follows another broker.
+    state: OnceLock<Arc<Mutex<FetchersState>>>,
 }
 
 #[derive(Default)]
-struct State {
-    running: HashMap<FetcherId, UnboundedSender<Command>>,
-    /// When each has started, and its count of fetches.
-    fetches: HashMap<FetcherId, (Instant, Arc<AtomicU64>)>,
-    followed: HashMap<Key, Told>,
+struct FetchersState {
+    /// The command channel of each fetcher that has been started.
+    running: HashMap<FetcherId, UnboundedSender<FetcherCommand>>,
+    /// The start time of each fetcher, and its count of responses.
+    activity: HashMap<FetcherId, (Instant, Arc<AtomicU64>)>,
+    assignments: HashMap<Key, Assignment>,
     stopped: bool,
 }
 
-/// The last command for a partition, and the fetcher that has it.
+/// A partition's assignment to a fetcher, as in the last command that was sent for it.
 #[derive(Clone)]
-struct Told {
+struct Assignment {
     fetcher: FetcherId,
     leader_epoch: i32,
     partition: Arc<Partition>,
-    progress: Arc<Progress>,
+    progress: Arc<FetchProgress>,
 }
 
-/// Which fetcher it is.
+/// Identifies a fetcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetcherId {
-    /// The broker that it fetches from.
+    /// The id of the broker that the fetcher fetches from.
     pub(super) broker: i32,
-    /// Its number, below `num.replica.fetchers`.
-    pub(super) share: usize,
-    pub(super) lane: Lane,
+    /// The index among the fetchers for that broker, below `num.replica.fetchers`.
+    pub(super) index: usize,
+    pub(super) kind: FetcherKind,
 }
 
+/// The kind of partitions that a fetcher has. The names of the variants appear in the fetchers' metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Lane {
-    /// A partition begins a leader epoch here or in [`Self::Synced`], unless the balancer is moving it to this broker, or it is a
-    /// compacted one outside the ISR.
+pub(super) enum FetcherKind {
+    /// The ordinary fetcher. A partition begins each leader epoch here or in [`Self::Synced`], unless the balancer is moving it to this
+    /// broker, or it is compacted and outside the ISR.
     Current,
-    /// For partitions with `flush.messages`. Their fetcher waits for the disk after each response.
+    /// The fetcher for partitions with `flush.messages`. It waits for the disk after each response.
     Synced,
-    /// For replicas that lack committed records, until they are in sync.
+    /// The fetcher for replicas that lack committed records. It keeps them until they are in the ISR.
     Backlog,
 }
 
-impl Lane {
-    pub(super) fn in_sync(partition: &Partition) -> Self {
+impl FetcherKind {
+    pub(super) fn for_isr_member(partition: &Partition) -> Self {
         if partition.is_synced() { Self::Synced } else { Self::Current }
     }
 }
 
-/// How a fetcher gives a partition to the one in another lane.
-pub(super) struct Handover(Weak<Mutex<State>>);
+/// A fetcher's handle for passing a partition to the fetcher of another kind.
+pub(super) struct PartitionTransfer(Weak<Mutex<FetchersState>>);
 
-impl Handover {
-    /// The caller must have no Fetch of the partition under way: the leader believes the position that it hears last.
+impl PartitionTransfer {
+    /// Assigns the partition to the fetcher of `kind`. The caller must have no Fetch of the partition in flight, because the leader
+    /// believes the position that it receives last.
     ///
-    /// Returns `false` if `progress` is not that of the newest command for the partition. That command then says what to do.
-    pub(super) fn give(
+    /// Returns `false` if `progress` belongs to an outdated assignment. The command for the newer assignment then decides.
+    pub(super) fn assign_to(
         &self,
-        shared: &Arc<Shared>,
+        context: &Arc<FetcherContext>,
         key: Key,
-        progress: &Arc<Progress>,
-        lane: Lane,
+        progress: &Arc<FetchProgress>,
+        kind: FetcherKind,
     ) -> bool {
-        let Some(all) = self.0.upgrade() else {
+        let Some(shared_state) = self.0.upgrade() else {
             return false;
         };
-        let mut state = lock(&all);
-        let Some(told) = state.followed.get(&key).filter(|it| Arc::ptr_eq(&it.progress, progress))
+        let mut state = lock(&shared_state);
+        let Some(assignment) = state
+            .assignments
+            .get(&key)
+            .filter(|assignment| Arc::ptr_eq(&assignment.progress, progress))
         else {
             return false;
         };
-        let mut told = told.clone();
-        told.fetcher.lane = lane;
-        state.assign(key, told, shared, &all);
+        let mut assignment = assignment.clone();
+        assignment.fetcher.kind = kind;
+        state.assign(key, assignment, context, &shared_state);
         true
     }
 }
 
 impl fmt::Debug for Fetchers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.known() {
+        match self.lock_if_created() {
             Some(state) => write!(f, "Fetchers({})", state.running.len()),
             None => f.write_str("Fetchers(never needed)"),
         }
@@ -273,40 +294,41 @@ impl fmt::Debug for Fetchers {
 }
 
 impl Fetchers {
-    /// Sets the function that begins a replica by [`Partition::begin_at_tier`]. It must not block, and is called again with each
-    /// retry of the fetch. Only the first one that is set counts.
+    /// Sets the callback that restores a replica from remote storage through [`Partition::begin_at_tier`]. It must not block, and is called
+    /// again for each retry of the fetch. Only the first callback that is set takes effect.
     pub fn on_moved_to_tier(&self, moved: Box<MovedToTier>) {
-        let _ = self.shared.moved_to_tier.set(moved);
+        let _ = self.context.moved_to_tier.set(moved);
     }
 
-    /// Sets the function that recognizes the balancer's moves. It must not block. Only the first one that is set counts.
+    /// Sets the callback that recognizes the balancer's moves. It must not block. Only the first callback that is set takes effect.
     #[doc(hidden)]
-    pub fn throttle_moves(&self, rate: Box<MoveRate>) {
-        let _ = self.shared.move_rate.set(rate);
+    pub fn throttle_moves(&self, rate: Box<MoveRateCallback>) {
+        let _ = self.context.move_rate.set(rate);
     }
 
     pub fn new(settings: Settings, limits: Limits) -> Self {
         let (span, spans_max) = settings.quota_window;
-        let shared = Shared {
+        let context = FetcherContext {
             settings,
             limits: ArcSwap::from_pointee(limits),
             throttle: Mutex::new(Throttle::new(clock::millis(span), spans_max)),
             received_bytes: AtomicU64::new(0),
             losses: Mutex::default(),
-            began: Instant::now(),
+            clock_start: Instant::now(),
             moved_to_tier: OnceLock::new(),
             move_rate: OnceLock::new(),
-            moves: Mutex::default(),
+            move_budget: Mutex::default(),
         };
-        Self { shared: Arc::new(shared), state: OnceLock::new() }
+        Self { context: Arc::new(context), state: OnceLock::new() }
     }
 
-    /// Fetches these partitions from the brokers that lead them now. Stops fetching those that this broker leads, and those
-    /// without a leader. Needs tokio's runtime, and may wait for the disk.
+    /// Fetches these partitions from their current leaders. Stops fetching those that this broker leads, and those without a leader.
+    ///
+    /// It must be called within a tokio runtime, and may block on the disk.
     pub fn follow<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
         for partition in partitions {
             let leader = partition.leadership().leader;
-            if self.state.get().is_some() || self.is_elsewhere(leader) {
+            if self.state.get().is_some() || self.is_remote(leader) {
                 self.follow_one(partition);
             }
         }
@@ -314,213 +336,234 @@ impl Fetchers {
 
     fn follow_one(&self, partition: &Arc<Partition>) {
         let mut state = self.lock();
-        // Read under the lock, so that the later of two callers has the newer leader.
+        // The leadership is read under the lock, so that the later of two callers sees the newer leader.
         let leadership = partition.leadership();
         let name = partition.name();
         let key = (name.topic_id, name.index);
-        // A replica that was moved away is about to be deleted. If its leader has added it again, it must not count those records.
-        let is_replica = leadership.replicas.contains(&self.shared.settings.node_id);
+        // A replica that was moved away is about to be deleted, so it must not fetch: if the leader has added it again, it would count
+        // those records.
+        let is_replica = leadership.replicas.contains(&self.context.settings.node_id);
         // A suspended replica that fetches would be added to the ISR again.
         let is_followed =
-            is_replica && self.is_elsewhere(leadership.leader) && !partition.is_suspended();
+            is_replica && self.is_remote(leadership.leader) && !partition.is_suspended();
         let fetcher = is_followed.then(|| FetcherId {
             broker: leadership.leader,
-            share: self.share_of(key),
-            lane: match self.shared.move_rate(partition) {
-                Some(_) => Lane::Backlog,
-                // A gap would send it there, and cost the first response.
-                None if !partition.is_in_isr() && partition.log().config().compact => Lane::Backlog,
-                None => Lane::in_sync(partition),
+            index: self.fetcher_index(key),
+            kind: match self.context.move_rate(partition) {
+                Some(_) => FetcherKind::Backlog,
+                // The first gap in its offsets would send the partition to the backlog fetcher anyway, and waste a response.
+                None if !partition.is_in_isr() && partition.log().config().compact => {
+                    FetcherKind::Backlog
+                }
+                None => FetcherKind::for_isr_member(partition),
             },
         });
         let leader_epoch = leadership.leader_epoch;
-        if let Some(told) = state.followed.get(&key) {
-            let source = |it: FetcherId| (it.broker, it.share);
-            if fetcher.map(source) == Some(source(told.fetcher))
-                && told.leader_epoch == leader_epoch
+        if let Some(assignment) = state.assignments.get(&key) {
+            let source = |id: FetcherId| (id.broker, id.index);
+            if fetcher.map(source) == Some(source(assignment.fetcher))
+                && assignment.leader_epoch == leader_epoch
             {
                 return;
             }
-            if Some(told.fetcher) != fetcher {
-                state.tell(told.fetcher, Command::Leave(key));
+            if Some(assignment.fetcher) != fetcher {
+                state.send(assignment.fetcher, FetcherCommand::Leave(key));
             }
-            state.followed.remove(&key);
+            state.assignments.remove(&key);
         }
         let Some(fetcher) = fetcher else { return };
         if state.stopped {
             return;
         }
-        let now = (self.shared.settings.now)();
+        let now = (self.context.settings.now)();
         if let Err(err) = partition.begin_following(leader_epoch, now) {
-            // The fetcher may still have the partition from the epoch before.
-            state.tell(fetcher, Command::Leave(key));
-            // Otherwise there is a newer epoch already, and another call for it.
+            // The fetcher may still have the partition from the previous epoch.
+            state.send(fetcher, FetcherCommand::Leave(key));
+            // FencedLeaderEpoch means that there is already a newer epoch, for which another call follows.
             if !matches!(err, PartitionError::FencedLeaderEpoch) && err.kind() != Kind::Hung {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
             }
             return;
         }
-        let told = Told {
+        let assignment = Assignment {
             fetcher,
             leader_epoch,
             partition: Arc::clone(partition),
             progress: Arc::default(),
         };
-        state.assign(key, told, &self.shared, self.state());
+        state.assign(key, assignment, &self.context, self.state());
     }
 
-    /// Changes the limits. Needs tokio's runtime.
+    /// Changes the limits, and reassigns the partitions if the number of fetchers has changed. It must be called within a tokio runtime.
     pub fn limit(&self, limits: Limits) {
-        let before = self.shared.limits.swap(Arc::new(limits));
+        let before = self.context.limits.swap(Arc::new(limits));
         if before.per_broker == limits.per_broker {
             return;
         }
-        let followed = self.known().map_or_else(Vec::new, |state| {
-            let told = state.followed.values();
-            told.map(|told| Arc::clone(&told.partition)).collect()
+        let followed = self.lock_if_created().map_or_else(Vec::new, |state| {
+            state.assignments.values().map(|assignment| Arc::clone(&assignment.partition)).collect()
         });
         self.follow(&followed);
     }
 
-    /// Ends all fetchers, and forgets their partitions. [`Self::follow`] starts new ones.
+    /// Stops all fetchers, and forgets their partitions. [`Self::follow`] starts new ones.
     pub(crate) fn abandon(&self) {
-        if let Some(mut state) = self.known() {
-            *state = State { stopped: state.stopped, ..State::default() };
+        if let Some(mut state) = self.lock_if_created() {
+            *state = FetchersState { stopped: state.stopped, ..FetchersState::default() };
         }
     }
 
-    /// Ends all fetchers. They drop their requests.
+    /// Stops all fetchers for good. They drop their requests in flight.
     pub fn stop(&self) {
         let mut state = self.lock();
-        *state = State { stopped: true, ..State::default() };
+        *state = FetchersState { stopped: true, ..FetchersState::default() };
     }
 
-    /// All partitions that are fetched from other brokers, in no order.
+    /// Returns all partitions that are fetched from other brokers, in no particular order.
     pub fn followed(&self) -> Vec<Followed> {
-        let Some(state) = self.known() else {
+        let Some(state) = self.lock_if_created() else {
             return Vec::new();
         };
-        let followed = state.followed.values().map(|told| Followed {
-            name: told.partition.name().clone(),
-            leader: told.fetcher.broker,
-            fetcher: told.fetcher.share,
-            lag: told.progress.lag.load(Ordering::Relaxed),
-            has_failed: told.progress.failed.load(Ordering::Relaxed),
-        });
-        followed.collect()
+        state
+            .assignments
+            .values()
+            .map(|assignment| Followed {
+                name: assignment.partition.name().clone(),
+                leader: assignment.fetcher.broker,
+                fetcher: assignment.fetcher.index,
+                lag: assignment.progress.lag.load(Ordering::Relaxed),
+                has_failed: assignment.progress.failed.load(Ordering::Relaxed),
+            })
+            .collect()
     }
 
-    /// The fetchers that have partitions, in no order.
+    /// Returns the activity of the fetchers that have partitions, in no particular order.
     pub fn activity(&self) -> Vec<Activity> {
-        let Some(state) = self.known() else {
+        let Some(state) = self.lock_if_created() else {
             return Vec::new();
         };
-        let used: HashSet<FetcherId> = state.followed.values().map(|it| it.fetcher).collect();
-        let fetchers = state.fetches.iter().filter(|(id, _)| used.contains(id));
-        let activity = fetchers.map(|(id, (started, fetches))| Activity {
-            name: format!("{}-{}-{:?}", id.broker, id.share, id.lane),
-            started: *started,
-            fetches: fetches.load(Ordering::Relaxed),
-        });
-        activity.collect()
+        let used: HashSet<FetcherId> =
+            state.assignments.values().map(|assignment| assignment.fetcher).collect();
+        state
+            .activity
+            .iter()
+            .filter(|(id, _)| used.contains(id))
+            .map(|(id, (started, fetches))| Activity {
+                name: format!("{}-{}-{:?}", id.broker, id.index, id.kind),
+                started: *started,
+                fetches: fetches.load(Ordering::Relaxed),
+            })
+            .collect()
     }
 
-    /// Counts bytes that a repair has fetched for the partition. Returns how long it must wait for the replication throttle, and for the
-    /// balancer's limit.
+    /// Counts the bytes that a repair has fetched for the partition. Returns how long the repair must wait to respect the replication quota
+    /// and the rate limit for moves.
     #[doc(hidden)]
     pub fn count_repair(&self, partition: &Partition, bytes: usize) -> Duration {
-        let shared = &self.shared;
-        let now = self.shared.now();
-        let move_due = shared.move_rate(partition).and_then(|rate| {
-            let mut budget = lock(&shared.moves);
+        let context = &self.context;
+        let now = context.now();
+        let move_due = context.move_rate(partition).and_then(|rate| {
+            let mut budget = lock(&context.move_budget);
             budget.spend(bytes as u64, rate, now);
             budget.due(now)
         });
-        let due = shared.received(partition.name(), bytes).max(move_due);
-        shared.instant(due.unwrap_or(0)).saturating_duration_since(Instant::now())
+        let due = context.record_received(partition.name(), bytes).max(move_due);
+        context.instant(due.unwrap_or(0)).saturating_duration_since(Instant::now())
     }
 
-    /// The total size of all fetched record batches.
+    /// Returns the total size of all fetched record batches.
     pub fn received_bytes(&self) -> u64 {
-        self.shared.received_bytes.load(Ordering::Relaxed)
+        self.context.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Forgets that fetchers have lost a broker, unless `keep` holds for its id.
+    /// Forgets the lost connections to the brokers for which `keep` returns `false`.
     pub(crate) fn retain_losses(&self, keep: impl Fn(i32) -> bool) {
-        lock(&self.shared.losses).retain(|broker, _| keep(*broker));
+        lock(&self.context.losses).retain(|broker, _| keep(*broker));
     }
 
-    /// Brokers that lead partitions, and that fetchers have lost within this time. A loss ends when its broker is fenced or registers again.
+    /// Returns the leaders to which a fetcher has lost its connection within the last `time`. A loss is forgotten when the broker is fenced
+    /// or registers again.
     pub fn lost_within(&self, time: Duration) -> Vec<i32> {
-        let losses = lock(&self.shared.losses);
-        let lost = losses.iter().filter(|(_, at)| at.elapsed() < time);
-        lost.map(|(broker, _)| *broker).collect()
+        let losses = lock(&self.context.losses);
+        losses.iter().filter(|(_, at)| at.elapsed() < time).map(|(broker, _)| *broker).collect()
     }
 
-    /// Does any partition follow another broker, or did one ever?
+    /// Whether any partition follows another broker, or ever did.
     pub fn are_needed(&self) -> bool {
         self.state.get().is_some()
     }
 
-    /// Fetchers that have ended while the broker runs. Only a bug ends one.
+    /// Returns the number of fetchers that have exited while the broker runs. Only a bug makes one exit.
     pub fn dead(&self) -> usize {
-        let Some(state) = self.known() else { return 0 };
-        let dead = state.running.values().filter(|fetcher| fetcher.is_closed());
-        dead.count()
+        let Some(state) = self.lock_if_created() else { return 0 };
+        state.running.values().filter(|fetcher| fetcher.is_closed()).count()
     }
 
-    fn is_elsewhere(&self, leader: i32) -> bool {
-        leader != NO_LEADER && leader != self.shared.settings.node_id
+    fn is_remote(&self, leader: i32) -> bool {
+        leader != NO_LEADER && leader != self.context.settings.node_id
     }
 
-    /// The number of the fetcher that gets the partition.
-    fn share_of(&self, key: Key) -> usize {
+    /// Returns the index of the fetcher that gets the partition.
+    fn fetcher_index(&self, key: Key) -> usize {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        let shares = self.shared.limits.load().per_broker.max(1) as u64;
-        usize::try_from(hasher.finish() % shares).unwrap_or(0)
+        let fetcher_count = self.context.limits.load().per_broker.max(1) as u64;
+        usize::try_from(hasher.finish() % fetcher_count).unwrap_or(0)
     }
 
-    fn state(&self) -> &Arc<Mutex<State>> {
+    fn state(&self) -> &Arc<Mutex<FetchersState>> {
         self.state.get_or_init(Arc::default)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic cannot leave half a change behind: each is one statement.
+    fn lock(&self) -> MutexGuard<'_, FetchersState> {
+        // A panic cannot leave the state half changed, because each change is one statement.
         lock(self.state())
     }
 
-    /// `None` if no partition has ever followed another broker.
-    fn known(&self) -> Option<MutexGuard<'_, State>> {
+    /// Locks the state, or returns `None` if no partition has ever followed another broker.
+    fn lock_if_created(&self) -> Option<MutexGuard<'_, FetchersState>> {
         let state = self.state.get()?;
         Some(lock(state))
     }
 }
 
-impl State {
-    /// Gives the partition to its fetcher, which is started if it does not run. `own` is where this state is.
-    fn assign(&mut self, key: Key, told: Told, shared: &Arc<Shared>, own: &Arc<Mutex<State>>) {
-        self.running.entry(told.fetcher).or_insert_with(|| {
+impl FetchersState {
+    /// Sends the partition to its fetcher, and starts the fetcher if necessary. `own` is the mutex that holds this state.
+    fn assign(
+        &mut self,
+        key: Key,
+        assignment: Assignment,
+        context: &Arc<FetcherContext>,
+        own: &Arc<Mutex<FetchersState>>,
+    ) {
+        self.running.entry(assignment.fetcher).or_insert_with(|| {
             let (sender, commands) = unbounded_channel();
-            let handover = Handover(Arc::downgrade(own));
+            let transfer = PartitionTransfer(Arc::downgrade(own));
             let fetches = Arc::<AtomicU64>::default();
-            self.fetches.insert(told.fetcher, (Instant::now(), Arc::clone(&fetches)));
+            self.activity.insert(assignment.fetcher, (Instant::now(), Arc::clone(&fetches)));
             network::run_queue::spawn(fetcher::run(
-                Arc::clone(shared),
-                told.fetcher,
-                handover,
+                Arc::clone(context),
+                assignment.fetcher,
+                transfer,
                 fetches,
                 commands,
             ));
             sender
         });
-        self.followed.insert(key, told.clone());
-        self.tell(told.fetcher, Command::Follow(told.partition, told.leader_epoch, told.progress));
+        self.assignments.insert(key, assignment.clone());
+        self.send(
+            assignment.fetcher,
+            FetcherCommand::Follow(
+                assignment.partition,
+                assignment.leader_epoch,
+                assignment.progress,
+            ),
+        );
     }
 
-    fn tell(&self, id: FetcherId, command: Command) {
+    fn send(&self, id: FetcherId, command: FetcherCommand) {
         if let Some(fetcher) = self.running.get(&id) {
-            // A fetcher ends only when the broker stops.
+            // A fetcher exits only when the broker shuts down.
             let _ = fetcher.send(command);
         }
     }
@@ -536,8 +579,8 @@ mod tests {
     };
 
     thread_local! {
-        /// What happens when the clock is read the next time.
-        static MEANWHILE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
+        /// An action that runs when the clock is next read.
+        static ON_CLOCK_READ: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
     }
 
     #[test]
@@ -546,7 +589,7 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         let fetchers = fetchers();
         let (sender, mut commands) = unbounded_channel();
-        let id = FetcherId { broker: 2, share: 0, lane: Lane::Current };
+        let id = FetcherId { broker: 2, index: 0, kind: FetcherKind::Current };
         fetchers.lock().running.insert(id, sender);
         let following = |epoch| crate::partition::Leadership {
             replicas: vec![2, NODE],
@@ -554,14 +597,14 @@ mod tests {
         };
         partition.lead(following(4), 0);
         fetchers.follow([&partition]);
-        assert!(matches!(commands.try_recv(), Ok(Command::Follow(_, 4, _))));
+        assert!(matches!(commands.try_recv(), Ok(FetcherCommand::Follow(_, 4, _))));
 
         partition.lead(following(5), 0);
         let led = Arc::clone(&partition);
-        MEANWHILE.set(Some(Box::new(move || led.lead(leadership(NODE, 6), 0))));
+        ON_CLOCK_READ.set(Some(Box::new(move || led.lead(leadership(NODE, 6), 0))));
         fetchers.follow([&partition]);
         fetchers.follow([&partition]);
-        assert!(matches!(commands.try_recv(), Ok(Command::Leave(_))));
+        assert!(matches!(commands.try_recv(), Ok(FetcherCommand::Leave(_))));
         assert!(commands.try_recv().is_err());
     }
 
@@ -573,8 +616,8 @@ mod tests {
             security: Security::default(),
             is_throttled: Box::new(|_| false),
             now: || {
-                if let Some(happens) = MEANWHILE.take() {
-                    happens();
+                if let Some(action) = ON_CLOCK_READ.take() {
+                    action();
                 }
                 0
             },
@@ -583,7 +626,7 @@ mod tests {
             response_max_bytes: 1,
             partition_max_bytes: 1,
             backoff_max: Duration::ZERO,
-            patience: Duration::ZERO,
+            patience: Duration::ZERO, // A released name.
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };

@@ -1,8 +1,8 @@
-//! What a follower asks a leading broker for, and where it truncates its logs. Pure.
+//! The follower's side of an incremental fetch session, and the rules for truncating its logs. Pure.
 //!
-//! [`Source`] is all that is fetched from one broker over one connection. It remembers where each log ends, which partitions
-//! may be fetched now, and what the leader's fetch session knows. A request names only partitions that have changed since the
-//! request before. A partition that must wait leaves the session, because the leader would repeat its error at once.
+//! A [`FollowerSession`](Source) has all partitions that are fetched from one broker over one connection. It tracks where each log ends,
+//! which partitions may be fetched now, and which ones the leader's side of the session has. A request lists only the partitions that have
+//! changed since the previous request. A partition that backs off leaves the session, because the leader would repeat its error at once.
 //!
 //! ```text
 //!            follow              the leader refuses
@@ -10,50 +10,54 @@
 //!                             -- fenced, disk error -> Failed -- new leader epoch ----> Fetching
 //! ```
 //!
-//! Leader epochs say where a log is truncated (KIP-101, KIP-279, KIP-595): [`truncation_offset`], [`recover`].
+//! Leader epochs decide where a log is truncated (KIP-101, KIP-279, KIP-595): see [`truncation_offset`] and [`recover`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-/// A topic's id and a partition's index.
+/// A topic id and a partition index.
+// RENAME: PartitionKey released
 pub type Key = (Uuid, i32);
 
-/// The first wait after an error (ms). Each further error in a row doubles it, up to `replica.fetch.backoff.ms`.
+/// The backoff, in ms, after a first error. Each consecutive error doubles it, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN_MS: i64 = 20;
 
-/// The longest wait (ms) after each of the first [`QUICK_RETRIES`] refusals in a row, which span five seconds.
+/// The longest backoff, in ms, after each of the first [`QUICK_RETRIES`] consecutive refusals, which together span five seconds.
 ///
-/// After an election the brokers learn of the new leader one after the other. It refuses followers until it has learnt of it too,
-/// and writes with `acks=all` then wait for their next Fetch.
+/// After an election, the brokers learn of the new leader at different times. The leader refuses its followers until it has learned of its
+/// own election, and writes with `acks=all` then wait for their next Fetch.
 const QUICK_BACKOFF_MS: i64 = 80;
 const QUICK_RETRIES: u32 = 64;
 
-/// What a follower tells the leader about its log.
+/// The state of a follower's log that it reports to the leader in a Fetch.
+// RENAME: FetchPosition released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// The end of the log, which is the offset that is fetched next.
+    /// The log end offset, which is the next fetch offset.
     pub offset: i64,
-    /// The last leader epoch in the log; -1 if there is none.
+    /// The last leader epoch in the log, or -1 if there is none.
     pub last_epoch: i32,
     pub log_start_offset: i64,
 }
 
-/// A leader epoch and the offset at which it ends in a log. Both are -1 if the log does not know.
+/// A leader epoch and its end offset in a log. Both are -1 if the log does not have the epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: i32,
     pub end_offset: i64,
 }
 
-/// What a request says of a partition.
+/// The part of a Fetch request for one partition.
+// RENAME: PartitionRequest released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
     pub leader_epoch: i32,
     pub position: Position,
 }
 
-/// The next Fetch of the session.
+/// The contents of the session's next Fetch request.
+// RENAME: SessionRequest released
 #[derive(Debug, PartialEq, Eq)]
 pub struct Ask {
     pub session_id: i32,
@@ -63,58 +67,60 @@ pub struct Ask {
 }
 
 /// The partitions that are fetched from one broker over one connection.
+// RENAME: FollowerSession released
 #[derive(Debug, Default)]
 pub struct Source {
-    partitions: BTreeMap<Key, Followed>,
-    /// Partitions that have changed since the session's last request.
-    news: BTreeSet<Key>,
-    /// Partitions that the session still has and must forget.
+    partitions: BTreeMap<Key, SessionPartition>,
+    /// The partitions that have changed since the session's last request.
+    changed: BTreeSet<Key>,
+    /// The partitions that the next request must remove from the leader's side of the session.
     forgotten: BTreeSet<Key>,
-    /// Partitions that wait, sorted by the end of their wait (ms).
+    /// The partitions that are paused for a time, sorted by the end of the pause in ms.
     waiting: BTreeSet<(i64, Key)>,
     failed: BTreeSet<Key>,
     session_id: i32,
-    /// 0 if the next request begins a session. That request names the last session, so that the leader can close it.
+    /// The epoch is 0 if the next request begins a new session. That request carries the old session id, so that the leader can close the
+    /// old session.
     session_epoch: i32,
 }
 
 #[derive(Debug)]
-struct Followed {
-    wanted: Wanted,
-    state: State,
-    /// The leader's session has this partition.
+struct SessionPartition {
+    request: Wanted,
+    state: FetchState,
+    /// The leader's side of the session has this partition.
     in_session: bool,
-    /// Errors in a row.
-    errors: u32,
+    /// The number of consecutive errors.
+    error_count: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum FetchState {
     Fetching,
-    /// Not to be fetched before this time (ms).
+    /// The partition is paused until this time, in ms.
     Waiting(i64),
-    /// Not to be fetched before there is a new leader epoch.
+    /// The partition is paused until it has a new leader epoch.
     Failed,
 }
 
 impl Source {
-    /// Fetches the partition from now on. Does nothing if this leader epoch is known already.
+    /// Starts fetching the partition from `position`. Does nothing if it is already followed in this leader epoch or a later one.
     pub fn follow(&mut self, key: Key, leader_epoch: i32, position: Position) {
         let known = self.partitions.get(&key);
-        if known.is_some_and(|known| leader_epoch <= known.wanted.leader_epoch) {
+        if known.is_some_and(|known| leader_epoch <= known.request.leader_epoch) {
             return;
         }
         let in_session = known.is_some_and(|known| known.in_session);
         self.stop_waiting(key);
         self.forgotten.remove(&key);
-        self.news.insert(key);
+        self.changed.insert(key);
         self.partitions.insert(
             key,
-            Followed {
-                wanted: Wanted { leader_epoch, position },
-                state: State::Fetching,
+            SessionPartition {
+                request: Wanted { leader_epoch, position },
+                state: FetchState::Fetching,
                 in_session,
-                errors: 0,
+                error_count: 0,
             },
         );
     }
@@ -122,8 +128,8 @@ impl Source {
     /// Stops fetching the partition.
     pub fn leave(&mut self, key: Key) {
         self.stop_waiting(key);
-        self.news.remove(&key);
-        if self.partitions.remove(&key).is_some_and(|it| it.in_session) {
+        self.changed.remove(&key);
+        if self.partitions.remove(&key).is_some_and(|partition| partition.in_session) {
             self.forgotten.insert(key);
         }
     }
@@ -136,48 +142,49 @@ impl Source {
         self.partitions.keys().copied()
     }
 
-    /// Is there a partition that may be fetched now?
+    /// Whether any partition may be fetched now.
     pub fn is_fetching(&self) -> bool {
         self.waiting.len() + self.failed.len() < self.partitions.len()
     }
 
-    /// When the next waiting partition may be fetched again (ms).
+    /// Returns the time, in ms, at which the next pause ends.
     pub fn next_due(&self) -> Option<i64> {
         self.waiting.first().map(|(until, _)| *until)
     }
 
-    /// Fetches partitions again when their wait is over.
+    /// Resumes the partitions whose pause has ended.
     pub fn wake(&mut self, now: i64) {
         while let Some((until, key)) = self.waiting.first().copied()
             && until <= now
         {
             self.waiting.pop_first();
-            if let Some(followed) = self.partitions.get_mut(&key) {
-                followed.state = State::Fetching;
-                self.news.insert(key);
+            if let Some(partition) = self.partitions.get_mut(&key) {
+                partition.state = FetchState::Fetching;
+                self.changed.insert(key);
             }
         }
     }
 
-    /// The session's next request. [`Source::answered`] or [`Source::lost`] must follow.
+    /// Builds the session's next request. The caller must then call `on_response` or [`Self::lost`].
+    // RENAME: next_request released
     pub fn ask(&mut self, now: i64) -> Ask {
         self.wake(now);
         if self.session_epoch == 0 {
             self.forgotten.clear();
-            for (key, followed) in &mut self.partitions {
-                followed.in_session = false;
-                if followed.state == State::Fetching {
-                    self.news.insert(*key);
+            for (key, partition) in &mut self.partitions {
+                partition.in_session = false;
+                if partition.state == FetchState::Fetching {
+                    self.changed.insert(*key);
                 }
             }
         }
-        let mut wanted = Vec::with_capacity(self.news.len());
-        for key in std::mem::take(&mut self.news) {
-            if let Some(followed) = self.partitions.get_mut(&key) {
-                followed.in_session = true;
-                // The leader adds partitions before it forgets others.
+        let mut wanted = Vec::with_capacity(self.changed.len());
+        for key in std::mem::take(&mut self.changed) {
+            if let Some(partition) = self.partitions.get_mut(&key) {
+                partition.in_session = true;
+                // The leader adds partitions first and removes the forgotten ones afterwards, so a partition must not be in both lists.
                 self.forgotten.remove(&key);
-                wanted.push((key, followed.wanted));
+                wanted.push((key, partition.request));
             }
         }
         Ask {
@@ -188,7 +195,8 @@ impl Source {
         }
     }
 
-    /// The leader has answered the request. `session_id` is 0 if it keeps no session.
+    /// Advances the session after the leader's response. `session_id` is 0 if the leader keeps no session.
+    // RENAME: on_response released
     pub fn answered(&mut self, session_id: i32) {
         self.session_epoch = match self.session_epoch {
             _ if session_id == 0 => 0,
@@ -198,110 +206,115 @@ impl Source {
         self.session_id = session_id;
     }
 
-    /// The leader has no such session, or may not have received the last request. The next request names all partitions.
+    /// Resets the session, because the leader does not know it or may have missed the last request. The next request lists all partitions.
     pub fn lost(&mut self) {
         self.session_epoch = 0;
     }
 
-    /// Partitions that have changed since the session's last request.
+    /// Returns the partitions that have changed since the session's last request.
     pub fn changed(&self) -> Vec<(Key, Wanted)> {
-        let changed = self.news.iter();
-        changed.filter_map(|key| Some((*key, self.partitions.get(key)?.wanted))).collect()
+        self.changed
+            .iter()
+            .filter_map(|key| Some((*key, self.partitions.get(key)?.request)))
+            .collect()
     }
 
-    /// Is the partition still to be fetched from this position?
-    pub fn wants(&self, key: Key, wanted: Wanted) -> bool {
-        let followed = self.partitions.get(&key);
-        followed.is_some_and(|it| it.state == State::Fetching && it.wanted == wanted)
+    /// Whether the partition is still to be fetched with this leader epoch and position.
+    pub fn wants(&self, key: Key, request: Wanted) -> bool {
+        self.partitions.get(&key).is_some_and(|partition| {
+            partition.state == FetchState::Fetching && partition.request == request
+        })
     }
 
-    /// What the session's last request said of the partition. `None` if an answer does not count any more, because the
-    /// partition has another leader epoch or is not fetched now.
+    /// Returns the partition's part of the session's last request. Returns `None` if the response to it is obsolete, because the partition
+    /// has a new leader epoch or is no longer being fetched.
+    // RENAME: last_request released
     pub fn asked(&self, key: Key) -> Option<Wanted> {
-        let followed = self.partitions.get(&key)?;
-        let counts = followed.state == State::Fetching && !self.news.contains(&key);
-        counts.then_some(followed.wanted)
+        let partition = self.partitions.get(&key)?;
+        let is_current = partition.state == FetchState::Fetching && !self.changed.contains(&key);
+        is_current.then_some(partition.request)
     }
 
-    /// The partition's answer was applied, and this is the new position.
+    /// Records the partition's new position after a response was applied.
     pub fn moved(&mut self, key: Key, position: Position) {
-        let Some(followed) = self.partitions.get_mut(&key) else {
+        let Some(partition) = self.partitions.get_mut(&key) else {
             return;
         };
-        followed.errors = 0;
-        if followed.wanted.position != position {
-            followed.wanted.position = position;
-            if followed.state == State::Fetching {
-                self.news.insert(key);
+        partition.error_count = 0;
+        if partition.request.position != position {
+            partition.request.position = position;
+            if partition.state == FetchState::Fetching {
+                self.changed.insert(key);
             }
         }
     }
 
-    /// Makes the partition wait after an error, for at most `max_ms`. Returns the number of errors in a row.
+    /// Pauses the partition after an error, for at most `max_ms`. Returns the number of consecutive errors.
     pub fn back_off(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
-        let Some(followed) = self.partitions.get_mut(&key) else {
+        let Some(partition) = self.partitions.get_mut(&key) else {
             return 0;
         };
         // More than 16 doublings would only overflow.
-        let wait = (BACKOFF_MIN_MS << followed.errors.min(16)).min(max_ms);
-        followed.errors = followed.errors.saturating_add(1);
-        let errors = followed.errors;
-        self.pause(key, State::Waiting(now.saturating_add(wait)));
-        errors
+        let wait = (BACKOFF_MIN_MS << partition.error_count.min(16)).min(max_ms);
+        partition.error_count = partition.error_count.saturating_add(1);
+        let error_count = partition.error_count;
+        self.pause(key, FetchState::Waiting(now.saturating_add(wait)));
+        error_count
     }
 
-    /// Like [`Self::back_off`], after a refusal by a leader that may be ready at any moment.
-    pub(super) fn back_off_refused(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
-        let errors = self.partitions.get(&key).map_or(0, |it| it.errors);
-        if errors < QUICK_RETRIES {
+    /// Backs off like [`Self::back_off`], but more briefly at first, because a leader that refuses may be ready at any moment.
+    pub(super) fn back_off_after_refusal(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
+        let error_count = self.partitions.get(&key).map_or(0, |partition| partition.error_count);
+        if error_count < QUICK_RETRIES {
             self.back_off(key, max_ms.min(QUICK_BACKOFF_MS), now)
         } else {
             self.back_off(key, max_ms, now)
         }
     }
 
-    /// The partition has exceeded its quota, and is not fetched before `until`.
+    /// Pauses the partition until the time `until`, for example because it has exceeded its quota.
     pub fn throttle(&mut self, key: Key, until: i64) {
-        self.pause(key, State::Waiting(until));
+        self.pause(key, FetchState::Waiting(until));
     }
 
-    /// The partition is not fetched before it has a new leader epoch.
+    /// Pauses the partition until it has a new leader epoch.
     pub fn fail(&mut self, key: Key) {
-        self.pause(key, State::Failed);
+        self.pause(key, FetchState::Failed);
     }
 
-    fn pause(&mut self, key: Key, state: State) {
+    fn pause(&mut self, key: Key, state: FetchState) {
         self.stop_waiting(key);
-        self.news.remove(&key);
-        let Some(followed) = self.partitions.get_mut(&key) else {
+        self.changed.remove(&key);
+        let Some(partition) = self.partitions.get_mut(&key) else {
             return;
         };
-        followed.state = state;
-        if state == State::Failed {
+        partition.state = state;
+        if state == FetchState::Failed {
             self.failed.insert(key);
         }
-        if std::mem::take(&mut followed.in_session) {
+        if std::mem::take(&mut partition.in_session) {
             self.forgotten.insert(key);
         }
-        if let State::Waiting(until) = state {
+        if let FetchState::Waiting(until) = state {
             self.waiting.insert((until, key));
         }
     }
 
     fn stop_waiting(&mut self, key: Key) {
         self.failed.remove(&key);
-        if let Some(followed) = self.partitions.get(&key)
-            && let State::Waiting(until) = followed.state
+        if let Some(partition) = self.partitions.get(&key)
+            && let FetchState::Waiting(until) = partition.state
         {
             self.waiting.remove(&(until, key));
         }
     }
 }
 
-/// Where to truncate a log that has diverged from the leader's. `leader` is the leader's answer: an epoch that is not newer
-/// than the follower's last one, and its end. `own` is the same epoch in the follower's log, or the next older one.
+/// Returns the offset at which to truncate a log that has diverged from the leader's. `leader` comes from the leader's response: an epoch
+/// that is not newer than the follower's last one, and its end offset. `own` is the same epoch in the follower's log, or the next older
+/// one.
 ///
-/// If `own` is an older epoch, the follower fetches again from its end. The leader may then answer with another epoch.
+/// If `own` is an older epoch, the follower fetches again from its end. The leader may then respond with another diverging epoch.
 pub fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
     if own.epoch == leader.epoch {
         own.end_offset.min(leader.end_offset)
@@ -312,18 +325,19 @@ pub fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
     }
 }
 
-/// What to do if the leader's log does not have the offset that was asked for.
+/// The follower's reaction to a fetch offset that is outside the leader's log.
+// RENAME: OutOfRangeAction released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
-    /// The leader's log ends before this one.
+    /// The leader's log ends before the follower's, which is truncated to this offset.
     Truncate(i64),
-    /// The leader's log begins after the end of this one. All records here are deleted.
+    /// The leader's log starts after the end of the follower's. The follower deletes all its records, and restarts its log at this offset.
     StartOver(i64),
-    /// The leader has the offset by now.
+    /// The offset is within the leader's log by now.
     Retry,
 }
 
-/// `end` is the end of this log, `leader` the range of the leader's.
+/// Decides how to recover from OFFSET_OUT_OF_RANGE. `end` is the follower's log end offset, and `leader` the range of the leader's log.
 pub fn recover(end: i64, leader: std::ops::Range<i64>) -> Recovery {
     if leader.end < end {
         Recovery::Truncate(leader.end)
@@ -347,15 +361,15 @@ mod tests {
         check(
             "follow 0 3 @0    =
              follow 1 3 @7    =
-             ask 0            = session 0/0 fetch 0@0 1@7
-             answered 9       =
+             fetch 0          = session 0/0 fetch 0@0 1@7
+             response 9       =
              moved 1 @8       =
-             ask 0            = session 9/1 fetch 1@8
-             answered 9       =
-             ask 0            = session 9/2
-             answered 9       =
+             fetch 0          = session 9/1 fetch 1@8
+             response 9       =
+             fetch 0          = session 9/2
+             response 9       =
              leave 0          =
-             ask 0            = session 9/3 forget 0",
+             fetch 0          = session 9/3 forget 0",
         );
     }
 
@@ -364,13 +378,13 @@ mod tests {
         check(
             "follow 0 3 @0    =
              follow 1 3 @7    =
-             ask 0            = session 0/0 fetch 0@0 1@7
-             answered 9       =
+             fetch 0          = session 0/0 fetch 0@0 1@7
+             response 9       =
              leave 1          =
              lost             =
-             ask 0            = session 9/0 fetch 0@0
-             answered 0       =
-             ask 0            = session 0/0 fetch 0@0",
+             fetch 0          = session 9/0 fetch 0@0
+             response 0       =
+             fetch 0          = session 0/0 fetch 0@0",
         );
     }
 
@@ -379,22 +393,22 @@ mod tests {
         check(
             "follow 0 3 @0    =
              follow 1 3 @0    =
-             ask 0            = session 0/0 fetch 0@0 1@0
-             answered 9       =
+             fetch 0          = session 0/0 fetch 0@0 1@0
+             response 9       =
              back_off 0 100   = due 120
-             ask 100          = session 9/1 forget 0
-             answered 9       =
-             ask 119          = session 9/2
-             answered 9       =
-             ask 120          = session 9/3 fetch 0@0
-             answered 9       =
+             fetch 100        = session 9/1 forget 0
+             response 9       =
+             fetch 119        = session 9/2
+             response 9       =
+             fetch 120        = session 9/3 fetch 0@0
+             response 9       =
              back_off 0 120   = due 160
-             ask 160          = session 9/4 fetch 0@0
-             answered 9       =
+             fetch 160        = session 9/4 fetch 0@0
+             response 9       =
              back_off 0 160   = due 210
              moved 0 @1       =
              follow 0 4 @1    =
-             ask 160          = session 9/5 fetch 0@1",
+             fetch 160        = session 9/5 fetch 0@1",
         );
     }
 
@@ -402,13 +416,13 @@ mod tests {
     fn a_throttled_partition_continues_from_its_position() {
         check(
             "follow 0 3 @0    =
-             ask 0            = session 0/0 fetch 0@0
-             answered 9       =
+             fetch 0          = session 0/0 fetch 0@0
+             response 9       =
              moved 0 @7       =
              throttle 0 100   =
-             ask 99           = session 9/1 forget 0
-             answered 9       =
-             ask 100          = session 9/2 fetch 0@7",
+             fetch 99         = session 9/1 forget 0
+             response 9       =
+             fetch 100        = session 9/2 fetch 0@7",
         );
     }
 
@@ -416,43 +430,43 @@ mod tests {
     fn a_failed_partition_waits_for_a_new_leader_epoch() {
         check(
             "follow 0 3 @0    =
-             ask 0            = session 0/0 fetch 0@0
-             answered 9       =
+             fetch 0          = session 0/0 fetch 0@0
+             response 9       =
              fail 0           =
-             ask 0            = session 9/1 forget 0
-             answered 9       =
+             fetch 0          = session 9/1 forget 0
+             response 9       =
              follow 0 3 @0    =
-             ask 99999        = session 9/2
-             answered 9       =
+             fetch 99999      = session 9/2
+             response 9       =
              follow 0 4 @0    =
-             ask 99999        = session 9/3 fetch 0@0",
+             fetch 99999      = session 9/3 fetch 0@0",
         );
     }
 
     #[test]
-    fn an_answer_from_an_earlier_leader_epoch_does_not_count() {
-        let mut source = Source::default();
+    fn a_response_from_an_earlier_leader_epoch_does_not_count() {
+        let mut session = Source::default();
         let key = key("0");
-        source.follow(key, 3, at(5));
-        assert_eq!(source.asked(key), None, "nothing was asked yet");
-        source.ask(0);
-        assert_eq!(source.asked(key).map(|asked| asked.leader_epoch), Some(3));
-        source.follow(key, 4, at(5));
-        assert_eq!(source.asked(key), None);
-        source.ask(0);
-        source.leave(key);
-        assert_eq!(source.asked(key), None);
+        session.follow(key, 3, at(5));
+        assert_eq!(session.asked(key), None, "no request was sent yet");
+        session.ask(0);
+        assert_eq!(session.asked(key).map(|request| request.leader_epoch), Some(3));
+        session.follow(key, 4, at(5));
+        assert_eq!(session.asked(key), None);
+        session.ask(0);
+        session.leave(key);
+        assert_eq!(session.asked(key), None);
     }
 
     /// Logs are written as `epoch@first offset ... end`.
     #[test]
     fn a_log_is_truncated_where_it_diverges_from_the_leaders() {
-        // (the leader's log, the follower's, where the follower's ends after each answer)
+        // Each case has the leader's log, the follower's log, and the follower's log end offset after each response.
         for (leader, follower, ends) in [
             ("1@0 3@10 20", "1@0 15", vec![10]),
             ("1@0 3@20 20", "1@0 2@15 18", vec![15]),
             ("1@0 2@15 3@20 25", "1@0 2@15 30", vec![20]),
-            // Each log has epochs that the other does not have, so one answer is not enough.
+            // Each log has epochs that the other does not have, so one response is not enough.
             ("1@0 4@10 6@12 20", "1@0 2@8 3@11 5@13 16", vec![13, 8]),
             // The follower led without writing anything.
             ("1@0 3@10 12", "1@0 2@10 10", vec![10]),
@@ -467,9 +481,9 @@ mod tests {
                 if epoch == last && end <= end_offset {
                     break;
                 }
-                let said = EpochEnd { epoch, end_offset };
+                let diverging = EpochEnd { epoch, end_offset };
                 let (epoch, end_offset) = own.end_of(epoch, end).unwrap_or((-1, -1));
-                end = truncation_offset(said, EpochEnd { epoch, end_offset }).min(end);
+                end = truncation_offset(diverging, EpochEnd { epoch, end_offset }).min(end);
                 own.truncate_from_end(end);
                 seen.push(end);
                 assert!(seen.len() < 10, "{follower}: {seen:?}");
@@ -493,10 +507,10 @@ mod tests {
         assert_eq!(recover(10, 0..10), Recovery::Retry);
     }
 
-    /// Runs a script. Each line is a command, and what it returns: the next request, or when a partition is due.
+    /// Runs a script. Each line has a command and its expected result: the next request, or the time at which a partition is due.
     #[track_caller]
     fn check(script: &str) {
-        let mut source = Source::default();
+        let mut session = Source::default();
         for line in script.lines().map(str::trim) {
             let (command, want) = line.split_once('=').expect("command = expectation");
             let words: Vec<&str> = command.split_whitespace().collect();
@@ -505,33 +519,33 @@ mod tests {
             match words[..] {
                 ["follow", partition, epoch, position] => {
                     let epoch = epoch.parse().expect("an epoch");
-                    source.follow(key(partition), epoch, at(number(&position[1..])));
+                    session.follow(key(partition), epoch, at(number(&position[1..])));
                 }
-                ["leave", partition] => source.leave(key(partition)),
-                ["fail", partition] => source.fail(key(partition)),
+                ["leave", partition] => session.leave(key(partition)),
+                ["fail", partition] => session.fail(key(partition)),
                 ["back_off", partition, now] => {
-                    source.back_off(key(partition), BACKOFF_MAX, number(now));
-                    got = format!("due {}", source.next_due().expect("it waits"));
+                    session.back_off(key(partition), BACKOFF_MAX, number(now));
+                    got = format!("due {}", session.next_due().expect("it waits"));
                 }
-                ["throttle", partition, until] => source.throttle(key(partition), number(until)),
+                ["throttle", partition, until] => session.throttle(key(partition), number(until)),
                 ["moved", partition, position] => {
-                    source.moved(key(partition), at(number(&position[1..])));
+                    session.moved(key(partition), at(number(&position[1..])));
                 }
-                ["answered", session] => source.answered(session.parse().expect("a session")),
-                ["lost"] => source.lost(),
-                ["ask", now] => got = show(&source.ask(number(now))),
+                ["response", id] => session.answered(id.parse().expect("a session")),
+                ["lost"] => session.lost(),
+                ["fetch", now] => got = show(&session.ask(number(now))),
                 _ => panic!("unknown command: {command}"),
             }
             assert_eq!(got, want.trim(), "after `{}`", command.trim());
         }
     }
 
-    fn show(ask: &Ask) -> String {
-        let mut text = format!("session {}/{}", ask.session_id, ask.session_epoch);
-        for (at, key) in ask.forgotten.iter().enumerate() {
+    fn show(request: &Ask) -> String {
+        let mut text = format!("session {}/{}", request.session_id, request.session_epoch);
+        for (at, key) in request.forgotten.iter().enumerate() {
             text += &format!("{}{}", if at == 0 { " forget " } else { " " }, key.1);
         }
-        for (at, (key, wanted)) in ask.wanted.iter().enumerate() {
+        for (at, (key, wanted)) in request.wanted.iter().enumerate() {
             let offset = wanted.position.offset;
             text += &format!("{}{}@{offset}", if at == 0 { " fetch " } else { " " }, key.1);
         }

@@ -1,4 +1,4 @@
-//! A partition leader's state of its followers (pure: `now` is an argument).
+//! The state that a partition's leader keeps about its followers (pure: `now` is an argument).
 //!
 //! A follower's fetch offset is its log end offset. These offsets decide two things:
 //!
@@ -25,7 +25,8 @@ use controller::decisions::isr::Member;
 
 pub use crate::released::leader::*;
 
-/// A follower's position from its fetch, with its state in the cluster image.
+/// A follower's offsets as its Fetch reports them, together with its state in the cluster image.
+// RENAME: FollowerPosition released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     pub broker_id: i32,
@@ -35,7 +36,7 @@ pub struct Position {
     pub end_offset: i64,
     /// The follower's log start offset, or -1 if the request has none.
     pub start_offset: i64,
-    /// The broker is active in this epoch, so the controller would accept it into the ISR.
+    /// The broker is active in this broker epoch, so the controller would accept it into the ISR.
     pub may_join: bool,
 }
 
@@ -52,32 +53,41 @@ pub struct FollowerChanges {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NotAReplica;
 
+/// Tracks the followers of a partition that this broker leads.
+// RENAME: FollowerTracker released
 #[derive(Debug)]
 pub struct Leader {
     node_id: i32,
-    /// The start offset of the leader's epoch.
+    /// The offset at which the current leader epoch began.
     epoch_start: i64,
-    /// The highest offset up to which this leader or an earlier one may have acknowledged a deletion. A follower needs this start offset
-    /// to join the ISR. It may never catch up with the log's own, if that keeps moving.
+    /// The highest offset up to which this leader or an earlier one may have acknowledged a deletion. To join the ISR, a follower's log
+    /// start offset must have reached it. The leader's current log start offset would not do: if that keeps moving, the follower may never
+    /// catch up with it.
     pub(crate) deleted_before: i64,
-    followers: Vec<Follower>,
+    followers: Vec<FollowerState>,
 }
 
 #[derive(Debug, Clone)]
-struct Follower {
+struct FollowerState {
     id: i32,
     broker_epoch: i64,
     state: IsrState,
-    /// `None` until the follower has fetched from this leader.
+    /// The follower's log end offset, or `None` until it has fetched from this leader.
     end_offset: Option<i64>,
-    /// -1 if it is not known.
+    /// The follower's log start offset, or -1 if it is not known.
     start_offset: i64,
     /// The last caught-up time in ms, or `None` if the follower has never caught up.
     caught_up_at: Option<i64>,
-    /// The time of the last fetch, and the leader's log end offset at that time.
-    fetched: Option<(i64, i64)>,
-    /// Its disk may be a snapshot, so it must leave the ISR to prove its log.
+    last_fetch: Option<LastFetch>,
+    /// The follower's disk may have been restored from a snapshot, so it must leave the ISR and catch up again to prove its log.
     is_doubted: bool,
+}
+
+/// The time of a follower's last fetch, and the leader's log end offset at that time.
+#[derive(Debug, Clone, Copy)]
+struct LastFetch {
+    time_ms: i64,
+    leader_end_offset: i64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,14 +106,15 @@ enum IsrState {
 }
 
 impl Leader {
-    /// Begins to lead at `epoch_start`, the log end offset. The members of the ISR count as caught up at `now`.
+    /// Starts tracking for a leader epoch that begins at `epoch_start`, the log end offset. The members of the ISR count as caught up at
+    /// `now`.
     pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
         let mut leader = Self { node_id, epoch_start, deleted_before: 0, followers: Vec::new() };
         leader.assign(replicas, isr, now);
         leader
     }
 
-    /// The same broker leads in the next epoch, so the followers' positions stay valid.
+    /// Begins the next leader epoch of the same leader. The followers' positions stay valid.
     pub fn begin_epoch(&mut self, epoch_start: i64, now: i64) {
         self.epoch_start = epoch_start;
         for follower in &mut self.followers {
@@ -119,7 +130,7 @@ impl Leader {
             let at = known.iter().position(|follower| follower.id == id);
             let mut follower = match at {
                 Some(at) => known.swap_remove(at),
-                None => Follower::new(id),
+                None => FollowerState::new(id),
             };
             let was_in_sync = matches!(follower.state, IsrState::InSync | IsrState::Leaving);
             follower.state = match (isr.contains(&id), follower.state) {
@@ -136,7 +147,7 @@ impl Leader {
         self.followers = followers.collect();
     }
 
-    /// Records a follower's fetch.
+    /// Records a follower's fetch, and proposes to add the follower to the ISR if it has caught up.
     pub fn fetched(
         &mut self,
         position: &Position,
@@ -144,9 +155,11 @@ impl Leader {
         high_watermark: i64,
         now: i64,
     ) -> Result<FollowerChanges, NotAReplica> {
-        let mut followers = self.followers.iter();
-        let at = followers.position(|follower| follower.id == position.broker_id);
-        let at = at.ok_or(NotAReplica)?;
+        let at = self
+            .followers
+            .iter()
+            .position(|follower| follower.id == position.broker_id)
+            .ok_or(NotAReplica)?;
         let known = &mut self.followers[at];
         // The follower has restarted, and may have lost the records that qualified it for the ISR (KIP-903).
         if known.broker_epoch != position.broker_epoch && known.state == IsrState::Joining {
@@ -155,13 +168,16 @@ impl Leader {
         let is_proposing = self.has_proposal();
         let follower = &mut self.followers[at];
         let end_offset = position.end_offset;
-        let caught_up_at = match follower.fetched {
-            _ if log_end <= end_offset => Some(now),
-            Some((then, end_then)) if end_then <= end_offset => Some(then),
-            _ => None,
+        let caught_up_at = if log_end <= end_offset {
+            Some(now)
+        } else {
+            follower
+                .last_fetch
+                .filter(|last| last.leader_end_offset <= end_offset)
+                .map(|last| last.time_ms)
         };
         follower.caught_up_at = follower.caught_up_at.max(caught_up_at);
-        follower.fetched = Some((now, log_end));
+        follower.last_fetch = Some(LastFetch { time_ms: now, leader_end_offset: log_end });
         follower.end_offset = Some(end_offset);
         follower.broker_epoch = position.broker_epoch;
         let has_deleted = follower.start_offset < position.start_offset;
@@ -169,12 +185,15 @@ impl Leader {
         if follower.is_in_maximal_isr() {
             return Ok(FollowerChanges { wants_in: false, has_deleted });
         }
-        let has_all = high_watermark.max(self.epoch_start) <= end_offset;
-        follower.state = match () {
-            () if !position.may_join => IsrState::Out,
-            () if has_all && !is_proposing => IsrState::Joining,
-            () if has_all || caught_up_at.is_some() => IsrState::Close,
-            () => IsrState::Out,
+        let has_committed_records = high_watermark.max(self.epoch_start) <= end_offset;
+        follower.state = if !position.may_join {
+            IsrState::Out
+        } else if has_committed_records && !is_proposing {
+            IsrState::Joining
+        } else if has_committed_records || caught_up_at.is_some() {
+            IsrState::Close
+        } else {
+            IsrState::Out
         };
         Ok(FollowerChanges { wants_in: follower.state == IsrState::Joining, has_deleted })
     }
@@ -191,32 +210,33 @@ impl Leader {
     /// Proposes to remove the followers that have not caught up for longer than `lag_max_ms`. Returns whether there is a new proposal.
     pub fn look_for_laggards(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
         let is_proposing = self.has_proposal();
-        let mut found = false;
+        let mut has_new_proposal = false;
         for follower in &mut self.followers {
             let lags = follower.end_offset != Some(log_end)
                 && follower.caught_up_at.is_none_or(|at| lag_max_ms < now.saturating_sub(at));
             match follower.state {
                 IsrState::InSync if (lags || follower.is_doubted) && !is_proposing => {
                     follower.state = IsrState::Leaving;
-                    found = true;
+                    has_new_proposal = true;
                 }
                 IsrState::Close if lags => follower.state = IsrState::Out,
                 _ => (),
             }
         }
-        found
+        has_new_proposal
     }
 
-    /// A broker is fenced, shutting down or unregistered, so the high watermark no longer waits for it to join. The controller may have
-    /// left it in the ISR, because a kill has cost it no records. It then counts as lagging until it fetches again, since it may need
-    /// minutes to open its logs.
+    /// Records that a broker is fenced, shutting down or unregistered. The high watermark no longer waits for it to join the ISR.
+    ///
+    /// The controller may have left the broker in the ISR, because it lost no records when it was killed. It then counts as lagging until
+    /// it fetches again, since it may need minutes to open its logs.
     pub fn lose(&mut self, broker_id: i32) {
-        for follower in self.followers.iter_mut().filter(|it| it.id == broker_id) {
+        for follower in self.followers.iter_mut().filter(|follower| follower.id == broker_id) {
             match follower.state {
                 IsrState::Close => follower.state = IsrState::Out,
                 IsrState::InSync => {
                     follower.end_offset = None;
-                    follower.fetched = None;
+                    follower.last_fetch = None;
                     follower.caught_up_at = None;
                 }
                 IsrState::Leaving | IsrState::Out | IsrState::Joining => (),
@@ -224,7 +244,7 @@ impl Leader {
         }
     }
 
-    /// These members of the ISR have lost power. They leave it at the next check for laggards, and join again as any follower.
+    /// Marks the members of the ISR that have lost power. They leave the ISR at the next check for lag, and rejoin like any other follower.
     pub(crate) fn doubt(&mut self, broker_ids: &[i32]) {
         for follower in &mut self.followers {
             follower.is_doubted =
@@ -232,24 +252,26 @@ impl Leader {
         }
     }
 
-    /// The lowest log end offset of the replicas that the high watermark waits for. `None` if one of them has not fetched yet.
+    /// Returns the lowest log end offset of the replicas that the high watermark waits for, or `None` if one of them has not fetched yet.
     pub fn committed(&self, log_end: i64) -> Option<i64> {
-        let counting = self.followers.iter();
-        let mut counting = counting.filter(|follower| follower.state != IsrState::Out);
-        counting.try_fold(log_end, |lowest, follower| Some(lowest.min(follower.end_offset?)))
+        self.followers
+            .iter()
+            .filter(|follower| follower.state != IsrState::Out)
+            .try_fold(log_end, |lowest, follower| Some(lowest.min(follower.end_offset?)))
     }
 
-    /// The lowest log start offset of the live replicas and of the maximal ISR, whose fenced members may lead next. `own` is the leader's.
+    /// Returns the lowest log start offset among the live replicas and the maximal ISR, whose fenced members may lead next. `own` is the
+    /// leader's log start offset.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         self.followers
             .iter()
-            .filter(|it| it.is_in_maximal_isr() || is_alive(it.id))
+            .filter(|follower| follower.is_in_maximal_isr() || is_alive(follower.id))
             .map(|follower| follower.start_offset)
             .fold(own, i64::min)
     }
 
-    /// Of the `brokers` whose logs contain `offset`, the one with the highest log end offset. Ties go to the latest caught-up time, and
-    /// then to the highest id, as in Apache Kafka.
+    /// Picks the broker with the highest log end offset among the `brokers` whose logs contain `offset`. Ties go to the latest caught-up
+    /// time, and then to the highest id, as in Apache Kafka.
     pub fn most_caught_up(
         &self,
         brokers: impl Iterator<Item = i32>,
@@ -268,23 +290,23 @@ impl Leader {
         followers.max().map(|(_, _, id)| id)
     }
 
-    /// The size of the ISR with the followers that are joining or leaving (Kafka's maximal ISR).
+    /// Returns the size of the ISR including the followers that are joining or leaving (Kafka's maximal ISR).
     pub fn in_sync_max(&self) -> usize {
-        let members = self.followers.iter();
-        1 + members.filter(|it| it.is_in_maximal_isr()).count()
+        1 + self.followers.iter().filter(|follower| follower.is_in_maximal_isr()).count()
     }
 
-    /// The ISR that the leader proposes, or `None` if it proposes no change.
+    /// Returns the ISR that the leader proposes, or `None` if it proposes no change.
     pub fn proposed_isr(&self) -> Option<Vec<Member>> {
         self.has_proposal().then(|| {
             let own = Member { broker_id: self.node_id, broker_epoch: -1 };
-            let members = self.followers.iter();
-            let members =
-                members.filter(|it| matches!(it.state, IsrState::InSync | IsrState::Joining));
-            let members = members.map(|follower| Member {
-                broker_id: follower.id,
-                broker_epoch: follower.broker_epoch,
-            });
+            let members = self
+                .followers
+                .iter()
+                .filter(|follower| matches!(follower.state, IsrState::InSync | IsrState::Joining))
+                .map(|follower| Member {
+                    broker_id: follower.id,
+                    broker_epoch: follower.broker_epoch,
+                });
             std::iter::once(own).chain(members).collect()
         })
     }
@@ -300,7 +322,7 @@ impl Leader {
         }
     }
 
-    /// Asserts that the followers' states fit each other, and the replicas and the ISR that the controller has committed.
+    /// Asserts that the followers' states agree with each other, and with the replicas and the ISR that the controller has committed.
     #[track_caller]
     pub(crate) fn assert_invariants(&self, replicas: &[i32], isr: &[i32]) {
         if !cfg!(debug_assertions) {
@@ -308,10 +330,11 @@ impl Leader {
         }
         let others = replicas.iter().filter(|id| **id != self.node_id);
         debug_assert!(
-            others.eq(self.followers.iter().map(|it| &it.id)),
+            others.eq(self.followers.iter().map(|follower| &follower.id)),
             "the followers {self} are not those of the replicas {replicas:?}"
         );
-        let count = |state| self.followers.iter().filter(|it| it.state == state).count();
+        let count =
+            |state| self.followers.iter().filter(|follower| follower.state == state).count();
         debug_assert!(
             count(IsrState::Joining) + count(IsrState::Leaving).min(1) <= 1,
             "several ISR proposals are in flight: {self}"
@@ -331,19 +354,20 @@ impl Leader {
                 "{follower:?} holds back the high watermark without a fetch"
             );
             debug_assert!(
-                follower.end_offset.is_some() == follower.fetched.is_some(),
+                follower.end_offset.is_some() == follower.last_fetch.is_some(),
                 "{follower:?} has only a part of its last fetch"
             );
         }
     }
 
     fn has_proposal(&self) -> bool {
-        let mut states = self.followers.iter().map(|follower| follower.state);
-        states.any(|it| matches!(it, IsrState::Joining | IsrState::Leaving))
+        self.followers
+            .iter()
+            .any(|follower| matches!(follower.state, IsrState::Joining | IsrState::Leaving))
     }
 }
 
-impl Follower {
+impl FollowerState {
     fn new(id: i32) -> Self {
         Self {
             id,
@@ -352,7 +376,7 @@ impl Follower {
             end_offset: None,
             start_offset: -1,
             caught_up_at: None,
-            fetched: None,
+            last_fetch: None,
             is_doubted: false,
         }
     }
@@ -362,7 +386,7 @@ impl Follower {
     }
 }
 
-/// `2 InSync 5, 3 Out -`: each follower with its state and its log end offset.
+/// Lists each follower with its state and its log end offset, as in `2 InSync 5, 3 Out -`.
 impl fmt::Display for Leader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, follower) in self.followers.iter().enumerate() {
@@ -537,8 +561,7 @@ mod tests {
     const NODE: i32 = 1;
     const LAG_MAX_MS: i64 = 30;
 
-    /// Runs a script of `event = watermark: followers`, one a line. Time stands still until `at`, which also looks for
-    /// laggards.
+    /// Runs a script with one `event = high watermark: followers` on each line. Only `at` advances the time, and it also checks for lag.
     #[track_caller]
     fn check(script: &str) {
         let ids = |text: &str| -> Vec<i32> {
@@ -600,7 +623,8 @@ mod tests {
                 watermark = watermark.max(leader.committed(log_end).unwrap_or(0));
             }
             let isr = leader.proposed_isr().map(|isr| {
-                let ids: Vec<String> = isr.iter().map(|it| it.broker_id.to_string()).collect();
+                let ids: Vec<String> =
+                    isr.iter().map(|member| member.broker_id.to_string()).collect();
                 format!(" wants {}", ids.join(","))
             });
             let got = if is_known {

@@ -1,42 +1,44 @@
-//! How fast a broker copies the replicas that the balancer moves to it (pure).
+//! Limits the rate at which a broker copies the replicas that the balancer moves to it (pure).
 //!
-//! Only progress counts for the limit. The records that producers write meanwhile come on top, or a busy partition would never catch up.
+//! Only bytes that reduce the lag count towards the limit. The records that producers write meanwhile are free, or a busy partition would
+//! never catch up.
 
-/// Time that was not used is saved up to this (µs), so that the latency of a Fetch does not lower the rate.
-const SAVED_MAX_US: i64 = 250_000;
+/// The most unused time, in µs, that the budget saves up. The savings keep the latency of a Fetch from lowering the rate.
+const BURST_MAX_US: i64 = 250_000;
 
-/// All moves to this broker together.
+/// The rate limit that all moves to this broker share.
 #[derive(Debug, Default)]
-pub(super) struct Budget {
-    /// When the bytes so far are paid for (µs).
-    paid_at_us: i64,
+pub(super) struct MoveBudget {
+    /// The time, in µs, at which the bytes copied so far are within the rate.
+    within_rate_at_us: i64,
 }
 
-/// One replica that is being copied.
+/// The progress of one replica that is being moved to this broker.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+pub(super) struct MoveProgress {
     /// The lowest lag so far, in records.
     lag_min: Option<i64>,
 }
 
-impl Budget {
-    /// `rate` is in bytes a second, and `now` in ms.
+impl MoveBudget {
+    /// Charges `bytes` to the budget. `rate` is in bytes per second, and `now` in ms.
     pub(super) fn spend(&mut self, bytes: u64, rate: u64, now: i64) {
         let cost_us =
             i64::try_from(bytes.saturating_mul(1_000_000) / rate.max(1)).unwrap_or(i64::MAX);
-        let from_us = self.paid_at_us.max(now.saturating_mul(1000) - SAVED_MAX_US);
-        self.paid_at_us = from_us.saturating_add(cost_us);
+        let from_us = self.within_rate_at_us.max(now.saturating_mul(1000) - BURST_MAX_US);
+        self.within_rate_at_us = from_us.saturating_add(cost_us);
     }
 
-    /// When the next records may be fetched (ms), unless that is now.
+    /// Returns the time, in ms, at which the next records may be fetched, or `None` if they may be fetched now.
     pub(super) fn due(&self, now: i64) -> Option<i64> {
-        Some(self.paid_at_us / 1000).filter(|due| now < *due)
+        Some(self.within_rate_at_us / 1000).filter(|due| now < *due)
     }
 }
 
-impl Backlog {
-    /// The part of a response's `size_bytes` that is progress. It has advanced the log by `offsets`, and leaves it `lag` behind.
-    pub(super) fn progress(&mut self, size_bytes: u64, offsets: i64, lag: i64) -> u64 {
+impl MoveProgress {
+    /// Returns how many of a response's `size_bytes` have reduced the lag. The response has advanced the log by `offsets`, and left it
+    /// `lag` records behind.
+    pub(super) fn record_response(&mut self, size_bytes: u64, offsets: i64, lag: i64) -> u64 {
         let gained = self.lag_min.map_or(offsets, |lowest| lowest.saturating_sub(lag));
         self.lag_min = Some(self.lag_min.map_or(lag, |lowest| lowest.min(lag)));
         match u64::try_from(offsets) {
@@ -58,19 +60,19 @@ mod tests {
 
     const RATE: u64 = 1_000_000;
 
-    /// How long (ms) a copy of 10 MB in records of 1,000 bytes takes, with 1 ms for a Fetch of up to 100 records.
+    /// Returns how many ms it takes to copy 10 MB in records of 1,000 bytes, if a Fetch of up to 100 records takes 1 ms.
     fn copy(written_per_ms: i64) -> i64 {
-        let mut budget = Budget::default();
-        let mut backlog = Backlog::default();
+        let mut budget = MoveBudget::default();
+        let mut replica = MoveProgress::default();
         let mut now = 0;
         let mut offset = 0;
-        while !backlog.has_caught_up() {
+        while !replica.has_caught_up() {
             now = budget.due(now).unwrap_or(now) + 1;
             let lag = 10_000 + now * written_per_ms - offset;
             let count = lag.min(100);
             offset += count;
             budget.spend(
-                backlog.progress(1000 * count.unsigned_abs(), count, lag - count),
+                replica.record_response(1000 * count.unsigned_abs(), count, lag - count),
                 RATE,
                 now,
             );
@@ -91,7 +93,7 @@ mod tests {
 
     #[test]
     fn an_idle_hour_allows_only_a_short_burst() {
-        let mut budget = Budget::default();
+        let mut budget = MoveBudget::default();
         let now = 3_600_000;
         budget.spend(RATE, RATE, now);
         assert_eq!(budget.due(now), Some(now + 750));

@@ -1,4 +1,4 @@
-//! The Fetch requests of a follower, and its client id (pure).
+//! Builds a follower's Fetch requests and its client id (pure).
 
 use std::collections::HashMap;
 
@@ -10,30 +10,31 @@ use network::stream::Caller;
 use uuid::Uuid;
 
 use super::{
-    fetchers::{FetcherId, Lane, Settings},
+    fetchers::{FetcherId, FetcherKind, Settings},
     follower::{Key, Wanted},
 };
 
-pub(super) fn caller(settings: &Settings, FetcherId { share, lane, .. }: FetcherId) -> Caller {
-    let suffix = match lane {
-        Lane::Current => "",
-        Lane::Synced => "-synced",
-        Lane::Backlog => "-backlog",
+/// Returns the client id and the credentials with which a fetcher connects.
+pub(super) fn caller(settings: &Settings, FetcherId { index, kind, .. }: FetcherId) -> Caller {
+    let suffix = match kind {
+        FetcherKind::Current => "",
+        FetcherKind::Synced => "-synced",
+        FetcherKind::Backlog => "-backlog",
     };
-    let client_id = format!("broker-{}-fetcher-{share}{suffix}", settings.node_id);
+    let client_id = format!("broker-{}-fetcher-{index}{suffix}", settings.node_id);
     settings.security.caller(&client_id)
 }
 
-/// A Fetch of these partitions without a session.
-pub(super) fn request(settings: &Settings, wanted: Vec<(Key, Wanted)>) -> FetchRequest {
+/// Builds a Fetch request for `partitions`, without the fields of a session.
+pub(super) fn fetch_request(settings: &Settings, partitions: Vec<(Key, Wanted)>) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for ((topic_id, index), wanted) in wanted {
+    for ((topic_id, index), request) in partitions {
         let partition = FetchPartition::default()
             .with_partition(index)
-            .with_current_leader_epoch(wanted.leader_epoch)
-            .with_fetch_offset(wanted.position.offset)
-            .with_last_fetched_epoch(wanted.position.last_epoch)
-            .with_log_start_offset(wanted.position.log_start_offset)
+            .with_current_leader_epoch(request.leader_epoch)
+            .with_fetch_offset(request.position.offset)
+            .with_last_fetched_epoch(request.position.last_epoch)
+            .with_log_start_offset(request.position.log_start_offset)
             .with_partition_max_bytes(settings.partition_max_bytes);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
@@ -49,13 +50,15 @@ pub(super) fn request(settings: &Settings, wanted: Vec<(Key, Wanted)>) -> FetchR
         .with_topics(topics)
 }
 
-pub(super) fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
+pub(super) fn forgotten_topics(keys: Vec<Key>) -> Vec<ForgottenTopic> {
     let mut by_topic: HashMap<Uuid, Vec<i32>> = HashMap::new();
     for (topic_id, index) in keys {
         by_topic.entry(topic_id).or_default().push(index);
     }
-    let topics = by_topic.into_iter().map(|(topic_id, partitions)| {
-        ForgottenTopic::default().with_topic_id(topic_id).with_partitions(partitions)
-    });
-    topics.collect()
+    by_topic
+        .into_iter()
+        .map(|(topic_id, partitions)| {
+            ForgottenTopic::default().with_topic_id(topic_id).with_partitions(partitions)
+        })
+        .collect()
 }

@@ -5,6 +5,8 @@ use cluster::ClusterImage;
 use super::leader::Position;
 use crate::partition::{Error, Partition};
 
+/// A broker that fetches as a replica.
+// RENAME: FetchingReplica released
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Follower {
     broker_id: i32,
@@ -15,40 +17,41 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// `broker_epoch` is -1 if the request does not name it.
+    /// Looks up the broker's registration in `image`. `broker_epoch` is -1 if the request has none.
     pub fn new(image: &ClusterImage, broker_id: i32, broker_epoch: i64) -> Self {
-        let known = image.brokers.get(&broker_id);
+        let registration = image.brokers.get(&broker_id);
         Self {
             broker_id,
             broker_epoch,
-            is_stale: known.is_some_and(|it| 0 <= broker_epoch && broker_epoch < it.epoch),
-            is_active: known
-                .is_some_and(|it| it.is_active() && (broker_epoch < 0 || broker_epoch == it.epoch)),
-        }
-    }
-
-    /// Does the follower have a replica? It may have heard of a new one before this broker has. `leader_epoch` is the one that the
-    /// request names, or -1.
-    pub fn check(&self, partition: &Partition, leader_epoch: i32) -> Result<(), Error> {
-        let leadership = partition.leadership();
-        let is_replica =
-            self.broker_id != leadership.leader && leadership.replicas.contains(&self.broker_id);
-        match is_replica {
-            true if !self.is_stale => Ok(()),
-            false if 0 <= leader_epoch => Err(Error::UnknownLeaderEpoch),
-            _ => Err(Error::NotAReplica {
-                leader: leadership.leader,
-                epoch: leadership.leader_epoch,
+            is_stale: registration
+                .is_some_and(|broker| 0 <= broker_epoch && broker_epoch < broker.epoch),
+            is_active: registration.is_some_and(|broker| {
+                broker.is_active() && (broker_epoch < 0 || broker_epoch == broker.epoch)
             }),
         }
     }
 
-    /// Is the follower in the ISR? If not, any of its fetches may qualify it to join.
+    /// Checks that the sender is a follower of the partition. It may have learned of its new replica before this broker has. `leader_epoch`
+    /// is the epoch in the request, or -1.
+    pub fn check(&self, partition: &Partition, leader_epoch: i32) -> Result<(), Error> {
+        let leadership = partition.leadership();
+        let is_replica =
+            self.broker_id != leadership.leader && leadership.replicas.contains(&self.broker_id);
+        if is_replica && !self.is_stale {
+            Ok(())
+        } else if !is_replica && 0 <= leader_epoch {
+            Err(Error::UnknownLeaderEpoch)
+        } else {
+            Err(Error::NotAReplica { leader: leadership.leader, epoch: leadership.leader_epoch })
+        }
+    }
+
+    /// Whether the follower is in the ISR. If it is not, any of its fetches may qualify it to join.
     pub fn is_in_sync(&self, partition: &Partition) -> bool {
         partition.leadership().isr.contains(&self.broker_id)
     }
 
-    /// The follower's position, with the log end offset and the log start offset of its fetch.
+    /// Returns the follower's position, given the fetch offset and the log start offset in its request.
     pub fn position(&self, end_offset: i64, start_offset: i64) -> Position {
         Position {
             broker_id: self.broker_id,

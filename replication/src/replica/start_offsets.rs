@@ -1,7 +1,7 @@
 //! Checkpoints the log start offsets that a fetcher has taken over from its leader.
 //!
-//! A follower reports only a start offset that is on its disk, because the leader acknowledges DeleteRecords by these reports.
-//! The checkpoint is written in the background: retention moves start offsets too, and replication must not wait for an fsync.
+//! A follower reports a log start offset only when it is on disk, because the leader acknowledges DeleteRecords once the followers have
+//! reported it. The checkpoint is written in the background: retention moves start offsets too, and replication must not wait for an fsync.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -11,14 +11,14 @@ use super::follower::Key;
 use crate::partition::{Partition, checkpoint_start_offsets};
 
 #[derive(Default)]
-pub(super) struct StartOffsets {
-    /// Partitions for the next write.
+pub(super) struct StartOffsetWriter {
+    /// The partitions that the next checkpoint will include.
     waiting: HashMap<Key, Arc<Partition>>,
-    /// At most one write, which returns its partitions.
+    /// The checkpoint that is being written, if any. Its task returns the partitions that it includes.
     writing: JoinSet<Vec<Key>>,
 }
 
-impl StartOffsets {
+impl StartOffsetWriter {
     pub(super) fn add(&mut self, key: Key, partition: &Arc<Partition>) {
         self.waiting.insert(key, Arc::clone(partition));
     }
@@ -27,9 +27,9 @@ impl StartOffsets {
         !self.writing.is_empty()
     }
 
-    /// Returns the partitions of a write that has ended, and begins the next one.
+    /// Returns the partitions of a checkpoint that has finished, and starts the next checkpoint.
     pub(super) fn poll(&mut self) -> Vec<Key> {
-        // Joining fails only if the broker stops.
+        // The task fails only when the broker shuts down.
         let written = self.writing.try_join_next().and_then(Result::ok);
         if !self.waiting.is_empty() && !self.is_writing() {
             let (keys, partitions): (Vec<_>, Vec<_>) = self.waiting.drain().unzip();

@@ -1,4 +1,4 @@
-//! A fetcher's step for one partition of a response, with the calls and the threads that it may need.
+//! Applies one partition of a Fetch response, including the further requests to the leader and the blocking work that this may need.
 
 use std::sync::Arc;
 
@@ -23,79 +23,84 @@ use super::Fetcher;
 use crate::{
     partition::{Error as PartitionError, LeaderPurge, Partition},
     replica::{
-        answer::{Answer, FetchError},
-        fetchers::Lane,
+        answer::{Answer, FetchError}, // A released name.
+        fetchers::FetcherKind,
         follower::{Position, Recovery, Wanted, recover},
     },
 };
 
-const LIST_OFFSETS: i16 = 10;
-const OFFSET_FOR_LEADER_EPOCH: i16 = 4;
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+const LIST_OFFSETS_VERSION_MAX: i16 = 10;
+const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
+const LATEST_TIMESTAMP: i64 = -1;
+const EARLIEST_TIMESTAMP: i64 = -2;
 
 impl Fetcher {
-    /// Whether the step for a replica outside of the ISR would call the leader. The replicas in sync must not wait for such round trips.
-    pub(super) fn is_for_backlog(
+    /// Whether the replica is outside the ISR and applying this response would need further requests to the leader. The backlog fetcher
+    /// then takes the partition over, because the members of the ISR must not wait for such round trips.
+    pub(super) fn needs_backlog_fetcher(
         &self,
         partition: &Partition,
-        asked: Wanted,
-        answer: &Result<Answer, FetchError>,
+        request: Wanted,
+        response: &Result<Answer, FetchError>,
     ) -> bool {
-        if self.lane == Lane::Backlog || partition.is_in_isr() {
+        if self.kind == FetcherKind::Backlog || partition.is_in_isr() {
             return false;
         }
-        let Ok(Answer::Records(batches, leader)) = answer else {
-            return matches!(answer, Err(FetchError::OutOfRange));
+        let Ok(Answer::Records(batches, leader)) = response else {
+            return matches!(response, Err(FetchError::OutOfRange));
         };
         let log = partition.log();
-        let now = (self.shared.settings.now)();
-        log.config().compact && first_gap(asked.position.offset, batches).is_some()
+        let now = (self.context.settings.now)();
+        (log.config().compact && first_gap(request.position.offset, batches).is_some())
             || log.is_new_backlog(batches, leader.high_watermark, now)
     }
 
-    /// Applies the response for one partition to its log, without a flush.
-    pub(super) async fn step(
+    /// Applies the response for one partition to its log, without a flush. Returns the position for the next fetch.
+    pub(super) async fn apply_partition(
         &self,
         peer: &mut Peer,
         partition: &Arc<Partition>,
-        asked: Wanted,
-        answer: Result<Answer, FetchError>,
+        request: Wanted,
+        response: Result<Answer, FetchError>,
     ) -> Result<Position, FetchError> {
-        let now = (self.shared.settings.now)();
-        let answer = match answer {
+        let now = (self.context.settings.now)();
+        let response = match response {
             Err(FetchError::OutOfRange) => {
-                let start = self.list_offset(peer, partition, asked, EARLIEST).await?;
-                let end = self.list_offset(peer, partition, asked, LATEST).await?;
-                if let Recovery::StartOver(start) = recover(asked.position.offset, start..end) {
-                    let producers = self.producer_state(peer, partition, asked).await?;
-                    let producers = producers.unwrap_or_default();
-                    let begin = move |it: &Partition| {
-                        Ok(it.start_over_with(&asked, start, producers, now)?)
+                let start = self.list_offset(peer, partition, request, EARLIEST_TIMESTAMP).await?;
+                let end = self.list_offset(peer, partition, request, LATEST_TIMESTAMP).await?;
+                if let Recovery::StartOver(start) = recover(request.position.offset, start..end) {
+                    let producers = self
+                        .request_producer_state(peer, partition, request)
+                        .await?
+                        .unwrap_or_default();
+                    let start_over = move |partition: &Partition| {
+                        Ok(partition.start_over_with(&request, start, producers, now)?)
                     };
-                    return blocking(partition, begin).await;
+                    return run_blocking(partition, start_over).await;
                 }
                 Answer::Bounds(start..end)
             }
             Err(FetchError::MovedToTier) => {
-                // Remote storage may be slow, and the other partitions must not wait for it. Another task changes the log.
+                // Another task restores the replica, because remote storage may be slow and the other partitions must not wait for it.
                 let position = partition.position();
-                if position.offset != asked.position.offset {
+                if position.offset != request.position.offset {
                     return Ok(position);
                 }
-                self.shared.moved_to_tier(partition, asked);
+                self.context.notify_moved_to_tier(partition, request);
                 return Err(FetchError::MovedToTier);
             }
-            answer => answer?,
+            response => response?,
         };
-        if let Answer::Records(batches, leader) = &answer
+        if let Answer::Records(batches, leader) = &response
             && !batches.is_empty()
             && partition.log().config().compact
-            && let Some(purge) =
-                self.missed_purge(peer, partition, asked, (batches, leader.high_watermark)).await?
+            && let Some(purge) = self
+                .check_for_missed_purge(peer, partition, request, batches, leader.high_watermark)
+                .await?
         {
-            // These batches may be from before the purge. The leader's start offset may make the copy shorter.
-            let position = partition.append_fetched(&asked, &[], *leader, now)?;
+            // The batches are dropped, because they may be from before the purge. The leader's log start offset is still applied, since it
+            // may make the copy shorter.
+            let position = partition.append_fetched(&request, &[], *leader, now)?;
             if with_log(partition, move |log| log.copy_if_empty(purge.purges)).await? {
                 partition.note_copied_after(purge);
             } else {
@@ -103,46 +108,50 @@ impl Fetcher {
             }
             return Ok(position);
         }
-        let has_records = answer.has_records();
+        let has_records = response.has_records();
         if has_records && !partition.log().knows_producers() {
-            // This reads the log from its last producer snapshot on.
+            // Loading the producer state reads the log from its last producer snapshot on.
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
-        if let Answer::Records(batches, leader) = &answer
+        if let Answer::Records(batches, leader) = &response
             && partition.home().log.is_new_backlog(batches, leader.high_watermark, now)
         {
-            let producers = self.producer_state(peer, partition, asked).await?;
-            partition.begin_backlog(&asked, producers.as_ref(), leader.high_watermark)?;
+            let producers = self.request_producer_state(peer, partition, request).await?;
+            partition.begin_backlog(&request, producers.as_ref(), leader.high_watermark)?;
         }
-        // A backlog is written as fast as the disk takes it, so the kernel lets these writes wait.
-        let is_slow = answer.is_slow() || (has_records && self.lane == Lane::Backlog);
-        if is_slow {
-            blocking(partition, move |it| answer.apply(it, &asked, now)).await
+        // A backlog is written as fast as the disk takes it, so the kernel throttles these writes and they need a blocking thread.
+        let may_block = response.may_block() || (has_records && self.kind == FetcherKind::Backlog);
+        if may_block {
+            run_blocking(partition, move |partition| response.apply(partition, &request, now)).await
         } else {
-            answer.apply(partition, &asked, now)
+            response.apply(partition, &request, now)
         }
     }
 
-    /// The leader's purge, if the log must be copied before it takes these batches. Otherwise the log has noted what they lack.
-    async fn missed_purge(
+    /// Checks whether the follower has missed a purge: the removal of tombstones or transaction markers by the leader's log cleaner.
+    ///
+    /// Returns the purge if the log must be copied from the leader before it accepts these batches. Otherwise the log records what the
+    /// batches lack.
+    async fn check_for_missed_purge(
         &self,
         peer: &mut Peer,
         partition: &Arc<Partition>,
-        asked: Wanted,
-        (batches, high_watermark): (&[Batch], i64),
+        request: Wanted,
+        batches: &[Batch],
+        high_watermark: i64,
     ) -> Result<Option<LeaderPurge>, FetchError> {
-        let gap = first_gap(asked.position.offset, batches);
+        let gap = first_gap(request.position.offset, batches);
         if gap.is_none()
             && (partition.is_in_isr() || !with_log(partition, Log::is_behind_its_source).await?)
         {
             return Ok(None);
         }
-        let field = self.request_field(peer, partition, asked, tag::PURGES);
-        let purge = field.await?.and_then(|it| LeaderPurge::decode(&it));
-        let purges = purge.map(|it| it.purges);
+        let field = self.request_tagged_field(peer, partition, request, tag::PURGES).await?;
+        let purge = field.and_then(|bytes| LeaderPurge::decode(&bytes));
+        let purges = purge.map(|purge| purge.purges);
         let batches = batches.to_vec();
-        let is_copied = purge.is_some_and(|it| partition.is_copied_after(it));
-        let note = move |log: &Log| {
+        let is_copied = purge.is_some_and(|purge| partition.is_copied_after(purge));
+        let check = move |log: &Log| {
             if let Some((purges, gap)) = purges.zip(gap)
                 && !is_copied
                 && log.would_miss(purges, gap)?
@@ -151,50 +160,57 @@ impl Fetcher {
             }
             log.note_leader(purges, &batches, high_watermark).map(|()| None)
         };
-        with_log(partition, note).await
+        with_log(partition, check).await
     }
 
-    async fn producer_state(
+    /// Requests the leader's producer state. Returns `None` if the leader does not send it.
+    async fn request_producer_state(
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        wanted: Wanted,
+        request: Wanted,
     ) -> Result<Option<Producers>, FetchError> {
-        let snapshot = self.request_field(peer, partition, wanted, tag::PRODUCER_STATE).await?;
-        let decoded = snapshot.map(|it| Producers::decode(&it)).transpose();
-        decoded.map_err(|why| FetchError::Unusable(why.to_owned()))
+        let snapshot =
+            self.request_tagged_field(peer, partition, request, tag::PRODUCER_STATE).await?;
+        snapshot
+            .map(|bytes| Producers::decode(&bytes))
+            .transpose()
+            .map_err(|why| FetchError::Unusable(why.to_owned()))
     }
 
-    /// A tagged field of OffsetForLeaderEpoch. `None` if the leader does not send it, as Apache Kafka and earlier releases.
-    async fn request_field(
+    /// Requests one of sordini's own tagged fields of OffsetForLeaderEpoch. Returns `None` if the leader does not send it, which is the
+    /// case for Apache Kafka and for earlier releases.
+    async fn request_tagged_field(
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        wanted: Wanted,
+        fetch: Wanted,
         tag: i32,
     ) -> Result<Option<Bytes>, FetchError> {
         // Earlier versions have no tagged fields.
-        let version = peer.version::<OffsetForLeaderEpochRequest>(OFFSET_FOR_LEADER_EPOCH);
-        if version.ok() != Some(OFFSET_FOR_LEADER_EPOCH) {
+        let version = peer.version::<OffsetForLeaderEpochRequest>(OFFSET_FOR_LEADER_EPOCH_VERSION);
+        if version.ok() != Some(OFFSET_FOR_LEADER_EPOCH_VERSION) {
             return Ok(None);
         }
         let name = partition.name();
-        let settings = &self.shared.settings;
-        let asked = OffsetForLeaderPartition::default()
+        let settings = &self.context.settings;
+        let partition_request = OffsetForLeaderPartition::default()
             .with_partition(name.index)
-            .with_current_leader_epoch(wanted.leader_epoch)
-            .with_leader_epoch(wanted.leader_epoch);
+            .with_current_leader_epoch(fetch.leader_epoch)
+            .with_leader_epoch(fetch.leader_epoch);
         let topic = OffsetForLeaderTopic::default()
             .with_topic(TopicName(name.topic.to_string().into()))
-            .with_partitions(vec![asked]);
+            .with_partitions(vec![partition_request]);
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(settings.node_id))
             .with_topics(vec![topic])
             .with_unknown_tagged_field(tag, Bytes::new());
-        let response = peer.call(OFFSET_FOR_LEADER_EPOCH, &request, settings.patience);
-        let response = response.await.map_err(|err| FetchError::Later(err.to_string()))?;
+        let response = peer
+            .call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request, settings.socket_timeout())
+            .await
+            .map_err(retry_later)?;
         let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-        if let Some(code) = results.find_map(|it| ErrorCode::try_from_code(it.error_code)) {
+        if let Some(code) = results.find_map(|result| ErrorCode::try_from_code(result.error_code)) {
             return Err(FetchError::Later(format!("OffsetForLeaderEpoch: {code:?}")));
         }
         Ok(response.unknown_tagged_fields.get(&tag).cloned())
@@ -204,53 +220,57 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        wanted: Wanted,
-        time: i64,
+        fetch: Wanted,
+        timestamp: i64,
     ) -> Result<i64, FetchError> {
         let name = partition.name();
-        let asked = ListOffsetsPartition::default()
+        let partition_request = ListOffsetsPartition::default()
             .with_partition_index(name.index)
-            .with_current_leader_epoch(wanted.leader_epoch)
-            .with_timestamp(time);
+            .with_current_leader_epoch(fetch.leader_epoch)
+            .with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default()
             .with_name(TopicName(StrBytes::from_string(name.topic.to_string())))
-            .with_partitions(vec![asked]);
+            .with_partitions(vec![partition_request]);
         let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(self.shared.settings.node_id))
+            .with_replica_id(BrokerId(self.context.settings.node_id))
             .with_topics(vec![topic]);
-        let version = peer.version::<ListOffsetsRequest>(LIST_OFFSETS);
-        let later = |err: peer::Error| FetchError::Later(err.to_string());
-        let version = version.map_err(later)?;
-        // After a failure the connection cannot be used any more. The next Fetch finds that out.
-        let answer = peer.call(version, &request, self.shared.settings.patience).await;
-        let answer = answer.map_err(later)?;
-        let mut answers = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        match answers.next() {
-            Some(answer) if answer.error_code == 0 && 0 <= answer.offset => Ok(answer.offset),
-            answer => {
-                let code = answer.and_then(|it| ErrorCode::try_from_code(it.error_code));
+        let version =
+            peer.version::<ListOffsetsRequest>(LIST_OFFSETS_VERSION_MAX).map_err(retry_later)?;
+        let timeout = self.context.settings.socket_timeout();
+        // After a failure the connection is unusable. The next Fetch notices that and reconnects.
+        let response = peer.call(version, &request, timeout).await.map_err(retry_later)?;
+        match response.topics.iter().flat_map(|topic| &topic.partitions).next() {
+            Some(result) if result.error_code == 0 && 0 <= result.offset => Ok(result.offset),
+            result => {
+                let code = result.and_then(|result| ErrorCode::try_from_code(result.error_code));
                 Err(FetchError::Later(format!("ListOffsets: {code:?}")))
             }
         }
     }
 }
 
-/// Runs `work` on a thread that may wait for the disk.
-async fn blocking<T: Send + 'static>(
+fn retry_later(err: peer::Error) -> FetchError {
+    FetchError::Later(err.to_string())
+}
+
+/// Runs `work` on a thread that may block on the disk.
+async fn run_blocking<T: Send + 'static>(
     partition: &Arc<Partition>,
     work: impl FnOnce(&Partition) -> Result<T, FetchError> + Send + 'static,
 ) -> Result<T, FetchError> {
     let partition = Arc::clone(partition);
     let done = task::spawn_blocking(move || work(&partition)).await;
-    // Joining fails only if the broker stops.
+    // The task fails only when the broker shuts down.
     done.unwrap_or(Err(FetchError::Here(PartitionError::ShuttingDown)))
 }
 
-/// As [`blocking`], for work on the partition's log.
+/// Runs `work` with the partition's log, on a thread that may block on the disk.
 async fn with_log<T: Send + 'static>(
     partition: &Arc<Partition>,
     work: impl FnOnce(&Log) -> Result<T, StorageError> + Send + 'static,
 ) -> Result<T, FetchError> {
-    let work = |it: &Partition| work(&it.log()).map_err(|err| PartitionError::from(err).into());
-    blocking(partition, work).await
+    let work = |partition: &Partition| {
+        work(&partition.log()).map_err(|err| PartitionError::from(err).into())
+    };
+    run_blocking(partition, work).await
 }
