@@ -4,9 +4,9 @@
 //! as many as there are CPUs. These threads yield to all others (`scheduling`), so that connected clients are served meanwhile.
 
 mod accept;
-mod ahead;
+mod read_ahead;
 mod dial;
-mod login;
+mod sasl;
 pub(crate) mod lookup;
 
 use std::{
@@ -25,7 +25,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use self::ahead::Ahead;
+use self::read_ahead::Ahead;
 
 /// How many bytes an accepted connection encrypts for one system call. Eleven records of TLS fit into three packets of 64 KiB,
 /// the most that the kernel passes on in one piece. Twelve would need a fourth.
@@ -103,7 +103,7 @@ impl Caller {
             return Ok((stream, None));
         };
         let logging_in =
-            Box::pin(login::log_in(&mut stream, login, host(address), &self.client_id));
+            Box::pin(sasl::log_in(&mut stream, login, host(address), &self.client_id));
         let ends_at = logging_in.await?;
         Ok((stream, ends_at))
     }

@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::{Failure, Stream, TLS_WRITE_MAX, ahead::Ahead};
+use super::{Failure, Stream, TLS_WRITE_MAX, read_ahead::Ahead};
 
 /// How long a client may take. After a restart thousands come at once, and the last of them wait for the others.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
