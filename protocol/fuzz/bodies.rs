@@ -1,5 +1,5 @@
-//! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by
-//! `tests/protocol/fuzz.rs`.
+//! The properties that must hold for arbitrary bytes. cargo-fuzz runs them (`targets/`), and so does `tests/protocol/fuzz.rs` on a bounded
+//! number of inputs.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestKind;
@@ -80,8 +80,8 @@ pub(crate) fn request(data: &[u8]) {
     }
 }
 
-/// Bytes are refused or are a batch; what may be appended can be read back, and shows the walk and
-/// the reader to be of one mind.
+/// Bytes are either refused or a batch. A batch that may be appended can be read back, and the validating pass and the reader agree on its
+/// records.
 pub(crate) fn batch(data: &[u8]) {
     checked(Bytes::copy_from_slice(data));
     // Few bytes have the right length and CRC by chance.
@@ -145,8 +145,8 @@ fn checked(bytes: Bytes) {
     }
 }
 
-/// Records of Kafka's own logs and answers of its brokers are refused or understood; the former
-/// are the same again when written and read.
+/// Records of Kafka's internal logs and responses of its brokers are either refused or decoded. A decoded record is the same after it is
+/// written and read again.
 pub(crate) fn record(data: &[u8]) {
     if let Ok(record) = MetadataRecord::decode(Bytes::copy_from_slice(data)) {
         let again = MetadataRecord::decode(record.encode()).expect("what was encoded decodes");

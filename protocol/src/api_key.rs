@@ -120,18 +120,18 @@ api_keys! {
 }
 
 impl ApiKey {
-    /// The same for the codec. `None` for an API that it lacks: see [`crate::streams`].
+    /// Returns the key as the `kafka-protocol` crate knows it, or `None` for an API that the crate lacks: see [`crate::streams`].
     pub fn in_codec(self) -> Option<messages::ApiKey> {
         messages::ApiKey::try_from(self as i16).ok()
     }
 
-    /// The version of the header of a request of this version.
+    /// Returns the header version of a request in `version`.
     pub fn request_header_version(self, version: i16) -> i16 {
         // All APIs that the codec lacks are flexible from their first version on.
         self.in_codec().map_or(2, |key| key.request_header_version(version))
     }
 
-    /// The version of the header of an answer to a request of this version.
+    /// Returns the header version of a response in `version`.
     pub fn response_header_version(self, version: i16) -> i16 {
         self.in_codec().map_or(1, |key| key.response_header_version(version))
     }

@@ -1,8 +1,8 @@
-//! A record batch (magic 2) as a checked view over `Bytes`.
+//! A record batch (magic 2) as a validated view over `Bytes`.
 //!
-//! A [`Batch`] exists only if its lengths agree and its CRC is right, so nobody below checks again.
-//! It is never copied to be stored: base offset and leader epoch lie outside the CRC, and
-//! [`Batch::stamped`] yields the 61 header bytes with both rewritten; what follows is the client's.
+//! A [`Batch`] exists only if its lengths agree and its CRC is right, so lower layers do not check again. A batch is never copied to be
+//! stored. The base offset and the leader epoch lie outside the CRC: [`Batch::stamped`] returns the 61 header bytes with both rewritten,
+//! and the client's own bytes follow them.
 //!
 //! ```text
 //!  0 base offset        i64    prefix: not counted in `length`
@@ -21,9 +21,8 @@
 //! 61 records
 //! ```
 //!
-//! Records themselves are not looked at here: [`crate::validate`] walks those of a client's batch,
-//! [`Batch::records`] reads them. A batch may hold fewer records than it spans offsets, even none:
-//! compaction leaves such batches behind.
+//! Parsing does not look at the records. [`crate::validate`] checks those of a client's batch, and [`Batch::records`] reads them. A batch
+//! may have fewer records than it spans offsets, or even none, because compaction removes records.
 
 mod builder;
 mod error;
@@ -45,13 +44,13 @@ pub use self::{
 use crate::{
     compression::{self, Compression, DecompressError},
     memory,
-    record::{Base, Records, View},
-    walk::{self, InMemory, Streamed},
+    record::{RecordBase, Records, View},
+    walk::{self, DecompressingSource, SliceSource},
 };
 
 const CRC_START: usize = 21;
 
-/// The bytes of exactly one batch, checked.
+/// The bytes of exactly one batch, with a valid header and CRC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     header: Header,
@@ -59,7 +58,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Takes `bytes` as exactly one batch. Allocates and copies nothing; reads every byte once.
+    /// Parses `bytes` as exactly one batch. It allocates and copies nothing, and reads every byte once.
     pub fn parse(bytes: Bytes) -> Result<Batch, BatchError> {
         let batch = Batch::parse_checked(bytes)?;
         let computed = crc32c::crc32c(&batch.bytes[CRC_START..]);
@@ -69,7 +68,7 @@ impl Batch {
         Ok(batch)
     }
 
-    /// As [`Self::parse`], of bytes whose CRC was found right a moment ago: it is not computed again.
+    /// Like [`Self::parse`], but skips the CRC, for bytes whose CRC the caller has just verified.
     pub fn parse_checked(bytes: Bytes) -> Result<Batch, BatchError> {
         let header = Header::parse(&bytes)?;
         if header.size > bytes.len() {
@@ -81,11 +80,10 @@ impl Batch {
         Ok(Batch { header, bytes })
     }
 
-    /// The bytes of the one batch that a producer may send, off the front of what it sent.
+    /// Returns the one batch that a producer may send for a partition, from the front of `bytes`.
     ///
-    /// Kafka takes whole batches off the front as long as there are any: a second one is refused, and so
-    /// is what cannot become one; the beginning of one is passed over. Nothing of the batch is checked
-    /// but its header.
+    /// Apache Kafka takes complete batches off the front for as long as there are any. So a second batch is refused, and so are trailing
+    /// bytes that cannot begin a batch, but the mere beginning of a batch is ignored. Only the header of the batch is checked.
     pub fn only(bytes: Bytes) -> Result<Bytes, BatchError> {
         let size = Self::first_size(&bytes)?;
         let rest = &bytes[size..];
@@ -106,10 +104,11 @@ impl Batch {
         Ok(bytes.slice(..size))
     }
 
-    /// The batches with which `bytes` begin; the last one may be cut off, as it may be in what a log is read for.
+    /// Parses the complete batches at the start of `bytes`. The last batch may be cut off, as at the end of a read from a log, and is then
+    /// left out.
     ///
     /// # Errors
-    /// If not even the first is whole, or one is damaged.
+    /// If not even the first batch is complete, or a batch is damaged.
     pub fn whole(bytes: Bytes) -> Result<Vec<Batch>, BatchError> {
         let mut rest = bytes.clone();
         while rest.len() >= HEADER_SIZE {
@@ -120,13 +119,13 @@ impl Batch {
             rest = rest.slice(size..);
         }
         match bytes.len() - rest.len() {
-            // Says what is missing.
+            // Not even one batch is complete, and `split` returns the error that says what is missing.
             0 => Self::split(bytes),
             whole => Self::split(bytes.slice(..whole)),
         }
     }
 
-    /// Takes `bytes` as whole batches in a row, as a follower receives them.
+    /// Parses `bytes` as a sequence of complete batches.
     pub fn split(mut bytes: Bytes) -> Result<Vec<Batch>, BatchError> {
         let mut batches = Vec::new();
         while !bytes.is_empty() {
@@ -136,7 +135,7 @@ impl Batch {
         Ok(batches)
     }
 
-    /// The size of the first batch in `bytes`, which must be whole.
+    /// Returns the size of the first batch in `bytes`, which must be complete.
     fn first_size(bytes: &[u8]) -> Result<usize, BatchError> {
         let size = bytes.len();
         let needed = Header::parse(bytes)?.size;
@@ -154,12 +153,12 @@ impl Batch {
         &self.bytes
     }
 
-    /// What follows the header: the records, compressed if the header says so.
+    /// Returns the bytes after the header: the records, compressed if the header says so.
     pub fn records_bytes(&self) -> Bytes {
         self.bytes.slice(HEADER_SIZE..)
     }
 
-    /// The header's bytes with base offset and leader epoch rewritten; the CRC covers neither.
+    /// Returns the header's bytes with a new base offset and leader epoch. The CRC covers neither.
     pub fn stamped(&self, base_offset: i64, leader_epoch: i32) -> [u8; HEADER_SIZE] {
         let mut bytes = [0; HEADER_SIZE];
         bytes.copy_from_slice(&self.bytes[..HEADER_SIZE]);
@@ -168,19 +167,18 @@ impl Batch {
         bytes
     }
 
-    /// The batch as a topic with `message.timestamp.type=LogAppendTime` keeps it: every record's
-    /// time is `now` (ms). The bytes are copied, the CRC is new.
+    /// Returns the batch as a topic with `message.timestamp.type=LogAppendTime` stores it: every record's timestamp is `now`, in ms. The
+    /// bytes are copied, and the CRC is recomputed.
     pub fn with_log_append_time(self, now: i64) -> Batch {
         let attributes = self.header.attributes | LOG_APPEND_TIME;
         self.rewritten(attributes, now)
     }
 
-    /// The batch as a topic with `message.timestamp.type=CreateTime` keeps it: with the largest
-    /// timestamp (ms) of its records as the max timestamp. The same batch if it is that already,
-    /// as it is from every client that works.
+    /// Returns the batch as a topic with `message.timestamp.type=CreateTime` stores it: its max timestamp is the largest timestamp of its
+    /// records, in ms. A batch from a correct client already has that, and is returned unchanged.
     ///
-    /// A wrong max timestamp would mislead retention and the time index. Kafka corrects it silently,
-    /// and clears a log append time flag that the client set, and so do we.
+    /// A wrong max timestamp would mislead retention and the time index. Like Apache Kafka, this corrects it silently, and clears a
+    /// LogAppendTime flag that the client has set.
     pub fn with_create_time(self, max_timestamp: i64) -> Batch {
         let attributes = self.header.attributes & !LOG_APPEND_TIME;
         if self.header.max_timestamp == max_timestamp && self.header.attributes == attributes {
@@ -194,14 +192,14 @@ impl Batch {
         let mut bytes =
             self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
-        seal(&mut header, &mut bytes);
+        write_crc(&mut header, &mut bytes);
         Batch { header, bytes: bytes.freeze() }
     }
 
-    /// The batch with its records compressed anew, as they are, if that is no larger than `max` bytes; else how large it
-    /// would be. No more than that is in memory at once, whatever the records decompress to.
+    /// Recompresses the records with `codec`. Returns the new batch if it has at most `max` bytes, and otherwise the size that it would
+    /// have. At most `max` bytes are in memory, however large the decompressed records are.
     ///
-    /// Time has no such limit: how much they are has been looked at before.
+    /// The time that this takes has no such limit, so the caller must have checked the decompressed size before.
     pub fn recompressed(
         &self,
         codec: Compression,
@@ -209,17 +207,17 @@ impl Batch {
         max: usize,
     ) -> Result<Result<Batch, usize>, BatchError> {
         let from = self.header.compression();
-        let mut kept = Kept::new(max);
-        compression::transcode(from, &self.bytes[HEADER_SIZE..], codec, level, &mut kept)
+        let mut writer = BoundedWriter::new(max);
+        compression::transcode(from, &self.bytes[HEADER_SIZE..], codec, level, &mut writer)
             .map_err(|err| BatchError::decompress(from, DecompressError::of(&err)))?;
-        Ok(kept.into_batch(Header {
+        Ok(writer.into_batch(Header {
             attributes: self.header.attributes & !CODEC_MASK | codec.id(),
             ..self.header
         }))
     }
 
-    /// The records in order. Those of a compressed batch are decompressed first, at once, and no
-    /// further than to `limit` bytes; those of an uncompressed one are views into this batch.
+    /// Returns the records in order. A compressed batch is decompressed first, all at once and to at most `limit` bytes. The records of an
+    /// uncompressed batch share its memory.
     pub fn records(&self, limit: usize) -> Result<Records, BatchError> {
         let codec = self.header.compression();
         let records = match codec {
@@ -230,20 +228,22 @@ impl Batch {
         Ok(Records::new(&self.header, records))
     }
 
-    /// Shows the [`Self::records`] to `each`, with only one of them in memory at a time. Stops at the first error.
+    /// Calls `each` for every record, with only one record in memory at a time. Stops at the first error.
     #[doc(hidden)]
     pub fn for_each_record(
         &self,
         limit: usize,
         mut each: impl FnMut(&View<'_>),
     ) -> Result<(), BatchError> {
-        let base = Base::of(&self.header);
+        let base = RecordBase::of(&self.header);
         let records = &self.bytes[HEADER_SIZE..];
         let (mut source, record_max) = match self.header.compression() {
             Compression::None => {
-                (Streamed::new(Compression::None, records, usize::MAX)?, usize::MAX)
+                (DecompressingSource::new(Compression::None, records, usize::MAX)?, usize::MAX)
             }
-            codec => (Streamed::new(codec, records, limit)?, memory::decompression_max()),
+            codec => {
+                (DecompressingSource::new(codec, records, limit)?, memory::decompression_max())
+            }
         };
         for _ in 0..self.header.record_count {
             walk::inspected_record(&mut source, record_max, &base, &mut each)?;
@@ -251,24 +251,25 @@ impl Batch {
         Ok(())
     }
 
-    /// Offset and time (ms) of the first record whose offset and time are `wanted`. However much the records decompress
-    /// to, only a part of them is in memory at a time. If the codec needs more than the process has, all records count as having the
-    /// batch's max timestamp, so that a consumer misses none.
+    /// Returns the offset and the timestamp (ms) of the first record for which `wanted(offset, timestamp)` holds.
+    ///
+    /// Only a part of the decompressed records is in memory at a time. If the codec needs more memory than the process has, all records
+    /// count as having the batch's max timestamp, so that a consumer misses none.
     pub fn find_record(
         &self,
         wanted: impl Fn(i64, i64) -> bool,
     ) -> Result<Option<(i64, i64)>, BatchError> {
         let records = &self.bytes[HEADER_SIZE..];
         match self.header.compression() {
-            Compression::None => walk::find(&self.header, InMemory::new(records), wanted),
+            Compression::None => walk::find(&self.header, SliceSource::new(records), wanted),
             codec => {
-                let records = Streamed::new(codec, records, usize::MAX)?;
+                let records = DecompressingSource::new(codec, records, usize::MAX)?;
                 match walk::find(&self.header, records, &wanted) {
                     Err(BatchError::DecompressedTooLarge { .. }) => {
                         let offsets = self.header.base_offset..=self.header.last_offset();
                         Ok(offsets
-                            .map(|it| (it, self.header.max_timestamp))
-                            .find(|it| wanted(it.0, it.1)))
+                            .map(|offset| (offset, self.header.max_timestamp))
+                            .find(|&(offset, timestamp)| wanted(offset, timestamp)))
                     }
                     found => found,
                 }
@@ -277,33 +278,33 @@ impl Batch {
     }
 }
 
-/// Keeps the first `max` bytes of what is written, and counts the others.
-struct Kept {
+/// A writer for the records of a batch. It keeps the first `max` bytes, and only counts the rest.
+struct BoundedWriter {
     bytes: Vec<u8>,
     max: usize,
     size: usize,
 }
 
-impl Kept {
-    /// With room for a batch's header.
-    fn new(max: usize) -> Kept {
-        Kept { bytes: vec![0; HEADER_SIZE], max, size: HEADER_SIZE }
+impl BoundedWriter {
+    /// The buffer starts with space for the batch's header.
+    fn new(max: usize) -> BoundedWriter {
+        BoundedWriter { bytes: vec![0; HEADER_SIZE], max, size: HEADER_SIZE }
     }
 
-    /// The batch of the records that were written, or its size if that is too large.
+    /// Returns the batch with the records that were written, or its size if it is too large.
     fn into_batch(self, header: Header) -> Result<Batch, usize> {
-        let Kept { mut bytes, max, size } = self;
+        let BoundedWriter { mut bytes, max, size } = self;
         if max < size || i32::try_from(size).is_err() {
             return Err(size);
         }
         let mut header = Header { size, ..header };
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
-        seal(&mut header, &mut bytes);
+        write_crc(&mut header, &mut bytes);
         Ok(Batch { header, bytes: bytes.into() })
     }
 }
 
-impl Write for Kept {
+impl Write for BoundedWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.size = self.size.saturating_add(bytes.len());
         if self.size <= self.max {
@@ -317,8 +318,8 @@ impl Write for Kept {
     }
 }
 
-/// Computes the CRC over `bytes` and writes it there and into the header.
-fn seal(header: &mut Header, bytes: &mut [u8]) {
+/// Computes the CRC of a batch, and writes it into both `bytes` and `header`.
+fn write_crc(header: &mut Header, bytes: &mut [u8]) {
     header.crc = crc32c::crc32c(&bytes[CRC_START..]);
     bytes[17..CRC_START].copy_from_slice(&header.crc.to_be_bytes());
 }

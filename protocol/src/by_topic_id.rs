@@ -1,5 +1,5 @@
-//! OffsetCommit and OffsetFetch in version 10, which the codec has as answers but not as requests: topics go by
-//! their ids and have no names; all else is as in version 9.
+//! The requests OffsetCommit and OffsetFetch in version 10, of which the `kafka-protocol` crate has only the responses. They identify
+//! topics by id instead of by name, and are otherwise the same as version 9.
 
 use bytes::Bytes;
 use kafka_protocol::{
@@ -59,7 +59,7 @@ schema! {
     }
 }
 
-/// The body, if it is of one of these two; the codec has all others.
+/// Decodes the body if it is one of these two requests. Returns `None` for any other, which `kafka-protocol` can decode.
 pub(crate) fn decode(
     api_key: ApiKey,
     version: i16,
@@ -126,7 +126,7 @@ impl From<Fetch> for OffsetFetchRequest {
 mod tests {
     use super::*;
 
-    /// As the Java client of 4.4.0 sends it, but for the id.
+    /// The Java client of 4.4.0 sends these bytes, apart from the id.
     #[test]
     fn a_commit_by_topic_id_is_understood() {
         let mut body = Vec::new();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_by_topic_id_is_understood_and_may_ask_for_all() {
+    fn a_fetch_by_topic_id_is_understood_and_may_request_all_topics() {
         let mut body = Vec::new();
         body.extend_from_slice(b"\x03\x02g\0\xff\xff\xff\xff\x02");
         body.extend_from_slice(&[7; 16]);

@@ -1,8 +1,8 @@
-//! Decoding by the codec (`kafka-protocol`) of bytes that no schema has checked: responses, and the consumer protocol.
+//! Guards the codec (the `kafka-protocol` crate) when it decodes bytes that no schema has checked: responses, and the consumer protocol.
 //!
 //! The codec reserves memory for as many elements as an array claims, before it reads any. Five bytes can claim hundreds of
 //! gigabytes, and a failed allocation aborts the process. So the codec reads through a buffer that never gives it a count
-//! above [`Guarded::count_max`]. Requests have the stricter check of `shape.rs` instead.
+//! above [`GuardedBuffer::count_max`]. Requests have the stricter check of `shape.rs` instead.
 //!
 //! A count is bounded by the bytes that are left, or by 65,536. A false count in a very large response can therefore still reserve
 //! gigabytes. jemalloc grants that as address space, but the system's allocator may abort the process.
@@ -14,7 +14,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, buf::ByteBuf};
 
 use crate::{error::DecodeError, varint};
 
-/// Numbers up to this one pass as they are, such as ports and tags. As a false count it reserves less than 32 MiB.
+/// Numbers up to this one, such as ports and tags, pass unchanged. As a false count it reserves less than 32 MiB.
 const HARMLESS_MAX: usize = 1 << 16;
 
 /// Decodes a message from the start of `bytes`, and ignores the bytes after it. Strings and records in the result are views into
@@ -25,55 +25,59 @@ const HARMLESS_MAX: usize = 1 << 16;
 /// # Errors
 /// If the bytes are no such message, or the codec lacks the version.
 pub fn decode<T: Decodable>(bytes: Bytes, version: i16) -> Result<T, DecodeError> {
-    let (message, has_clamped) = pass(bytes.clone(), version, true)?;
+    let (message, has_clamped) = decode_once(bytes.clone(), version, true)?;
     if !has_clamped {
         return Ok(message);
     }
     // A clamped count still exceeds the bytes left, so it would have failed the first pass. The clamped numbers were
     // values, such as session ids, and the second pass reads them unchanged.
     drop(message);
-    pass(bytes, version, false).map(|(message, _)| message)
+    decode_once(bytes, version, false).map(|(message, _)| message)
 }
 
-/// Like [`decode`], for the body of a response. A flexible version has no INT32 counts, so it takes one pass. Followers decode
-/// every Fetch response by this.
+/// Like [`decode`], for the body of a response. A flexible version has no INT32 counts, so it needs only one pass. Followers decode every
+/// Fetch response with this function.
 ///
 /// # Errors
-/// As [`decode`].
+/// The errors are those of [`decode`].
 pub fn decode_response<T>(bytes: Bytes, version: i16) -> Result<T, DecodeError>
 where
     T: Decodable + HeaderVersion,
 {
     match T::header_version(version) {
         0 => decode(bytes, version),
-        _ => pass(bytes, version, false).map(|(message, _)| message),
+        _ => decode_once(bytes, version, false).map(|(message, _)| message),
     }
 }
 
-/// Also returns whether a number was clamped.
-fn pass<T: Decodable>(rest: Bytes, version: i16, clamps: bool) -> Result<(T, bool), DecodeError> {
-    let mut guarded = Guarded { rest, clamps, has_clamped: false };
+/// Decodes the message once. Also returns whether a number was clamped.
+fn decode_once<T: Decodable>(
+    rest: Bytes,
+    version: i16,
+    clamps: bool,
+) -> Result<(T, bool), DecodeError> {
+    let mut guarded = GuardedBuffer { rest, clamps, has_clamped: false };
     match T::decode(&mut guarded, version) {
         Ok(message) => Ok((message, guarded.has_clamped)),
         Err(err) => Err(DecodeError::new(err.to_string())),
     }
 }
 
-struct Guarded {
+struct GuardedBuffer {
     rest: Bytes,
-    /// Whether an INT32 above [`Guarded::count_max`] is read as that maximum.
+    /// Whether an INT32 above [`GuardedBuffer::count_max`] is read as that maximum.
     clamps: bool,
     has_clamped: bool,
 }
 
-impl Guarded {
-    /// More than any true count or size, because an element takes at least a byte.
+impl GuardedBuffer {
+    /// Returns a number above any true count or size, given that an element takes at least a byte.
     fn count_max(&self) -> usize {
         (self.rest.len() + 1).max(HARMLESS_MAX)
     }
 }
 
-impl Buf for Guarded {
+impl Buf for GuardedBuffer {
     fn remaining(&self) -> usize {
         self.rest.len()
     }
@@ -111,7 +115,7 @@ impl Buf for Guarded {
     }
 }
 
-impl ByteBuf for Guarded {
+impl ByteBuf for GuardedBuffer {
     fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
         self.rest.slice(range)
     }

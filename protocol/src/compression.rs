@@ -1,15 +1,14 @@
-//! The four codecs, in the containers Kafka's clients expect, with a limit on what may come out.
+//! The four compression codecs, in the framing that Kafka's clients expect, with a limit on the decompressed size.
 //!
 //! - gzip: members may follow one another, as `GZIPInputStream` reads them.
-//! - snappy: the xerial framing of the Java client is written; a bare block, which some clients
-//!   send, is read too.
+//! - snappy: the xerial framing of the Java client is written. A bare block, which some clients send, is read too.
 //! - lz4: the frame format with independent blocks of 64 KiB and no checksums. The Java client
 //!   cannot read dependent blocks, so they are refused when a client sends them.
-//! - zstd: any frame with a window of up to 128 MiB (what level 22 may ask for).
+//! - zstd: any frame with a window of up to 128 MiB, which level 22 may need.
 //!
-//! A few bytes can decompress to gigabytes. [`decompress`] gives up at its limit, and [`Reader`]
-//! produces as much as is asked for, with a fixed amount of memory of its own (zstd: its window; snappy: its block).
-//! That amount is at most [`memory::decompression_max`].
+//! A few bytes can decompress to gigabytes. [`decompress`] fails at its limit. A [`Decompressor`](Reader) produces only as much as is read
+//! from it, and needs a fixed amount of memory: the window for zstd, and the block for snappy. That amount is at most
+//! [`memory::decompression_max`].
 
 mod lz4_frame;
 mod zstd_contexts;
@@ -24,7 +23,7 @@ use flate2::bufread::MultiGzDecoder;
 
 use crate::memory;
 
-/// How a batch's records are compressed; the number is the codec's id in the batch's attributes.
+/// The compression of a batch's records. The number is the codec's id in the batch's attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Compression {
     None = 0,
@@ -51,7 +50,7 @@ impl Compression {
         Compression::ALL.into_iter().find(|codec| codec.id() == id)
     }
 
-    /// Kafka's name for it, as in `compression.type` (which says `uncompressed` for `none`).
+    /// Returns Kafka's name for the codec, as in `compression.type`, except that this setting says `uncompressed` for `none`.
     pub fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -69,17 +68,17 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Why nothing came out.
+/// The reason why decompression has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DecompressError {
-    /// More than `limit` bytes would come out.
+    /// The output would exceed `limit` bytes.
     TooLarge { limit: usize },
-    /// The bytes are not what the codec writes, or end early.
+    /// The input is not in the codec's format, or is truncated.
     Malformed,
 }
 
 impl DecompressError {
-    /// For an error of a [`Reader`].
+    /// Classifies an error from reading a [`Reader`].
     pub(crate) fn of(err: &io::Error) -> Self {
         match err.kind() {
             io::ErrorKind::OutOfMemory => Self::TooLarge { limit: memory::decompression_max() },
@@ -88,7 +87,7 @@ impl DecompressError {
     }
 }
 
-/// Everything `bytes` decompress to, if that is at most `limit` bytes.
+/// Decompresses `bytes`, unless the output would exceed `limit` bytes.
 pub fn decompress(
     codec: Compression,
     bytes: &[u8],
@@ -108,10 +107,10 @@ pub fn decompress(
     Ok(out.into())
 }
 
-/// `bytes` compressed at `level`, or at Kafka's default for the codec.
+/// Compresses `bytes` at `level`, or at Kafka's default for the codec.
 ///
-/// Levels: gzip 2 to 9 (default 6), lz4 1 to 17 (default 9), zstd up to 22 (default 3); others are
-/// taken as the nearest, and -1 is gzip's default. Snappy has none.
+/// The levels are 2 to 9 for gzip (default 6, also chosen by -1), 1 to 17 for lz4 (default 9), and up to 22 for zstd (default 3). Any other
+/// level is taken as the nearest valid one. Snappy has no levels.
 pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
     let mut compressed = Vec::new();
     let mut bytes = bytes;
@@ -120,10 +119,10 @@ pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8>
     compressed
 }
 
-/// Writes what `bytes` decompress to, compressed anew. However much that is, only a part of it is in memory at a time; it
-/// takes its time.
+/// Decompresses `bytes`, and writes them to `out` in the codec `to`. Only a part of the data is in memory at a time, but the time grows
+/// with the decompressed size.
 ///
-/// Fails where `bytes` are not what their codec writes, or where `out` does.
+/// Fails if `bytes` are not in the format of `from`, or if writing to `out` fails.
 pub fn transcode(
     from: Compression,
     bytes: &[u8],
@@ -154,8 +153,8 @@ pub(crate) fn encode(
         }
         Compression::Snappy => snappy::compress(bytes, out),
         Compression::Lz4 => {
-            // Kafka's default level, 9, means lz4-java's *fast* compressor; any other its high compressor.
-            // In liblz4's numbering 0 is fast, and high compression goes from 3 to 12.
+            // Kafka's default level, 9, selects lz4-java's *fast* compressor, and any other level its high compressor. In liblz4's
+            // numbering 0 is fast, and high compression goes from 3 to 12.
             let level = match level.unwrap_or(9) {
                 9 => 0,
                 level => level.clamp(3, 12).unsigned_abs(),
@@ -172,7 +171,7 @@ pub(crate) fn encode(
         }
         Compression::Zstd => {
             let level = level.unwrap_or(3).clamp(-131_072, 22);
-            // With all of its input at hand, zstd needs no window, and sizes its tables to the input.
+            // When zstd gets all of its input at once, it needs no window, and sizes its tables to the input.
             let mut first = Vec::new();
             match bytes.take(ZSTD_AT_ONCE_MAX as u64).read_to_end(&mut first)? {
                 ..ZSTD_AT_ONCE_MAX => out.write_all(&zstd_contexts::compress(&first, level)?),
@@ -182,56 +181,61 @@ pub(crate) fn encode(
     }
 }
 
-/// Fewer bytes than this are compressed in one call.
+/// An input of fewer bytes than this is compressed by zstd in one call. A larger one is streamed.
 const ZSTD_AT_ONCE_MAX: usize = 1 << 20;
 
-/// Decompresses as it is read.
-pub struct Reader<'a>(Codec<'a>);
+/// Decompresses a byte slice as it is read.
+// RENAME: Decompressor released
+pub struct Reader<'a>(CodecReader<'a>);
 
-enum Codec<'a> {
+enum CodecReader<'a> {
     None(&'a [u8]),
     Gzip(MultiGzDecoder<&'a [u8]>),
     Snappy(snappy::Reader<'a>),
     Lz4(lz4_frame::Reader<'a>),
-    /// With the bytes that may still come out.
+    /// The number is how many more bytes the decoder may produce.
     Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>, usize),
 }
 
 impl<'a> Reader<'a> {
     pub fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Reader<'a>> {
-        Self::within(memory::decompression_max(), codec, bytes)
+        Self::with_memory_max(memory::decompression_max(), codec, bytes)
     }
 
-    /// A read fails with `OutOfMemory` where the codec would hold more than `memory_max` bytes.
-    fn within(memory_max: usize, codec: Compression, bytes: &'a [u8]) -> io::Result<Reader<'a>> {
+    /// Creates a reader whose reads fail with `OutOfMemory` if the codec would hold more than `memory_max` bytes.
+    fn with_memory_max(
+        memory_max: usize,
+        codec: Compression,
+        bytes: &'a [u8],
+    ) -> io::Result<Reader<'a>> {
         Ok(Reader(match codec {
-            Compression::None => Codec::None(bytes),
-            Compression::Gzip => Codec::Gzip(MultiGzDecoder::new(bytes)),
-            Compression::Snappy => Codec::Snappy(snappy::Reader::new(bytes, memory_max)),
-            Compression::Lz4 => Codec::Lz4(lz4_frame::Reader::new(bytes)?),
+            Compression::None => CodecReader::None(bytes),
+            Compression::Gzip => CodecReader::Gzip(MultiGzDecoder::new(bytes)),
+            Compression::Snappy => CodecReader::Snappy(snappy::Reader::new(bytes, memory_max)),
+            Compression::Lz4 => CodecReader::Lz4(lz4_frame::Reader::new(bytes)?),
             Compression::Zstd => {
                 let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes)?;
                 decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-                // A window takes memory only as it fills, and encoders at high levels ask for a large one for any input.
+                // A window takes memory only as it fills, and encoders at high levels declare a large one for any input.
                 let fits = 1 << ZSTD_WINDOW_LOG_MAX <= memory_max
                     || zstd_window(bytes) <= memory_max as u64;
-                Codec::Zstd(decoder, if fits { usize::MAX } else { memory_max })
+                CodecReader::Zstd(decoder, if fits { usize::MAX } else { memory_max })
             }
         }))
     }
 }
 
-/// 128 MiB: zstd's own default for decoders, and what every level of its encoder stays within.
+/// The base-2 logarithm of the largest window, 128 MiB. It is the default limit of zstd's decoders, and no level of its encoder exceeds it.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 impl Read for Reader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match &mut self.0 {
-            Codec::None(bytes) => bytes.read(out),
-            Codec::Gzip(decoder) => decoder.read(out),
-            Codec::Snappy(decoder) => decoder.read(out),
-            Codec::Lz4(decoder) => decoder.read(out),
-            Codec::Zstd(decoder, left) => {
+            CodecReader::None(bytes) => bytes.read(out),
+            CodecReader::Gzip(decoder) => decoder.read(out),
+            CodecReader::Snappy(decoder) => decoder.read(out),
+            CodecReader::Lz4(decoder) => decoder.read(out),
+            CodecReader::Zstd(decoder, left) => {
                 let count = decoder.read(out)?;
                 *left = left.checked_sub(count).ok_or(io::ErrorKind::OutOfMemory)?;
                 Ok(count)
@@ -240,7 +244,7 @@ impl Read for Reader<'_> {
     }
 }
 
-/// The largest window that one of the frames asks for, in bytes (RFC 8878, 3.1.1.1).
+/// Returns the largest window that any of the frames declares, in bytes (RFC 8878, 3.1.1.1).
 fn zstd_window(mut frames: &[u8]) -> u64 {
     const SINGLE_SEGMENT: u8 = 0x20;
     let mut largest = 0;
@@ -267,7 +271,7 @@ mod snappy {
     const MAGIC_SIZE: usize = 8;
     const BLOCK_SIZE: usize = 32 * 1024;
 
-    /// A copy element of 3 bytes yields at most 64: what a block claims beyond that is not true.
+    /// A copy element of 3 bytes yields at most 64, so a block that claims a higher ratio than this is malformed.
     const RATIO_MAX: usize = 64;
 
     pub(super) fn compress(bytes: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
@@ -289,10 +293,10 @@ mod snappy {
     }
 
     pub(super) struct Reader<'a> {
-        /// Compressed blocks to come.
+        /// The compressed blocks that have not been read yet.
         rest: &'a [u8],
         framed: bool,
-        /// The current block, decompressed, and how much of it has been handed out.
+        /// The current block, decompressed. The bytes before `at` have been returned.
         block: Vec<u8>,
         at: usize,
         block_max: usize,
@@ -410,7 +414,7 @@ mod tests {
             (Compression::Snappy, compress(Compression::Snappy, None, &zeros), true),
             (Compression::Snappy, bare_snappy, false),
         ] {
-            let mut reader = Reader::within(MEMORY, codec, &bytes).unwrap();
+            let mut reader = Reader::with_memory_max(MEMORY, codec, &bytes).unwrap();
             let error = io::copy(&mut reader, &mut io::sink()).err().map(|it| it.kind());
             assert_eq!(error, (!fits).then_some(io::ErrorKind::OutOfMemory), "{:?}", &bytes[..8]);
         }

@@ -1,16 +1,16 @@
-//! Error codes as clients see them, and why a frame was not understood.
+//! Kafka's error codes, and the error for bytes that cannot be decoded.
 
 use std::borrow::Cow;
 
 pub use kafka_protocol::ResponseError as ErrorCode;
 
-/// A code of Apache Kafka 4.4 that the codec has no name for.
+/// An error code of Apache Kafka 4.4 that the `kafka-protocol` crate has no name for.
 pub const CONTROLLER_ID_NOT_REGISTERED: ErrorCode = ErrorCode::Unknown(136);
 
-/// Why bytes could not be decoded.
+/// The reason why bytes could not be decoded.
 ///
-/// A client that sends such bytes has lost its place in the stream or never spoke Kafka, so all
-/// one can do is close the connection; the text is for the one log line that says so.
+/// A client that sends such bytes has lost its position in the stream, or does not speak Kafka's protocol. The broker can only close the
+/// connection, and the text is for the log line that reports this.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct DecodeError {
@@ -23,8 +23,8 @@ impl DecodeError {
     }
 }
 
-/// What a code means, in words: what a broker says with it if there is nothing better to say, and a tool where a broker has
-/// sent the code alone. Not every code has some: those that only programs meet are told by their names.
+/// Returns the default message for an error code. A broker sends it when it has no better message, and a tool prints it when a broker has
+/// sent only the code. Codes that only programs see have no message, and are shown by their names.
 pub fn sentence(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::OffsetOutOfRange => {
@@ -48,10 +48,10 @@ pub fn sentence(code: ErrorCode) -> Option<&'static str> {
             "The request attempted to perform an operation on an invalid topic."
         }
         ErrorCode::NotEnoughReplicas => {
-            "Fewer replicas are in sync than min.insync.replicas asks for."
+            "Fewer replicas are in sync than min.insync.replicas requires."
         }
         ErrorCode::NotEnoughReplicasAfterAppend => {
-            "The records were written, but to fewer replicas than min.insync.replicas asks for."
+            "The records were written, but to fewer replicas than min.insync.replicas requires."
         }
         ErrorCode::IllegalGeneration => "The group has a newer generation.",
         ErrorCode::InvalidGroupId => "The group id is invalid.",

@@ -2,7 +2,7 @@
 
 /// Brokers also send 20100 and 20101 to each other: see [`crate::versions::BETWEEN_BROKERS`].
 pub mod key {
-    /// The RPCs between controllers. This one carries those that Raft does not see, such as pre-votes.
+    /// The first of the RPCs between controllers. It carries the messages that Raft does not see, such as pre-votes.
     pub const QUORUM_CONTROL: i16 = 20_000;
     pub const QUORUM_VOTE: i16 = 20_001;
     pub const QUORUM_APPEND_ENTRIES: i16 = 20_002;
@@ -25,7 +25,7 @@ tags! {
     PROGRAM = 20_000 in ApiVersions;
     /// In the request: the reports of a witness, possibly none. In the response: empty, if the controller takes reports.
     WITNESS_REPORTS = 20_000 in BrokerHeartbeat;
-    /// For unclean recovery: which logs are intact at the registration, and the ends of the logs in a heartbeat. In its response: the logs
+    /// Serves unclean recovery. In a registration: which logs are intact. In a heartbeat: the ends of the logs. In its response: the logs
     /// that must advance their start offsets.
     LOG_REPORTS = 20_001 in BrokerRegistration, BrokerHeartbeat;
     /// In the request: empty, to get a lease. In the response: the lease.

@@ -1,8 +1,7 @@
-//! The answer to Fetch (key 1), v4-v18, whose records may stay in their files.
+//! The response to Fetch (key 1), v4-v18, whose records may stay in their files.
 //!
-//! The codec's own type wants the records as bytes in memory. Here they may be a range of a file,
-//! which [`crate::response::encode_fetch`] turns into a hole in the bytes around it, for the
-//! connection to fill by `sendfile` or a read.
+//! The type in the `kafka-protocol` crate needs the records as bytes in memory. Here they may be a range of a file.
+//! [`crate::response::encode_fetch`] then leaves a hole in the encoded bytes, which the connection fills by `sendfile` or by a read.
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -14,16 +13,16 @@ use crate::{
     schema::{self, EncodeError, Field, Form, Hole, Output, schema},
 };
 
-/// The record batches of one partition, whole ones, oldest first.
+/// The record batches of one partition: complete batches, oldest first.
 ///
-/// Where there are none, Kafka sends them present and empty; only an error may be without.
+/// If there are none, Apache Kafka sends an empty field. Only a partition with an error may have null.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Records {
     Null,
     #[default]
     Empty,
     Bytes(Bytes),
-    /// `size` bytes that the caller knows where to find; `index` is the caller's name for them.
+    /// A range of `size` bytes in a file. `index` is the number by which the caller finds the range again.
     File {
         index: usize,
         size: usize,
@@ -62,7 +61,7 @@ impl Field for Records {
         })
     }
 
-    /// How much it is, as it may be in a file.
+    /// Shows only the size, because the records may be in a file.
     fn json(&self, _: Form) -> Json {
         match self {
             Records::Null => Json::Null,
@@ -72,16 +71,16 @@ impl Field for Records {
 }
 
 schema! {
-    /// One answer to one Fetch.
+    /// The response to a Fetch request.
     pub struct FetchResponse 4..=18, flexible 12 {
-        /// How long (ms) the client was, or should be, held back by a quota.
+        /// The time, in ms, for which a quota has throttled the client or should throttle it.
         throttle_time_ms: i32,
-        /// About the session, or the request as a whole; partitions have their own.
+        /// An error of the session or of the whole request. Partitions have their own error codes.
         error_code: i16 [7..; ignorable],
         /// 0 if there is no session.
         session_id: i32 [7..],
         responses: Vec<FetchableTopicResponse>,
-        /// Where the leaders named in `current_leader` are, so that a client need not ask (KIP-951).
+        /// The addresses of the leaders in `current_leader`, which save the client a Metadata request (KIP-951).
         node_endpoints: Vec<NodeEndpoint> [16.., tag 0],
     }
 
@@ -97,15 +96,15 @@ schema! {
         high_watermark: i64,
         last_stable_offset: i64 = -1,
         log_start_offset: i64 [5..; ignorable] = -1,
-        /// Set if the follower's log departs from ours after this epoch and offset.
+        /// Set if the follower's log diverges from the leader's after this epoch and offset.
         diverging_epoch: EpochEndOffset [12.., tag 0],
         /// Set with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH.
         current_leader: LeaderIdAndEpoch [12.., tag 1],
-        /// Set if the metadata log starts later than the offset asked for: fetch this snapshot.
+        /// Set if the metadata log starts after the fetch offset. The follower must fetch this snapshot instead.
         snapshot_id: SnapshotId [12.., tag 2],
         /// Null for READ_UNCOMMITTED.
         aborted_transactions: Option<Vec<AbortedTransaction>> = Some(Vec::new()),
-        /// The broker to fetch from instead; -1 for none.
+        /// The broker to fetch from instead, or -1 for none.
         preferred_read_replica: i32 [11..] = -1,
         records: Records,
     }
@@ -139,7 +138,7 @@ schema! {
 }
 
 impl FetchResponse {
-    /// Understands the body of an answer, for followers. Records are views into `body`.
+    /// Decodes the body of a response. The records share the memory of `body`.
     pub fn decode(body: Bytes, version: i16) -> Result<FetchResponse, DecodeError> {
         if !FetchResponse::VERSIONS.contains(&version) {
             return Err(DecodeError::new(format!("there is no Fetch version {version}")));
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_2_gib_is_an_error_and_not_a_wrapped_length() {
+    fn a_response_of_2_gib_is_an_error_and_not_a_wrapped_length() {
         let records = Records::File { index: 0, size: i32::MAX as usize };
         let response = FetchResponse {
             responses: vec![FetchableTopicResponse {

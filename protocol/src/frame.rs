@@ -1,7 +1,7 @@
-//! Length-prefixed frames, taken off the front of a buffer that grows as bytes arrive.
+//! Splits length-prefixed frames off the front of a buffer that grows as bytes arrive.
 //!
-//! A size prefix is only a claim. Memory is allocated as the bytes arrive, or at once if the connection has recently sent a frame as
-//! large. No frame exceeds `socket.request.max.bytes`. A reader with a budget reserves a buffer of a fixed size instead.
+//! The size prefix is not trusted. Memory is allocated as the bytes arrive, or at once if the connection has recently sent a frame that
+//! large. No frame exceeds `socket.request.max.bytes`. A reader with a memory budget reserves a buffer of a fixed size instead.
 
 use std::fmt;
 
@@ -9,34 +9,35 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const PREFIX_SIZE: usize = 4;
 
-/// Room for a frame that is written, in bytes. Most of them never grow beyond it.
+/// The initial capacity, in bytes, of the buffer for an outgoing frame. Most frames never outgrow it.
 pub const USUAL_SIZE: usize = 256;
 
-/// How many bytes are read beyond the frame that is under way. They may have to be moved, and fewer would cost small frames a
-/// system call each.
-const AHEAD_MIN: usize = 16 << 10;
-const AHEAD_MAX: usize = 64 << 10;
+/// The range for the number of bytes that a read may take beyond the current frame. Those bytes may have to be copied later, while a
+/// smaller read-ahead would cost a system call for each small frame.
+const READ_AHEAD_MIN: usize = 16 << 10;
+const READ_AHEAD_MAX: usize = 64 << 10;
 
-/// The size of [`Inbox::frugal_room`] before the first frame, in bytes.
-const FIRST_READ: usize = 256;
+/// The size, in bytes, of a server's first read on a connection: see [`Inbox::frugal_room`].
+const FIRST_READ_SIZE: usize = 256;
 
-/// A frame that is larger than any before gets room for so many times what has arrived of it, and for so many bytes at most.
-const GROWTH: usize = 3;
+/// A frame that is larger than any before it gets room for this multiple of the bytes that have arrived, up to `GROWTH_MAX` bytes for one
+/// read.
+const GROWTH_FACTOR: usize = 3;
 const GROWTH_MAX: usize = 1 << 20;
 
-/// After so many frames in a row that need less than a quarter of it, an inbox gives its memory back.
-const SMALL_ONES_MAX: u8 = 64;
+/// The buffer is freed after this many consecutive frames that need less than a quarter of it.
+const SMALL_FRAMES_MAX: u8 = 64;
 
-/// What a peer has sent whose first bytes are those of the PROXY protocol.
+/// The end of the error message for a peer whose first bytes are a header of the PROXY protocol.
 #[doc(hidden)]
 pub const PROXY_PROTOCOL: &str =
     "the PROXY protocol, which brokers do not speak: turn it off in the load balancer";
 
-/// A frame announces more bytes than are allowed (`socket.request.max.bytes`). There is no way to
-/// skip it, so the connection is closed.
+/// A frame's size prefix exceeds the limit (`socket.request.max.bytes`). The frame cannot be skipped, so the connection is closed.
+// RENAME: FrameTooLarge released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooLarge {
-    /// A negative length shows as 2 GiB and more.
+    /// The size in the prefix. A negative size appears as 2 GiB or more.
     pub size: usize,
     pub max: usize,
 }
@@ -56,7 +57,7 @@ impl fmt::Display for TooLarge {
 }
 
 impl TooLarge {
-    /// What a client speaks that has mistaken the listener, by the bytes that it announced a size with.
+    /// Guesses the protocol of a client that has connected to the wrong listener, from the four bytes that were read as the size.
     fn other_protocol(self) -> Option<&'static str> {
         match &u32::try_from(self.size).ok()?.to_be_bytes() {
             // A handshake record of SSL 3.0 or any TLS.
@@ -73,24 +74,26 @@ impl TooLarge {
 
 impl std::error::Error for TooLarge {}
 
-/// What has been read from a connection, and not been taken as a frame yet.
+/// The receive buffer of a connection: the bytes that have been read, but not yet split off as frames.
 ///
-/// Frames share its memory. It is used again if nothing refers to them at the next read, so whatever outlives a request
-/// must be copied out of it.
+/// Frames share the buffer's memory. That memory is reused if no frame refers to it at the next read, so data that outlives a request must
+/// be copied out of it.
+// RENAME: FrameBuffer released
 #[derive(Debug, Default)]
 pub struct Inbox {
     bytes: BytesMut,
-    /// The size of the largest frame that has arrived whole in this memory.
-    largest: usize,
-    small_ones: u8,
-    /// The size of the largest frame that the reserved buffer takes, or 0 if the buffer grows as needed.
+    /// The size of the largest frame that this buffer has received in full.
+    largest_frame: usize,
+    /// The number of consecutive frames that have needed less than a quarter of `largest_frame`.
+    small_frames: u8,
+    /// The size of the largest frame that fits into the reserved buffer, or 0 if the buffer grows as needed.
     reserved: usize,
 }
 
 impl Inbox {
-    /// The next whole frame without its prefix, or `None` until more bytes have come.
+    /// Returns the next complete frame without its prefix, or `None` until more bytes have arrived.
     pub fn next(&mut self, max: usize) -> Result<Option<Bytes>, TooLarge> {
-        let Some(size) = self.announced() else {
+        let Some(size) = self.announced_size() else {
             return Ok(None);
         };
         if size > max {
@@ -106,66 +109,67 @@ impl Inbox {
     }
 
     fn adapt_to(&mut self, size: usize) {
-        self.largest = self.largest.max(size);
-        let is_small = size.max(AHEAD_MIN) < self.largest / 4;
-        self.small_ones = if is_small { self.small_ones + 1 } else { 0 };
-        if self.small_ones == SMALL_ONES_MAX {
+        self.largest_frame = self.largest_frame.max(size);
+        let is_small = size.max(READ_AHEAD_MIN) < self.largest_frame / 4;
+        self.small_frames = if is_small { self.small_frames + 1 } else { 0 };
+        if self.small_frames == SMALL_FRAMES_MAX {
             self.shrink();
         }
     }
 
-    /// Gives the buffer up, and keeps only what has arrived.
+    /// Frees the buffer, and keeps only the bytes that have arrived.
     #[doc(hidden)]
     pub fn shrink(&mut self) {
         *self = Inbox { bytes: self.arrived().into(), ..Inbox::default() };
     }
 
-    /// Allocates a buffer for frames of up to `size` bytes, which does not grow. The caller reserves again for a larger frame.
+    /// Allocates a fixed buffer for frames of up to `size` bytes. The caller must reserve again for a larger frame.
     #[doc(hidden)]
     pub fn reserve(&mut self, size: usize) {
-        // A frame may begin after the small frames that one read has brought with it, and the next one may follow it.
-        let capacity = size + 2 * (PREFIX_SIZE + AHEAD_MAX);
+        // The extra space is for the small frames that a read may bring before this frame, and for the start of the next frame.
+        let capacity = size + 2 * (PREFIX_SIZE + READ_AHEAD_MAX);
         let mut bytes = BytesMut::with_capacity(capacity);
         bytes.extend_from_slice(&self.bytes);
         self.bytes = bytes;
         self.reserved = size;
-        self.small_ones = 0;
+        self.small_frames = 0;
     }
 
-    /// The size given to [`Self::reserve`], or 0 if the inbox has shrunk since.
+    /// Returns the size that was passed to [`Self::reserve`], or 0 if the buffer has shrunk since.
     #[doc(hidden)]
     pub fn reserved(&self) -> usize {
         self.reserved
     }
 
-    /// What has arrived after the prefix of the next frame.
+    /// Returns the bytes that have arrived after the prefix of the next frame.
     #[doc(hidden)]
     pub fn frame_so_far(&self) -> &[u8] {
         self.bytes.get(PREFIX_SIZE..).unwrap_or_default()
     }
 
-    /// Where the next read goes. It is never full.
+    /// Returns the space for the next read, which is never empty.
     ///
-    /// A prefix is only a claim: four bytes from a stranger must not cost megabytes. It is believed as far as the peer has sent
-    /// such a frame before. That frame then arrives in its place, and is not copied while it grows.
+    /// Four bytes from an unknown client must not cost megabytes, so a prefix is trusted only up to the size of a frame that the peer has
+    /// sent before. Such a frame is then read into its final place, and is not copied as it grows.
     pub fn room(&mut self) -> impl BufMut {
-        self.room_with(AHEAD_MIN)
+        self.room_with(READ_AHEAD_MIN)
     }
 
-    /// As [`Self::room`], but the first read is small. Many connections to a server send one small request and are then idle.
+    /// Like [`Self::room`], but keeps the first read small. Many connections to a server send one small request and are then idle.
     #[doc(hidden)]
     pub fn frugal_room(&mut self) -> impl BufMut {
-        let is_first = self.largest == 0 && self.is_empty();
-        self.room_with(if is_first { FIRST_READ } else { AHEAD_MIN })
+        let is_first = self.largest_frame == 0 && self.is_empty();
+        self.room_with(if is_first { FIRST_READ_SIZE } else { READ_AHEAD_MIN })
     }
 
-    fn room_with(&mut self, ahead_min: usize) -> impl BufMut {
-        let believed = match self.reserved {
-            0 => self.largest.max((self.bytes.len() * GROWTH).min(GROWTH_MAX)),
-            reserved if self.announced().is_some_and(|size| size <= reserved) => reserved,
+    fn room_with(&mut self, read_ahead_min: usize) -> impl BufMut {
+        let trusted_size = match self.reserved {
+            0 => self.largest_frame.max((self.bytes.len() * GROWTH_FACTOR).min(GROWTH_MAX)),
+            reserved if self.announced_size().is_some_and(|size| size <= reserved) => reserved,
             _ => 0,
         };
-        let size = self.missing().min(believed) + (2 * self.largest).clamp(ahead_min, AHEAD_MAX);
+        let size = self.missing().min(trusted_size)
+            + (2 * self.largest_frame).clamp(read_ahead_min, READ_AHEAD_MAX);
         if 0 < self.reserved && !self.bytes.try_reclaim(size) {
             // An earlier frame still refers to the buffer.
             self.reserve(self.reserved);
@@ -174,13 +178,13 @@ impl Inbox {
         (&mut self.bytes).limit(size)
     }
 
-    /// How many bytes the next frame lacks, by its prefix. 0 until that has arrived.
+    /// Returns the number of bytes that the next frame still lacks, or 0 until its prefix has arrived.
     pub fn missing(&self) -> usize {
         let lacks = |size: usize| size.saturating_sub(self.bytes.len() - PREFIX_SIZE);
-        self.announced().map_or(0, lacks)
+        self.announced_size().map_or(0, lacks)
     }
 
-    /// What has arrived, from the prefix of the next frame on.
+    /// Returns all buffered bytes, starting with the prefix of the next frame.
     pub fn arrived(&self) -> &[u8] {
         &self.bytes
     }
@@ -189,7 +193,7 @@ impl Inbox {
         self.bytes.is_empty()
     }
 
-    fn announced(&self) -> Option<usize> {
+    fn announced_size(&self) -> Option<usize> {
         let prefix = self.bytes.first_chunk::<PREFIX_SIZE>()?;
         Some(u32::from_be_bytes(*prefix) as usize)
     }
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_known_from_the_prefix_on() {
+    fn the_missing_bytes_are_known_once_the_prefix_has_arrived() {
         let mut inbox = inbox_with(b"\0\0");
         assert_eq!(inbox.missing(), 0);
         inbox.room().put_slice(b"\0\x05ab");
@@ -236,30 +240,30 @@ mod tests {
     fn a_prefix_alone_gets_little_room() {
         let mut inbox = inbox_with(&(100u32 << 20).to_be_bytes());
         assert!(inbox.room().has_remaining_mut());
-        assert!(inbox.bytes.capacity() <= AHEAD_MAX);
+        assert!(inbox.bytes.capacity() <= READ_AHEAD_MAX);
     }
 
     #[test]
     fn only_the_first_read_is_frugal() {
         let mut inbox = Inbox::default();
         inbox.frugal_room().put_slice(b"\0\0\0\x01x");
-        assert!(inbox.bytes.capacity() <= FIRST_READ);
-        assert_eq!(inbox.frugal_room().remaining_mut(), AHEAD_MIN);
+        assert!(inbox.bytes.capacity() <= FIRST_READ_SIZE);
+        assert_eq!(inbox.frugal_room().remaining_mut(), READ_AHEAD_MIN);
         assert_eq!(inbox.next(1).unwrap().unwrap(), "x");
-        assert_eq!(inbox.frugal_room().remaining_mut(), AHEAD_MIN);
+        assert_eq!(inbox.frugal_room().remaining_mut(), READ_AHEAD_MIN);
     }
 
     #[test]
     fn large_frames_after_the_first_are_not_moved_while_they_arrive() {
         let frame = [&1_000_000u32.to_be_bytes()[..], &vec![7; 1_000_000]].concat();
         let mut inbox = Inbox::default();
-        // They keep the inbox from using its memory again.
+        // Holding the frames keeps the buffer from reusing its memory.
         let mut frames = Vec::new();
         for piece in frame.repeat(4).chunks(10_000) {
             let before = (inbox.arrived().as_ptr(), inbox.arrived().len());
             inbox.room().put_slice(piece);
             let is_moved = inbox.arrived().as_ptr() != before.0;
-            assert!(!is_moved || frames.is_empty() || before.1 <= AHEAD_MAX);
+            assert!(!is_moved || frames.is_empty() || before.1 <= READ_AHEAD_MAX);
             frames.extend(inbox.next(1 << 20).unwrap());
         }
         assert_eq!(frames.len(), 4);
@@ -274,7 +278,7 @@ mod tests {
         for _ in 0..100 {
             assert_eq!(inbox.next(1).unwrap().unwrap(), "x");
         }
-        assert!(!inbox.bytes.try_reclaim(AHEAD_MAX));
+        assert!(!inbox.bytes.try_reclaim(READ_AHEAD_MAX));
     }
 
     #[test]
@@ -303,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_speak_is_named() {
+    fn other_protocols_are_named() {
         for (prefix, word) in [
             (*b"\x16\x03\x01\x02", "TLS"),
             (*b"\x16\x03\x03\x00", "TLS"),

@@ -23,7 +23,7 @@ pub enum Json {
     Text(String),
     Bytes(Bytes),
     Array(Vec<Json>),
-    /// In the order in which it is written.
+    /// The members are in the order in which they are written.
     Object(Vec<(String, Json)>),
 }
 
@@ -96,7 +96,7 @@ fn write_text(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_char('"')
 }
 
-/// As Java prints a double: digits where the number is neither large nor small, and always a fraction.
+/// Formats a double as Java does: in plain digits if it is neither very large nor very small, and always with a fraction.
 fn write_float(value: f64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let size = value.abs();
     if value.is_nan() {
@@ -115,7 +115,7 @@ fn write_float(value: f64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "{digits}{fraction}E{exponent}")
 }
 
-/// `leader_epoch` as Kafka's schemas have it: `leaderEpoch`.
+/// Converts a name such as `leader_epoch` to the spelling of Kafka's schemas, `leaderEpoch`.
 pub(crate) fn camel(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();

@@ -1,8 +1,7 @@
-//! Kafka's wire format: bytes in, types out.
+//! Kafka's wire format and record formats, as Rust types.
 //!
-//! Nothing here opens a socket or a file, reads a clock, spawns or locks. Whatever comes from
-//! outside is checked before it is believed, and what does not pass is an error, never a panic and
-//! never a reservation of memory larger than the input justifies.
+//! Nothing here opens a socket or a file, reads a clock, spawns or locks. All input is validated before it is trusted. Invalid input causes
+//! an error: never a panic, and never an allocation that is larger than the input justifies.
 
 #[doc(hidden)]
 pub mod address;

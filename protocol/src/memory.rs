@@ -4,10 +4,10 @@
 
 use std::sync::OnceLock;
 
-/// The least memory for which the defaults hold unchanged, in MiB.
+/// The smallest memory limit, in MiB, at which the defaults apply unchanged.
 const FULL_MIB: usize = 1024;
 
-/// Nothing shrinks further below this, in MiB.
+/// The memory limit, in MiB, below which sizes shrink no further.
 const SMALLEST_MIB: usize = 64;
 
 static LIMIT: OnceLock<usize> = OnceLock::new();
@@ -17,14 +17,14 @@ pub fn set_limit(bytes: usize) {
     LIMIT.get_or_init(|| bytes);
 }
 
-/// A default size or count, for this process. At least 1.
+/// Scales a default size or count to the memory limit of this process. The result is at least 1.
 pub fn scaled(default: usize) -> usize {
     scaled_to(limit(), default)
 }
 
-/// The most bytes that the decompression of one batch may hold at a time.
+/// Returns the number of bytes that the decompression of one batch may hold in memory at a time.
 pub fn decompression_max() -> usize {
-    // RFC 8878 wants every zstd decoder to support such a window.
+    // RFC 8878 recommends that every zstd decoder support a window of this size.
     const MIN: usize = 8 << 20;
     (limit() / 16).max(MIN)
 }

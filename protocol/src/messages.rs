@@ -1,6 +1,6 @@
 //! Messages of Apache Kafka 4.4 that the codec, generated from 4.1, lacks in their newest version.
 //!
-//! What only has a new number and no new field needs no table: see [`crate::versions::in_codec`].
+//! A version that only has a new number and no new field needs no table: see [`crate::versions::in_codec`].
 
 use bytes::Bytes;
 use kafka_protocol::{messages, protocol::StrBytes};
@@ -12,23 +12,23 @@ use crate::{
     varint::{self, Malformed},
 };
 
-/// The tag of `CordonedLogDirs` in a BrokerHeartbeat (v2), which the codec keeps as one that it does not know.
+/// The tag of `CordonedLogDirs` in BrokerHeartbeat v2. The codec keeps that field as an unknown tagged field.
 const CORDONED_LOG_DIRS: i32 = 1;
 
-/// The directories of a broker that take no new partitions. `None` if the heartbeat says nothing of them.
+/// Returns the broker's directories that take no new partitions, or `None` if the heartbeat does not have the field.
 pub fn cordoned_log_dirs(request: &messages::BrokerHeartbeatRequest) -> Option<Vec<Uuid>> {
     const ID_SIZE: usize = 16;
     let field = request.unknown_tagged_fields.get(&CORDONED_LOG_DIRS)?;
     let mut bytes = field.iter().copied();
     let next = || bytes.next().ok_or(Malformed);
-    // Compact: 0 is null, and every other number is one more than there are.
+    // The count is compact: 0 is null, and any other number is the count plus one.
     let count = varint::unsigned(next).ok()?.checked_sub(1)?;
     let ids: Vec<u8> = bytes.collect();
     let ids = ids.chunks_exact(ID_SIZE).map(Uuid::from_slice);
     ids.take(count as usize).collect::<Result<_, _>>().ok()
 }
 
-/// Says in a heartbeat which directories take no new partitions.
+/// Adds the directories that take no new partitions to a heartbeat.
 pub fn cordon_log_dirs(request: &mut messages::BrokerHeartbeatRequest, ids: &[Uuid]) {
     let mut field = Vec::new();
     let count = u32::try_from(ids.len()).expect("a broker has few directories");
@@ -39,16 +39,16 @@ pub fn cordon_log_dirs(request: &mut messages::BrokerHeartbeatRequest, ids: &[Uu
 }
 
 schema! {
-    /// What a client asks first.
+    /// The first request of a client, for the API versions that the broker supports.
     pub struct ApiVersionsRequest 0..=5, flexible 3 {
         client_software_name: StrBytes [3..],
         client_software_version: StrBytes [3..],
-        /// The cluster and the broker that the client believes to be talking to (KIP-1242).
+        /// The cluster and the broker that the client believes it is connected to (KIP-1242).
         cluster_id: Option<StrBytes> [5..],
         node_id: i32 [5..] = -1,
     }
 
-    /// Transactions that are to be ended in partitions.
+    /// A coordinator's request to write the markers that end transactions.
     pub struct WriteTxnMarkersRequest 1..=2, flexible 1 {
         markers: Vec<WritableTxnMarker>,
     }
@@ -56,12 +56,12 @@ schema! {
     pub struct WritableTxnMarker 1..=2, flexible 1 {
         producer_id: i64,
         producer_epoch: i16,
-        /// Is it committed?
+        /// Whether the transaction is committed.
         transaction_result: bool,
         topics: Vec<WritableTxnMarkerTopic>,
         /// The leader epoch in which the transaction's coordinator leads.
         coordinator_epoch: i32,
-        /// 2 if the producer's epoch is another one after each transaction (KIP-890).
+        /// 2 if the producer's epoch is bumped after each transaction (KIP-890).
         transaction_version: i8 [2..; ignorable],
     }
 
@@ -70,7 +70,7 @@ schema! {
         partition_indexes: Vec<i32>,
     }
 
-    /// Up to where a group has read, noted down in a producer's transaction.
+    /// Commits a group's offsets as part of a producer's transaction.
     pub struct TxnOffsetCommitRequest 0..=6, flexible 3 {
         transactional_id: StrBytes,
         group_id: StrBytes,
@@ -84,7 +84,7 @@ schema! {
 
     pub struct TxnOffsetCommitRequestTopic 0..=6, flexible 3 {
         name: StrBytes [0..=5; ignorable],
-        /// In place of the name (KIP-848).
+        /// The id replaces the topic's name (KIP-848).
         topic_id: Uuid [6..; ignorable],
         partitions: Vec<TxnOffsetCommitRequestPartition>,
     }
@@ -112,7 +112,7 @@ schema! {
         error_code: i16,
     }
 
-    /// What became of groups that were to be deleted.
+    /// The result for each group of a DeleteGroups request.
     pub(crate) struct DeleteGroupsResponse 0..=3, flexible 2 {
         throttle_time_ms: i32,
         results: Vec<DeletableGroupResult>,
@@ -121,7 +121,7 @@ schema! {
     pub(crate) struct DeletableGroupResult 0..=3, flexible 2 {
         group_id: StrBytes,
         error_code: i16,
-        /// A real broker says nothing here, not of a group that is not there either.
+        /// Apache Kafka leaves this null, even for a group that does not exist.
         error_message: Option<StrBytes> [3..; ignorable],
     }
 
@@ -136,10 +136,10 @@ schema! {
         error_code: i16,
         log_dir: String,
         topics: Vec<DescribeLogDirsTopic>,
-        /// Bytes of the file system; -1 if not known.
+        /// The size of the file system in bytes, or -1 if it is not known.
         total_bytes: i64 [4..; ignorable] = -1,
         usable_bytes: i64 [4..; ignorable] = -1,
-        /// No new replica is placed in it (KIP-1066).
+        /// A cordoned directory gets no new replicas (KIP-1066).
         is_cordoned: bool [5..; ignorable],
     }
 
@@ -152,34 +152,34 @@ schema! {
         partition_index: i32,
         partition_size: i64,
         offset_lag: i64,
-        /// The replica is on its way into this directory.
+        /// The replica is being moved into this directory.
         is_future_key: bool,
     }
 }
 
 impl ApiVersionsRequest {
-    /// Understands a request's body; bytes after it are passed over.
+    /// Decodes the body of a request, and ignores the bytes after it.
     pub(crate) fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
         Self::read(body, Self::form(version))
     }
 }
 
 impl WriteTxnMarkersRequest {
-    /// The body of a request.
+    /// Encodes the body of the request.
     pub fn encode(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         let mut out = Output::default();
         self.write(&mut out, Self::form(version))?;
         Ok(out.bytes)
     }
 
-    /// Understands a request's body; bytes after it are passed over.
+    /// Decodes the body of a request, and ignores the bytes after it.
     pub(crate) fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
         Self::read(body, Self::form(version))
     }
 }
 
 impl TxnOffsetCommitRequest {
-    /// Understands a request's body; bytes after it are passed over.
+    /// Decodes the body of a request, and ignores the bytes after it.
     pub(crate) fn decode(body: &mut Bytes, version: i16) -> Result<Self, DecodeError> {
         Self::read(body, Self::form(version))
     }
@@ -332,10 +332,10 @@ mod tests {
         }
     }
 
-    /// As Apache Kafka 4.4.0 answered.
+    /// The expected bytes are those of Apache Kafka 4.4.0.
     #[test]
-    fn offsets_are_answered_by_topic_id_since_v6() {
-        let answer = TxnOffsetCommitResponse {
+    fn offset_responses_have_topic_ids_since_v6() {
+        let body = TxnOffsetCommitResponse {
             topics: vec![TxnOffsetCommitResponseTopic {
                 name: "t".into(),
                 topic_id: Uuid::from_bytes([9; 16]),
@@ -348,7 +348,7 @@ mod tests {
         };
         let encoded = |version| {
             let header = header(ApiKey::TxnOffsetCommit, version);
-            answer.encode(&header).expect("a response").head
+            body.encode(&header).expect("a response").head
         };
         let partition = b"\x02\0\0\0\x01\0\x71\0\0\0";
         let expected = [&b"\0\0\0\0\x02"[..], &[9; 16], partition].concat();
@@ -356,20 +356,20 @@ mod tests {
         let expected = [&b"\0\0\0\0\x02\x02t"[..], partition].concat();
         assert_eq!(encoded(5).slice(9..), expected);
         let decoded = TxnOffsetCommitResponse::decode(encoded(6).slice(9..), 6);
-        assert_eq!(decoded.expect("an answer").topics[0].partitions[0].error_code, 113);
+        assert_eq!(decoded.expect("a response").topics[0].partitions[0].error_code, 113);
     }
 
-    /// As Apache Kafka 4.4.0 answered: there is a place for a message, and nothing in it.
+    /// The expected bytes are those of Apache Kafka 4.4.0, which leaves the new field for a message null.
     #[test]
     fn deleted_groups_have_room_for_a_message_since_v3() {
         let result = messages::delete_groups_response::DeletableGroupResult::default()
             .with_group_id(GroupId("g".into()))
             .with_error_code(69);
-        let answer = messages::DeleteGroupsResponse::default().with_results(vec![result]);
-        let answer = messages::ResponseKind::DeleteGroups(answer);
+        let body = messages::DeleteGroupsResponse::default().with_results(vec![result]);
+        let body = messages::ResponseKind::DeleteGroups(body);
         let encoded = |version| {
             let header = header(ApiKey::DeleteGroups, version);
-            response::encode(&header, &answer).expect("an answer")
+            response::encode(&header, &body).expect("a response")
         };
         assert_eq!(encoded(3).slice(9..), &b"\0\0\0\0\x02\x02g\0\x45\0\0\0"[..]);
         assert_eq!(encoded(2).slice(9..), &b"\0\0\0\0\x02\x02g\0\x45\0\0"[..]);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_that_of_the_codec_and_since_v5_says_what_is_cordoned() {
+    fn a_response_is_that_of_the_codec_and_since_v5_has_the_cordoned_flag() {
         let ours = DescribeLogDirsResponse {
             results: vec![DescribeLogDirsResult {
                 log_dir: "/d".into(),
@@ -428,7 +428,7 @@ mod tests {
             let mut expected = BytesMut::new();
             theirs.encode(&mut expected, version.min(4)).expect("the codec writes it");
             if version == 5 {
-                // Behind the space: cordoned, and then the tagged fields of the result and of the answer.
+                // After the usable bytes come the cordoned flag, and then the tagged fields of the result and of the response.
                 let at = expected.len() - 2;
                 let tags = expected.split_off(at);
                 expected.extend_from_slice(&[1]);

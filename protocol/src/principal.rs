@@ -1,4 +1,4 @@
-//! Who has sent a request that is passed on, as the envelope around it says it: `DefaultPrincipalData`, v0.
+//! The principal of a forwarded request, as its Envelope carries it: `DefaultPrincipalData`, version 0.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::{
@@ -8,19 +8,19 @@ use kafka_protocol::{
 
 const VERSION: i16 = 0;
 
-/// A type and a name: `User`, `alice`.
+/// Encodes a principal's type and name, such as `User` and `alice`.
 pub fn encode(kind: &str, name: &str) -> Bytes {
     let principal = DefaultPrincipalData::default()
         .with_type(kind.to_owned().into())
         .with_name(name.to_owned().into());
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
-    // Memory does not refuse bytes, and the name has come in a message itself.
+    // Writing to memory does not fail, and the name fits because it has arrived in a message itself.
     let _ = principal.encode(&mut bytes, VERSION);
     bytes.freeze()
 }
 
-/// `None` if it is of another version, or none at all.
+/// Returns the type and the name, or `None` if the bytes are of another version or are no principal.
 pub fn decode(bytes: &Bytes) -> Option<(StrBytes, StrBytes)> {
     let mut bytes = bytes.clone();
     if bytes.try_get_i16().ok()? != VERSION {

@@ -1,4 +1,4 @@
-//! Which program a node runs, as its ApiVersions response tells.
+//! The program that a node runs, as its ApiVersions response reveals it.
 //!
 //! sordini adds a tagged field to that response, but only for a client that calls its own software `sordini`. The field is a text of
 //! words with spaces between them: the version, and on a node with a controller that controller's part in the quorum. In a

@@ -1,4 +1,4 @@
-//! Records inside a batch, read one after the other.
+//! The records inside a batch, which are read one after the other.
 //!
 //! ```text
 //! size          varint   of what follows
@@ -17,13 +17,13 @@ use crate::{
     varint,
 };
 
-/// One record. Key, value and headers share the (decompressed) batch's memory.
+/// One record. Its key, value and headers share the memory of the (decompressed) batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset in the partition.
+    /// The record's offset in the partition.
     pub offset: i64,
     pub offset_delta: i32,
-    /// Milliseconds; the batch's append time where the topic keeps that instead.
+    /// The timestamp in ms. With LogAppendTime it is the batch's append time.
     pub timestamp: i64,
     pub timestamp_delta: i64,
     pub key: Option<Bytes>,
@@ -32,7 +32,7 @@ pub struct Record {
     pub headers: Headers,
 }
 
-/// A record's headers, still encoded. They were checked when the record was read.
+/// A record's headers, still encoded. They were validated when the record was read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Headers {
     count: usize,
@@ -48,15 +48,15 @@ impl Headers {
         self.count == 0
     }
 
-    /// Name and value of each, in the order written; names may repeat.
+    /// Returns the name and the value of each header, in the order in which they were written. Names may repeat.
     pub fn iter(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
-        let own = |bytes| self.encoded.slice_ref(bytes);
-        let headers = headers(self.count, &self.encoded);
-        headers.map(move |(name, value)| (own(name), value.map(own)))
+        let share = |bytes| self.encoded.slice_ref(bytes);
+        headers(self.count, &self.encoded).map(move |(name, value)| (share(name), value.map(share)))
     }
 }
 
-/// A [`Record`] that borrows: for who looks at many and keeps few.
+/// A borrowed [`Record`], for callers that look at many records and keep few.
+// RENAME: RecordView released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct View<'a> {
     pub offset: i64,
@@ -66,44 +66,44 @@ pub struct View<'a> {
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     header_count: usize,
-    /// As they are encoded. They were checked when the record was read.
+    /// The encoded headers. They were validated when the record was read.
     headers: &'a [u8],
 }
 
 impl<'a> View<'a> {
-    /// Name and value of each header, in the order written; names may repeat.
+    /// Returns the name and the value of each header, in the order in which they were written. Names may repeat.
     #[inline]
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         headers(self.header_count, self.headers)
     }
 
-    /// `bytes` is what this is a view of.
-    fn own(&self, bytes: &Bytes) -> Record {
-        let own = |part| bytes.slice_ref(part);
+    /// Converts the view to a record that shares `bytes`, the buffer that the view borrows from.
+    fn to_record(&self, bytes: &Bytes) -> Record {
+        let share = |part| bytes.slice_ref(part);
         Record {
             offset: self.offset,
             offset_delta: self.offset_delta,
             timestamp: self.timestamp,
             timestamp_delta: self.timestamp_delta,
-            key: self.key.map(own),
-            value: self.value.map(own),
-            headers: Headers { count: self.header_count, encoded: own(self.headers) },
+            key: self.key.map(share),
+            value: self.value.map(share),
+            headers: Headers { count: self.header_count, encoded: share(self.headers) },
         }
     }
 }
 
-/// What a batch says of all its records.
+/// The values of a batch's header from which its records' offsets and timestamps count.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Base {
+pub(crate) struct RecordBase {
     offset: i64,
     timestamp: i64,
-    /// The one time all records have, under log append time.
+    /// The timestamp of all records, if the batch has LogAppendTime.
     append_time: Option<i64>,
 }
 
-impl Base {
-    pub(crate) fn of(header: &Header) -> Base {
-        Base {
+impl RecordBase {
+    pub(crate) fn of(header: &Header) -> RecordBase {
+        RecordBase {
             offset: header.base_offset,
             timestamp: header.base_timestamp,
             append_time: (header.timestamp_type() == TimestampType::LogAppendTime)
@@ -114,19 +114,19 @@ impl Base {
     /// Reads one record. `body` is what follows its size.
     #[inline]
     pub(crate) fn view<'a>(&self, mut body: &'a [u8]) -> Result<View<'a>, BatchError> {
-        byte(&mut body)?;
-        let timestamp_delta = varint::signed_long(varint::unsigned_long(|| byte(&mut body))?);
+        read_byte(&mut body)?;
+        let timestamp_delta = varint::signed_long(varint::unsigned_long(|| read_byte(&mut body))?);
         let offset_delta = varint::signed(unsigned(&mut body)?);
-        let key = nullable(&mut body)?;
-        let value = nullable(&mut body)?;
+        let key = read_nullable(&mut body)?;
+        let value = read_nullable(&mut body)?;
         let header_count = usize::try_from(varint::signed(unsigned(&mut body)?))
             .map_err(|_| BatchError::Record("a record has a negative number of headers"))?;
         check_headers(header_count, body)?;
-        let Base { offset, timestamp, append_time } = *self;
+        let RecordBase { offset, timestamp, append_time } = *self;
         Ok(View {
             offset: offset.saturating_add(i64::from(offset_delta)),
             offset_delta,
-            // Wraps as Java's does; a client's nonsense must not stop a consumer of the rest.
+            // The sum wraps as in Java, so that one client's invalid delta does not stop a consumer from reading the other records.
             timestamp: append_time.unwrap_or_else(|| timestamp.wrapping_add(timestamp_delta)),
             timestamp_delta,
             key,
@@ -137,29 +137,28 @@ impl Base {
     }
 }
 
-/// The records of one batch; ends after the first error.
+/// An iterator over the records of one batch. It ends after the first error.
 #[derive(Debug, Clone)]
 pub struct Records {
-    base: Base,
-    left: i32,
+    base: RecordBase,
+    remaining: i32,
     rest: Bytes,
 }
 
 impl Records {
     pub(crate) fn new(header: &Header, records: Bytes) -> Records {
-        Records { base: Base::of(header), left: header.record_count, rest: records }
+        Records { base: RecordBase::of(header), remaining: header.record_count, rest: records }
     }
 
-    /// The same records, counted from another base offset: a batch read back before its offset
-    /// was assigned.
+    /// Counts the records' offsets from `base_offset`, for a batch that is read before its offset was assigned.
     pub fn at(mut self, base_offset: i64) -> Records {
         self.base.offset = base_offset;
         self
     }
 
-    /// The same records, borrowed.
+    /// Returns an iterator that borrows the remaining records.
     pub fn views(&self) -> Views<'_> {
-        Views { base: self.base, left: self.left, rest: &self.rest }
+        Views { base: self.base, remaining: self.remaining, rest: &self.rest }
     }
 }
 
@@ -169,20 +168,21 @@ impl Iterator for Records {
     fn next(&mut self) -> Option<Result<Record, BatchError>> {
         let mut views = self.views();
         let view = views.next()?;
-        let record = view.map(|view| view.own(&self.rest));
-        let left = views.left;
+        let record = view.map(|view| view.to_record(&self.rest));
+        let remaining = views.remaining;
         let taken = self.rest.len() - views.rest.len();
-        self.left = left;
+        self.remaining = remaining;
         self.rest.advance(taken);
         Some(record)
     }
 }
 
-/// [`Records`], borrowed.
+/// An iterator like [`Records`] that borrows the records.
+// RENAME: RecordViews released
 #[derive(Debug, Clone)]
 pub struct Views<'a> {
-    base: Base,
-    left: i32,
+    base: RecordBase,
+    remaining: i32,
     rest: &'a [u8],
 }
 
@@ -202,7 +202,7 @@ impl<'a> Iterator for Views<'a> {
     type Item = Result<View<'a>, BatchError>;
 
     fn next(&mut self) -> Option<Result<View<'a>, BatchError>> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             if self.rest.is_empty() {
                 return None;
             }
@@ -211,9 +211,9 @@ impl<'a> Iterator for Views<'a> {
         }
         let view = self.take();
         if view.is_ok() {
-            self.left -= 1;
+            self.remaining -= 1;
         } else {
-            self.left = 0;
+            self.remaining = 0;
             self.rest = &[];
         }
         Some(view)
@@ -221,7 +221,7 @@ impl<'a> Iterator for Views<'a> {
 }
 
 #[inline]
-fn byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
+fn read_byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
     let (first, rest) = bytes.split_first().ok_or(BatchError::Record("a record ends early"))?;
     *bytes = rest;
     Ok(*first)
@@ -229,12 +229,12 @@ fn byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
 
 #[inline]
 fn unsigned(bytes: &mut &[u8]) -> Result<u32, BatchError> {
-    varint::unsigned(|| byte(bytes))
+    varint::unsigned(|| read_byte(bytes))
 }
 
-/// Bytes with their size in front; any negative size is null, as in Kafka.
+/// Reads a size-prefixed byte string. Any negative size means null, as in Apache Kafka.
 #[inline]
-fn nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
+fn read_nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
     let size = varint::signed(unsigned(bytes)?);
     let Ok(size) = usize::try_from(size) else {
         return Ok(None);
@@ -248,8 +248,8 @@ fn nullable<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
 #[inline]
 fn check_headers(count: usize, mut encoded: &[u8]) -> Result<(), BatchError> {
     for _ in 0..count {
-        nullable(&mut encoded)?.ok_or(BatchError::Record("a record header has no key"))?;
-        nullable(&mut encoded)?;
+        read_nullable(&mut encoded)?.ok_or(BatchError::Record("a record header has no key"))?;
+        read_nullable(&mut encoded)?;
     }
     if !encoded.is_empty() {
         return Err(BatchError::Record("a record is longer than its fields"));
@@ -257,12 +257,12 @@ fn check_headers(count: usize, mut encoded: &[u8]) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Headers that have been checked.
+/// Iterates over headers that [`check_headers`] has accepted.
 #[inline]
 fn headers(count: usize, mut encoded: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
     (0..count).map_while(move |_| {
-        let name = nullable(&mut encoded).ok()??;
-        let value = nullable(&mut encoded).ok()?;
+        let name = read_nullable(&mut encoded).ok()??;
+        let value = read_nullable(&mut encoded).ok()?;
         Some((name, value))
     })
 }
@@ -290,7 +290,7 @@ pub(crate) fn put(
     }
 }
 
-/// The bytes of an encoded record after its size.
+/// Returns the size of an encoded record, without its size prefix.
 #[inline]
 pub(crate) fn body_size(
     offset_delta: i32,
@@ -325,8 +325,8 @@ fn put_nullable(out: &mut impl BufMut, bytes: Option<&[u8]>) {
     }
 }
 
-// Sizes of what is in memory: written as 64-bit so that no cast can lose anything. A batch that is
-// too large for the format is refused when it is built.
+// The size is written as a 64-bit number, so that no cast can truncate it. A batch that is too large for the format is refused when it is
+// built.
 fn put_size(out: &mut impl BufMut, size: usize) {
     varint::put_signed_long(out, size as i64);
 }

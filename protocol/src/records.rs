@@ -1,4 +1,4 @@
-//! Records that Kafka keeps in logs of its own.
+//! The records that Kafka keeps in its internal logs.
 
 pub mod control;
 pub mod group;
@@ -17,8 +17,9 @@ use crate::{
 /// The first number of a record that [`framed_records`] declares.
 const FRAME_VERSION: u32 = 1;
 
-/// Key and value of one of a coordinator's records as bytes. Used for one record after the other it
-/// allocates no more: a coordinator writes hundreds in one batch.
+/// The encoded key and value of a coordinator's record. A coordinator writes hundreds of records in one batch, and reuses this buffer for
+/// them so that it does not allocate again.
+// RENAME: EncodedRecord released
 #[derive(Debug, Default)]
 pub struct Encoded {
     /// The key, and after it the value.
@@ -32,12 +33,12 @@ impl Encoded {
         &self.out.bytes[..self.key_size]
     }
 
-    /// `None` is a tombstone.
+    /// Returns the value, or `None` for a tombstone.
     pub fn value(&self) -> Option<&[u8]> {
         (!self.is_tombstone).then(|| &self.out.bytes[self.key_size..])
     }
 
-    /// Both for themselves.
+    /// Returns copies of the key and the value.
     pub fn to_bytes(&self) -> (Bytes, Option<Bytes>) {
         let value = self.value().map(Bytes::copy_from_slice);
         (Bytes::copy_from_slice(self.key()), value)
@@ -58,8 +59,7 @@ impl Encoded {
         }
     }
 
-    /// A key or value is a number, then fields. A key's number is the record's type, a value's its
-    /// version.
+    /// Writes a key or a value, which is a number followed by fields. A key's number is the record's type, and a value's is its version.
     fn numbered(
         &mut self,
         number: i16,
@@ -81,16 +81,16 @@ macro_rules! coordinator_records {
     ($(#[$meta:meta])* $enum:ident { $($variant:ident($key:ident, $value:ident) = $number:literal,)* }) => {
         $(#[$meta])*
         ///
-        /// A record without a value is a tombstone: what the key names is gone.
+        /// A record without a value is a tombstone, which deletes the state of its key.
         #[derive(Debug, Clone, PartialEq)]
         pub enum $enum {
             $($variant { key: $key, value: Option<$value> },)*
-            /// A type of a later version. Kafka warns and passes over it.
+            /// A record type of a later release. Apache Kafka logs a warning and skips it.
             Unknown(i16),
         }
 
         impl $enum {
-            /// Understands a record's key and value.
+            /// Decodes a record's key and value.
             pub fn decode(mut key: Bytes, value: Option<Bytes>) -> Result<$enum, DecodeError> {
                 match $crate::records::number(&mut key)? {
                     $($number => {
@@ -113,7 +113,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// Is what the key names gone?
+            /// Whether the record deletes the state of its key.
             pub fn is_tombstone(&self) -> bool {
                 match self {
                     $($enum::$variant { value, .. } => value.is_none(),)*
@@ -144,7 +144,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// The same for one record alone.
+            /// Like [`Self::encode`], but returns the key and the value in buffers of their own.
             pub fn encoded(&self, version: i16) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 let mut out = $crate::records::Encoded::default();
                 self.encode(version, &mut out)?;
@@ -274,7 +274,7 @@ macro_rules! framed_records {
             /// The record's bytes in its newest version.
             ///
             /// # Panics
-            /// If a string in it is longer than 32,767 bytes: the caller has checked what clients sent.
+            /// If a string in the record is longer than 32,767 bytes. The caller must have checked the strings that clients sent.
             pub fn encode(&self) -> Bytes {
                 self.encode_version(self.latest_version())
                     .unwrap_or_else(|err| panic!("{} does not encode: {err}", self.name()))
@@ -285,7 +285,7 @@ macro_rules! framed_records {
                 $enum::decode_with_version(value).map(|(record, _)| record)
             }
 
-            /// The same, with the version that the record is written in.
+            /// Like [`Self::decode`], and also returns the version in which the record is written.
             pub fn decode_with_version(mut value: Bytes) -> Result<($enum, i16), DecodeError> {
                 let frame_version = schema::read_varint(&mut value)?;
                 if frame_version != $crate::records::FRAME_VERSION {

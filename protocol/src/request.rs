@@ -1,10 +1,10 @@
-//! A frame becomes a header and a typed body, or the connection is closed.
+//! Decodes a frame into a request header and a typed body. If that fails, the connection is closed.
 //!
-//! Versions are checked here and nowhere else: what comes out is served. There is one exception,
-//! an ApiVersions request of a version we do not know: it comes out with that version and an empty
-//! body, since the handler answers it with UNSUPPORTED_VERSION and what we do know, and
-//! [`crate::response`] encodes that as version 0. Every other unknown version closes the
-//! connection, as in Kafka.
+//! Versions are checked here and nowhere else, so every decoded request is of a supported version. An unknown version closes the
+//! connection, as in Apache Kafka.
+//!
+//! The one exception is an ApiVersions request of an unknown version, which is decoded with that version and an empty body. Its handler
+//! responds with UNSUPPORTED_VERSION and the supported versions, and [`crate::response`] encodes that response in version 0.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
@@ -16,7 +16,7 @@ use crate::{
     error::DecodeError,
     kraft::{AddRaftVoterRequest, UnregisterControllerRequest},
     messages::{ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest},
-    shape::{self, Walked},
+    shape::{self, BodySummary},
     share::{ShareAcknowledgeRequest, ShareFetchRequest, WriteShareGroupStateRequest},
     streams::{
         StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
@@ -27,32 +27,32 @@ use crate::{
 
 pub use crate::shape::ELEMENTS_MAX;
 
-/// Who sent what is in the frame, and what to call the answer.
+/// The header of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     pub api_key: ApiKey,
     pub version: i16,
-    /// The client's number for the request; its answer carries it back.
+    /// The client's number for the request, which the response repeats.
     pub correlation_id: i32,
-    /// What the client calls itself. A view into the frame: copy it to keep it.
+    /// The client's `client.id`. It shares the frame's memory, so copy it to keep it.
     pub client_id: Option<StrBytes>,
 }
 
-/// A request of a version we serve (but see the head of this file).
+/// A request of a supported version, or an ApiVersions request of an unknown one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Request {
     pub header: Header,
     pub body: Body,
 }
 
-/// What is asked.
+/// The body of a request.
+///
+/// Most bodies are types of the `kafka-protocol` crate, in [`Self::Codec`]. A request has a variant of its own if that crate lacks its API
+/// or its newest version.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Body {
-    /// The codec lacks its newest version.
     ApiVersions(ApiVersionsRequest),
-    /// Here too.
     WriteTxnMarkers(WriteTxnMarkersRequest),
-    /// And here.
     TxnOffsetCommit(TxnOffsetCommitRequest),
     ShareFetch(ShareFetchRequest),
     ShareAcknowledge(ShareAcknowledgeRequest),
@@ -66,28 +66,29 @@ pub enum Body {
     Codec(RequestKind),
 }
 
-/// A request whose body is not decoded yet, and whose decoded size is known.
+/// A request whose structure has been checked and whose decoded size is known, but whose body is not decoded yet.
 #[doc(hidden)]
+// RENAME: CheckedRequest
 #[derive(Debug, Clone)]
 pub struct Checked {
     header: Header,
-    /// `None` for ApiVersions of an unknown version.
+    /// `None` for an ApiVersions request of an unknown version.
     body: Option<Bytes>,
-    walked: Walked,
+    summary: BodySummary,
 }
 
-/// Understands a frame (without its length prefix).
+/// Decodes a frame without its length prefix.
 ///
-/// Bytes after the request are passed over, as Apache Kafka 4.4.0 does.
+/// Bytes after the request are ignored, as in Apache Kafka 4.4.0.
 ///
-/// Strings and record batches in the result are views into the frame.
+/// Strings and record batches in the result share the frame's memory.
 ///
 /// A request with more than [`ELEMENTS_MAX`] elements is an error, and nothing is allocated for it.
 pub fn decode(frame: Bytes) -> Result<Request, DecodeError> {
     check(frame)?.decode()
 }
 
-/// The API and the client id of a frame that may have arrived only in part. Nothing else is checked.
+/// Returns the API key and the client id of a frame that may be incomplete. Nothing else is checked.
 #[doc(hidden)]
 pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
     let (&[key_high, key_low, .., size_high, size_low], rest) = frame.split_first_chunk::<10>()?;
@@ -96,10 +97,10 @@ pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
     Some((api_key, rest.get(..size)?))
 }
 
-/// The first half of [`decode`], which reads the header and counts the elements of the body.
+/// Does the first half of [`decode`]: it reads the header and counts the elements of the body.
 #[doc(hidden)]
 pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
-    // Key, version and correlation id have the same place in every header.
+    // The API key, the version and the correlation id are at the same position in every header version.
     if frame.len() < 8 {
         return Err(DecodeError::new(format!(
             "a frame of {} bytes has no request header",
@@ -118,7 +119,7 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
     let header = Header { api_key, version, correlation_id, client_id: None };
     if !served.contains(version) {
         if api_key == ApiKey::ApiVersions {
-            return Ok(Checked { header, body: None, walked: Walked::default() });
+            return Ok(Checked { header, body: None, summary: BodySummary::default() });
         }
         return Err(DecodeError::new(format!("{api_key:?} version {version} is not served")));
     }
@@ -130,13 +131,14 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
         let skipped = frame.len() - rest.len();
         frame.advance(skipped);
     }
-    let walked = match versions::BETWEEN_BROKERS.contains(&api_key) {
-        // These have no arrays.
-        true => Ok(Walked::default()),
-        false => shape::check(api_key, version, &frame),
+    let summary = if versions::BETWEEN_BROKERS.contains(&api_key) {
+        // These requests have no arrays.
+        Ok(BodySummary::default())
+    } else {
+        shape::check(api_key, version, &frame)
     };
     Ok(Checked {
-        walked: walked.map_err(|err| invalid(&header, &err))?,
+        summary: summary.map_err(|err| invalid(&header, &err))?,
         header: Header { client_id, ..header },
         body: Some(frame),
     })
@@ -147,30 +149,32 @@ impl Checked {
         &self.header
     }
 
-    /// The elements of the request, as [`ELEMENTS_MAX`] counts them, and those of a request that it carries for another node.
+    /// Returns the number of elements as [`ELEMENTS_MAX`] counts them, including those of a request that this one forwards for another
+    /// node.
     pub fn elements(&self) -> usize {
-        let carried = self.carried().and_then(|frame| check(frame).ok());
-        self.walked.elements + carried.map_or(0, |it| it.walked.elements)
+        let forwarded = self.forwarded().and_then(|frame| check(frame).ok());
+        self.summary.elements + forwarded.map_or(0, |request| request.summary.elements)
     }
 
-    /// Does [`Self::decode`] copy the body? It does for null sizes that the codec does not know.
+    /// Whether [`Self::decode`] copies the body. It does so to rewrite negative sizes other than -1, which `kafka-protocol` does not accept
+    /// as null.
     pub fn copies_frame(&self) -> bool {
-        !self.walked.nulls.is_empty()
+        !self.summary.nulls.is_empty()
     }
 
-    /// The second half of [`decode`].
+    /// Does the second half of [`decode`].
     pub fn decode(self) -> Result<Request, DecodeError> {
-        let Checked { header, body, walked } = self;
+        let Checked { header, body, summary } = self;
         let body = match body {
             None => Ok(Body::ApiVersions(ApiVersionsRequest::default())),
-            Some(body) if walked.nulls.is_empty() => decode_body(&header, body),
-            Some(body) => decode_body(&header, shape::with_nulls(&body, &walked.nulls)),
+            Some(body) if summary.nulls.is_empty() => decode_body(&header, body),
+            Some(body) => decode_body(&header, shape::with_nulls(&body, &summary.nulls)),
         };
         let body = body.map_err(|err| invalid(&header, &err))?;
         Ok(Request { header, body })
     }
 
-    fn carried(&self) -> Option<Bytes> {
+    fn forwarded(&self) -> Option<Bytes> {
         if !matches!(self.header.api_key, ApiKey::Envelope | ApiKey::Console) {
             return None;
         }
@@ -187,12 +191,13 @@ fn invalid(Header { api_key, version, .. }: &Header, err: &DecodeError) -> Decod
     DecodeError::new(format!("{api_key:?} request v{version}: {err}"))
 }
 
-/// librdkafka before 2.10.1 sends null where it has no metrics, although the field is not nullable.
+/// Rewrites null metrics in a PushTelemetry request as empty ones. librdkafka before 2.10.1 sends null when it has no metrics, although the
+/// field is not nullable.
 fn with_empty_metrics(push: Bytes) -> Bytes {
     /// The fields before the metrics have a fixed size.
     const METRICS_AT: usize = 22;
     match push.split_at_checked(METRICS_AT) {
-        // An empty field, and no tagged ones.
+        // The new end of the body is an empty byte string, followed by no tagged fields.
         Some((fields, [0, ..])) => [fields, &[1, 0]].concat().into(),
         _ => push,
     }
@@ -249,16 +254,16 @@ fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
     }
 }
 
-/// A string with an i16 size in front in every header version, even the flexible one. What is not UTF-8
-/// in it is replaced, as in Kafka.
+/// Reads the client id, which has an i16 size in front in every header version, even the flexible one. Invalid UTF-8 is replaced, as in
+/// Apache Kafka.
 fn client_id(frame: &mut Bytes) -> Result<Option<StrBytes>, DecodeError> {
-    let cut = || DecodeError::new("the request header ends inside the client id");
-    let size = frame.try_get_i16().map_err(|_| cut())?;
+    let truncated = || DecodeError::new("the request header ends inside the client id");
+    let size = frame.try_get_i16().map_err(|_| truncated())?;
     let Ok(size) = usize::try_from(size) else {
         return Ok(None);
     };
     if size > frame.len() {
-        return Err(cut());
+        return Err(truncated());
     }
     let bytes = frame.split_to(size);
     let replaced = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned().into();
@@ -312,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn an_api_versions_request_from_the_future_is_passed_on_to_be_answered() {
+    fn an_api_versions_request_from_the_future_reaches_its_handler() {
         let mut frame = BytesMut::new();
         frame.put_i16(18);
         frame.put_i16(99);
@@ -348,7 +353,7 @@ mod tests {
             let frame = [&key, id, &0i32.to_be_bytes()].concat();
             decode(frame.into()).unwrap().header.client_id
         };
-        // As Apache Kafka 4.4.0 was seen to take it.
+        // Apache Kafka 4.4.0 was observed to accept these ids in the same way.
         assert_eq!(client_id(b"\0\x03a\xffb").as_deref(), Some("a\u{fffd}b"));
         assert_eq!(client_id(b"\0\0").as_deref(), Some(""));
         assert_eq!(client_id(b"\xff\xff"), None);
@@ -421,7 +426,7 @@ mod tests {
         frame.freeze()
     }
 
-    /// The body with all fields at their defaults.
+    /// Returns a body with all fields at their defaults.
     fn empty(key: ApiKey, version: i16) -> Bytes {
         use kafka_protocol::messages as m;
         fn encoded(message: &impl Encodable, version: i16) -> Bytes {

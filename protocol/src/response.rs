@@ -1,9 +1,9 @@
-//! A response becomes the bytes that go to the socket: size, header, body.
+//! Encodes a response for the socket: its size, its header and its body.
 //!
-//! Everything that is odd about response headers is here and only here:
-//! - The response to ApiVersions has header version 0 in all its versions, because the client may not
-//!   know yet what the broker speaks.
-//! - The response to an ApiVersions request of a version we do not serve is written as version 0.
+//! The special cases of response headers are handled only here:
+//! - An ApiVersions response has header version 0 in all its versions, because the client may not know yet which versions the broker
+//!   supports.
+//! - The response to an ApiVersions request of an unsupported version is written in version 0.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseKind;
@@ -19,32 +19,32 @@ use crate::{
     versions,
 };
 
-/// A response with file ranges in it.
+/// An encoded response that may refer to ranges of files.
+// RENAME: EncodedResponse released
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Encoded {
-    /// All of the response that is not in a file. Its size prefix counts the holes too.
+    /// All bytes of the response that are not in a file. The size prefix counts the file ranges too.
     pub head: Bytes,
-    /// What is in files, in the order in which it goes out.
+    /// The places where file ranges are inserted, in the order in which they are sent.
     pub holes: Vec<Hole>,
 }
 
 impl Encoded {
-    /// Bytes that go to the socket, those of the holes included.
+    /// Returns the number of bytes that go to the socket, including the file ranges.
     pub fn size(&self) -> usize {
         self.head.len() + self.holes.iter().map(|hole| hole.size).sum::<usize>()
     }
 }
 
-/// The bytes of a response that has no file ranges.
+/// Encodes a response that has no file ranges.
 ///
-/// Fails if the body has a value that the version cannot carry, or more than 2 GiB.
+/// Fails if the body has a value that the version cannot carry, or is larger than 2 GiB.
 pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError> {
     if let (ResponseKind::DeleteGroups(body), 3) = (body, header.version) {
         let mut out = start(header, 0);
         DeleteGroupsResponse::from(body).write(&mut out, DeleteGroupsResponse::form(3))?;
         return finish(out).map(|encoded| encoded.head);
     }
-    // What the codec writes into.
     let mut bytes = BytesMut::with_capacity(frame::USUAL_SIZE);
     put_header(&mut bytes, header);
     body.encode(&mut bytes, body_version(header)).map_err(|err| {
@@ -54,9 +54,9 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
     Ok(bytes.freeze())
 }
 
-/// As [`encode`], for a response to Fetch whose records are in files.
+/// Like [`encode`], for a Fetch response whose records may be in files.
 pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<Encoded, EncodeError> {
-    /// More than a partition usually takes beside its records.
+    /// A generous estimate of the bytes that a partition takes apart from its records.
     const PARTITION_SIZE: usize = 64;
     let partitions = body.responses.iter().flat_map(|topic| &topic.partitions);
     let sizes = partitions.map(|partition| match &partition.records {
@@ -68,7 +68,7 @@ pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<Encoded, En
     finish(out)
 }
 
-/// As [`encode`], for responses that have a table of their own.
+/// Like [`encode`], for a response that `schema!` defines.
 pub(crate) fn encode_own(
     header: &Header,
     body: &impl Field,
@@ -81,7 +81,7 @@ pub(crate) fn encode_own(
 
 const PREFIX_SIZE: usize = 4;
 
-/// Has room for `extra` bytes more than a usual response.
+/// Starts a response with its header, and reserves `extra` bytes more than a usual response needs.
 fn start(header: &Header, extra: usize) -> Output {
     let mut out = Output::default();
     out.bytes.reserve(frame::USUAL_SIZE + extra);
@@ -89,7 +89,7 @@ fn start(header: &Header, extra: usize) -> Output {
     out
 }
 
-/// The size, which is not known yet, and the header.
+/// Writes a placeholder for the size, and the header.
 fn put_header(out: &mut impl BufMut, header: &Header) {
     out.put_u32(0);
     out.put_i32(header.correlation_id);
@@ -149,8 +149,8 @@ mod tests {
     fn api_versions_never_has_the_flexible_header_nor_default_tagged_fields() {
         let body = ResponseKind::ApiVersions(ApiVersionsResponse::default());
         let bytes = encode(&header(ApiKey::ApiVersions, 3), &body).unwrap();
-        // Error, no keys, throttle time, and no tagged fields: librdkafka 2.0 stumbles over those
-        // that only say the default.
+        // The body is the error code, no keys, the throttle time and no tagged fields. librdkafka 2.0 fails on tagged fields that have
+        // their default value.
         assert_eq!(bytes, &b"\0\0\0\x0c\0\0\0\x07\0\0\x01\0\0\0\0\0"[..]);
     }
 

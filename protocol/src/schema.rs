@@ -1,5 +1,4 @@
-//! `schema!`: a table of fields with their versions becomes a struct that encodes and decodes
-//! itself.
+//! The macro `schema!`, which turns a table of fields and their versions into a struct that encodes and decodes itself.
 //!
 //! ```text
 //! schema! {
@@ -13,13 +12,12 @@
 //! }
 //! ```
 //!
-//! As in Kafka's generator:
-//! - `= value` is the default (else the type's own); a field takes it where the version lacks it.
-//! - From version `flexible` on sizes are varints, and a struct ends with tagged fields. Those we do
-//!   not know are skipped, those at their default are not written. They are written in the order of
-//!   their tags, wherever they are declared.
-//! - Encoding a field that is not at its default in a version that lacks it is an error, since the
-//!   value would be lost; `[1..; ignorable]` says that it may be.
+//! The rules are those of Kafka's message generator:
+//! - `= value` is the default, which is otherwise the type's own. A field takes its default in a version that lacks it.
+//! - From version `flexible` on, sizes are varints and a struct ends with tagged fields. Unknown tagged fields are skipped, and those at
+//!   their default are not written. They are written in the order of their tags, wherever they are declared.
+//! - Encoding a field that is not at its default in a version that lacks it is an error, since the value would be lost. `[1..; ignorable]`
+//!   allows that loss.
 //! - As JSON a struct has the fields of its version, without tagged ones that are at their default.
 //! - Decoding refuses arrays of more than a million elements and reserves memory for at most a
 //!   thousand before it has seen them.
@@ -30,13 +28,13 @@ use uuid::Uuid;
 
 use crate::{error::DecodeError, json::Json, varint};
 
-/// Tags are smaller than this.
+/// Every tag in a table must be smaller than this.
 pub(crate) const TAGS: u32 = 16;
 
 const ELEMENTS_MAX: usize = 1_000_000;
 const RESERVED_MAX: usize = 1_000;
 
-/// Why a message cannot be written in a version. It is a fault of ours, never of a peer.
+/// The reason why a message cannot be written in a version. It is always a fault of the sender, never of a peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct EncodeError {
@@ -49,25 +47,25 @@ impl EncodeError {
     }
 }
 
-/// Which form of a message is meant.
+/// The version of a message, and whether that version is flexible.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Form {
     pub(crate) version: i16,
     pub(crate) flexible: bool,
 }
 
-/// A place in an answer where bytes of a file go.
+/// A place in an encoded response where a range of a file is inserted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hole {
-    /// The offset in [`crate::response::Encoded::head`] before which they go.
+    /// The position in [`crate::response::Encoded::head`] before which the range is inserted.
     pub at: usize,
-    /// Which of the caller's file ranges it is: the number given in [`crate::fetch::Records::File`].
+    /// The caller's number for the file range, from [`crate::fetch::Records::File`].
     pub index: usize,
-    /// How many bytes; at least 1.
+    /// The size of the range in bytes, which is at least 1.
     pub size: usize,
 }
 
-/// Bytes being written. Holes are where bytes of a file go that are not read for it.
+/// The buffer that a message is encoded into, with a hole for each file range, which is not read.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     pub(crate) bytes: Vec<u8>,
@@ -75,8 +73,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// A size or count in front of what it measures; null is `None`. `width` is 2 or 4, the bytes
-    /// it takes where it is not a varint.
+    /// Writes a size or a count, where `None` is null. `width` is 2 or 4: the number of bytes that it takes unless it is a varint.
     pub(crate) fn put_size(
         &mut self,
         form: Form,
@@ -98,7 +95,7 @@ impl Output {
         Ok(())
     }
 
-    /// Tag, size and value of a tagged field.
+    /// Writes the tag, the size and the value of a tagged field.
     pub(crate) fn put_tagged(
         &mut self,
         tag: u32,
@@ -106,7 +103,7 @@ impl Output {
         form: Form,
     ) -> Result<(), EncodeError> {
         varint::put_unsigned(&mut self.bytes, tag);
-        // The size is known when the value is written, and then brought before it.
+        // The size is known only after the value has been written, so it is appended and then rotated to the front.
         let start = self.bytes.len();
         value.write_tagged(self, form)?;
         let end = self.bytes.len();
@@ -124,7 +121,7 @@ pub(crate) trait Field: Sized {
     fn write(&self, out: &mut Output, form: Form) -> Result<(), EncodeError>;
     fn read(input: &mut Bytes, form: Form) -> Result<Self, DecodeError>;
 
-    /// As the value of a tagged field, where structs that may be null have another form.
+    /// Writes the value of a tagged field, in which a nullable struct has another encoding.
     fn write_tagged(&self, out: &mut Output, form: Form) -> Result<(), EncodeError> {
         self.write(out, form)
     }
@@ -132,7 +129,7 @@ pub(crate) trait Field: Sized {
         Self::read(input, form)
     }
 
-    /// What a tool shows of it: the fields that this version has.
+    /// Returns the JSON that tools show, with the fields that this version has.
     fn json(&self, form: Form) -> Json;
 }
 
@@ -352,7 +349,7 @@ pub(crate) fn read_varint(input: &mut Bytes) -> Result<u32, DecodeError> {
     varint::unsigned(|| input.try_get_u8().map_err(|_| ends_early()))
 }
 
-/// Takes tags, sizes and values; `known` takes the value of those it knows and says so.
+/// Reads the tagged fields of a struct. `known` is called with each tag and value, and returns whether it has consumed the value.
 pub(crate) fn read_tagged_fields(
     input: &mut Bytes,
     mut known: impl FnMut(u32, &mut Bytes) -> Result<bool, DecodeError>,
@@ -404,7 +401,7 @@ macro_rules! schema {
         }
 
         impl $name {
-            /// The versions this can be written in.
+            /// The versions in which this message can be written.
             #[allow(dead_code, reason = "a struct inside another goes by the outer one's")]
             $vis const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
 
@@ -551,7 +548,7 @@ macro_rules! schema {
         $tagged += u32::from($value != $default)
     };
 
-    // Most structs have none to write.
+    // Most structs have no tagged field to write, so the loop over the tags is skipped.
     (@tags $tagged:ident) => { if $tagged == 0 { 0 } else { $crate::schema::TAGS } };
 
     (@shown $value:expr, $default:expr) => { true };
@@ -586,18 +583,18 @@ pub(crate) fn decode<T: Field>(mut input: Bytes, form: Form) -> Result<T, Decode
     }
 }
 
-/// Tables that are the body of a request.
+/// Adds `encode` and `decode` to the structs that are request bodies.
 macro_rules! requests {
     ($($name:ident,)*) => {$(
         impl $name {
-            /// The body of a request.
+            /// Encodes the body of the request.
             pub fn encode(&self, version: i16) -> Result<Vec<u8>, $crate::schema::EncodeError> {
                 let mut out = $crate::schema::Output::default();
                 $crate::schema::Field::write(self, &mut out, Self::form(version))?;
                 Ok(out.bytes)
             }
 
-            /// Understands a request's body; bytes after it are passed over.
+            /// Decodes the body of a request, and ignores the bytes after it.
             pub(crate) fn decode(body: &mut bytes::Bytes, version: i16) -> Result<Self, $crate::error::DecodeError> {
                 <Self as $crate::schema::Field>::read(body, Self::form(version))
             }
@@ -605,17 +602,17 @@ macro_rules! requests {
     )*};
 }
 
-/// Tables that are the body of an answer.
+/// Adds `encode` and `decode` to the structs that are response bodies.
 macro_rules! responses {
     ($($name:ident,)*) => {$(
         impl $name {
-            /// The bytes that go to the socket.
+            /// Encodes the response with its size and its header.
             pub fn encode(&self, header: &$crate::request::Header,
             ) -> Result<$crate::response::Encoded, $crate::schema::EncodeError> {
                 $crate::response::encode_own(header, self, Self::form(header.version))
             }
 
-            /// Understands the body of an answer.
+            /// Decodes the body of a response.
             pub fn decode(body: bytes::Bytes, version: i16) -> Result<Self, $crate::error::DecodeError> {
                 $crate::schema::decode(body, Self::form(version))
             }

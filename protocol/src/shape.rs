@@ -1,15 +1,15 @@
-//! A request's bytes, walked by its schema before the codec sees them.
+//! Checks the structure of a request against its schema, before the codec (the `kafka-protocol` crate) decodes it.
 //!
-//! The codec reserves memory for as many elements as an array claims to have before it looks at
-//! how many bytes are left: twenty bytes could ask for hundreds of gigabytes. So counts are
-//! checked here, against the bytes that are there and against [`ELEMENTS_MAX`] for the whole request,
-//! without building anything.
+//! The codec reserves memory for as many elements as an array claims to have, before it looks at how many bytes are left. Twenty bytes
+//! could so allocate hundreds of gigabytes. This pass builds nothing, and checks each count against the remaining bytes, and their sum
+//! against [`ELEMENTS_MAX`].
 //!
-//! Kafka takes any negative size for null; the codec knows only -1. The walk tells where such sizes are.
+//! Apache Kafka takes any negative size for null, but the codec accepts only -1. The pass records the positions of the other negative
+//! sizes.
 //!
-//! The schemas are `requests.txt`, in the notation in which Kafka's are published; they are parsed
-//! once. Only what decides where the next field starts is kept: the walk accepts some things that
-//! the codec then refuses, such as null where a value must be.
+//! The schemas are in `requests.txt`, in the notation in which Kafka's are published, and are parsed once. Only the facts that decide where
+//! the next field starts are kept. The pass therefore accepts some requests that the codec then refuses, such as null in a field that is
+//! not nullable.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -17,61 +17,62 @@ use bytes::{Bytes, BytesMut};
 
 use crate::{ApiKey, error::DecodeError, varint, varint::Malformed, versions::Range};
 
-/// The elements that one request may have: those of all its arrays at any depth, its unknown tagged fields, and one for each 128 bytes
-/// of its strings. A string counts once for itself and once for each element that it names, as a topic's name does for its partitions.
+/// The number of elements that one request may have. It counts the elements of all arrays at any depth, the unknown tagged fields, and one
+/// element for each 128 bytes of strings. A string counts once for itself and once for each element that it names, as a topic's name does
+/// for its partitions.
 ///
 /// An element takes a few bytes on the wire, but up to about 1 KiB while it is decoded, served and put into the response. Apache Kafka
 /// limits only each array, to a million.
 pub const ELEMENTS_MAX: usize = 500_000;
 
-/// Handlers copy strings into keys and error messages, and a topic's name once for each of its partitions. So many bytes cost about as much
-/// as an element.
+/// The number of string bytes that cost about as much as one element. Handlers copy strings into keys and error messages, and a topic's
+/// name once for each of its partitions.
 const STRING_BYTES_PER_ELEMENT: usize = 128;
 
-/// Kafka since 4.4 refuses more tagged fields in one struct.
+/// The number of tagged fields that one struct may have. Apache Kafka refuses more since 4.4.
 const TAGGED_FIELDS_MAX: u32 = 10_000;
 
-/// Sizes below -1 in one request. No client sends any.
+/// The number of sizes below -1 that one request may have. No client sends any.
 const NEGATIVE_MAX: usize = 1000;
 
 static REQUESTS: LazyLock<HashMap<i16, Shape>> =
     LazyLock::new(|| parse(include_str!("requests.txt")));
 
-/// Where a size below -1 is, and how many bytes it takes.
+/// The position of a size below -1 in the body, and its width in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Negative {
+pub(crate) struct NegativeSize {
     at: usize,
     width: usize,
 }
 
-/// The results of a walk.
+/// The result of checking a request's body.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Walked {
-    /// The elements, as [`ELEMENTS_MAX`] counts them.
+pub(crate) struct BodySummary {
+    /// The number of elements, as [`ELEMENTS_MAX`] counts them.
     pub(crate) elements: usize,
     /// The sizes that [`with_nulls`] must rewrite for the codec.
-    pub(crate) nulls: Vec<Negative>,
+    pub(crate) nulls: Vec<NegativeSize>,
 }
 
-/// Walks `body`, a request without its header. Bytes after it are not looked at.
-pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Walked, DecodeError> {
+/// Checks `body`, a request without its header. Bytes after the request are ignored.
+pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<BodySummary, DecodeError> {
     let shape = REQUESTS
         .get(&(key as i16))
         .ok_or_else(|| DecodeError::new(format!("{key:?} has no schema")))?;
-    let mut walk = Walk {
+    let mut walk = BodyWalker {
         rest: body,
         version,
         flexible: version >= shape.flexible,
         size: body.len(),
-        count: Count::default(),
+        count: ElementCount::default(),
         negative: Vec::new(),
     };
     walk.fields(&shape.fields)?;
-    Ok(Walked { elements: walk.count.total(), nulls: walk.negative })
+    Ok(BodySummary { elements: walk.count.total(), nulls: walk.negative })
 }
 
-/// The same body with -1 for each of these sizes.
-pub(crate) fn with_nulls(body: &[u8], negative: &[Negative]) -> Bytes {
+/// Returns a copy of the body with -1 in place of each of these sizes.
+pub(crate) fn with_nulls(body: &[u8], negative: &[NegativeSize]) -> Bytes {
     let mut body = BytesMut::from(body);
     for size in negative {
         body[size.at..size.at + size.width].fill(0xff);
@@ -81,12 +82,12 @@ pub(crate) fn with_nulls(body: &[u8], negative: &[Negative]) -> Bytes {
 
 /// Skips the tagged fields at the end of a request header.
 pub(crate) fn skip_tagged_fields(rest: &mut &[u8]) -> Result<(), DecodeError> {
-    let mut walk = Walk {
+    let mut walk = BodyWalker {
         rest,
         version: 0,
         flexible: true,
         size: rest.len(),
-        count: Count::default(),
+        count: ElementCount::default(),
         negative: Vec::new(),
     };
     walk.tagged(&[])?;
@@ -96,7 +97,7 @@ pub(crate) fn skip_tagged_fields(rest: &mut &[u8]) -> Result<(), DecodeError> {
 
 #[derive(Debug)]
 struct Shape {
-    /// From this version on sizes are varints and structs end with tagged fields.
+    /// The first version in which sizes are varints and structs end with tagged fields.
     flexible: i16,
     fields: Vec<Field>,
 }
@@ -115,19 +116,19 @@ enum Kind {
     String,
     Bytes,
     Struct(Vec<Field>),
-    /// A byte says whether it is there: 1, or -1.
+    /// A struct with a byte in front: 1 if it is present, and -1 if it is null.
     Nullable(Vec<Field>),
     Array(Box<Kind>),
 }
 
-/// What counts towards [`ELEMENTS_MAX`].
+/// The totals that count towards [`ELEMENTS_MAX`].
 #[derive(Debug, Clone, Copy, Default)]
-struct Count {
+struct ElementCount {
     elements: usize,
     string_bytes: usize,
 }
 
-impl Count {
+impl ElementCount {
     fn add(&mut self, elements: usize, string_bytes: usize) -> Result<(), DecodeError> {
         self.elements = self.elements.saturating_add(elements);
         self.string_bytes = self.string_bytes.saturating_add(string_bytes);
@@ -140,17 +141,17 @@ impl Count {
     }
 }
 
-struct Walk<'a> {
+struct BodyWalker<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
-    /// Of the whole body.
+    /// The size of the whole body in bytes.
     size: usize,
-    count: Count,
-    negative: Vec<Negative>,
+    count: ElementCount,
+    negative: Vec<NegativeSize>,
 }
 
-impl Walk<'_> {
+impl BodyWalker<'_> {
     fn fields(&mut self, fields: &[Field]) -> Result<(), DecodeError> {
         let elements_before = self.count.elements;
         let mut own_string_bytes = 0;
@@ -176,8 +177,8 @@ impl Walk<'_> {
                 self.skip(name, size.unwrap_or(0))
             }
             Kind::Struct(fields) => self.fields(fields),
-            // Kafka takes any byte for one or the other, by its sign. The codec does not, and must
-            // not see the rest of the request at another place than this walk.
+            // Apache Kafka accepts any byte here, and looks only at its sign. The codec does not, so other bytes are refused: the codec
+            // must not read the rest of the request from another position than this pass.
             Kind::Nullable(fields) => match self.byte(name)?.cast_signed() {
                 -1 => Ok(()),
                 1 => self.fields(fields),
@@ -207,7 +208,7 @@ impl Walk<'_> {
         }
         for _ in 0..count {
             let tag = self.varint("a tag")?;
-            // Nobody numbers a field so; the codec takes such a tag for a negative one.
+            // No real field has such a tag, and the codec would take it for a negative one.
             if i32::try_from(tag).is_err() {
                 return Err(DecodeError::new(format!("a field with tag {tag}")));
             }
@@ -219,13 +220,13 @@ impl Walk<'_> {
                 .iter()
                 .find(|field| field.tag == Some(tag) && field.versions.contains(self.version));
             if let Some(field) = known {
-                let mut walk = Walk {
+                let mut walk = BodyWalker {
                     rest: value,
                     version: self.version,
                     flexible: self.flexible,
                     size: value.len(),
                     count: self.count,
-                    // Only what is not flexible has any, and that has no tagged fields.
+                    // Only versions that are not flexible have negative sizes, and those have no tagged fields.
                     negative: Vec::new(),
                 };
                 walk.value(field.name, &field.kind)?;
@@ -237,7 +238,7 @@ impl Walk<'_> {
                 }
                 self.count = walk.count;
             } else {
-                // The codec keeps it in a map.
+                // The codec keeps an unknown tagged field in a map.
                 self.count.add(1, 0)?;
             }
             self.rest = rest;
@@ -245,10 +246,10 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Returns its size in bytes.
+    /// Skips a string, and returns its size in bytes.
     fn string(&mut self, name: &str) -> Result<usize, DecodeError> {
         let size = self.size(name, 2)?.unwrap_or(0);
-        // A compact string could be longer, but Kafka reads none that is.
+        // A compact string could be longer, but Apache Kafka refuses one that is.
         if size > i16::MAX as usize {
             return Err(DecodeError::new(format!("{name} is {size} bytes long")));
         }
@@ -257,7 +258,7 @@ impl Walk<'_> {
         Ok(size)
     }
 
-    /// A size or count, of `width` bytes where it is not a varint; `None` is null.
+    /// Reads a size or a count, which has `width` bytes unless it is a varint. Returns `None` for null.
     fn size(&mut self, name: &str, width: usize) -> Result<Option<usize>, DecodeError> {
         let at = self.size - self.rest.len();
         let size = if self.flexible {
@@ -270,7 +271,7 @@ impl Walk<'_> {
         match size {
             -1 => Ok(None),
             ..-1 if self.negative.len() < NEGATIVE_MAX => {
-                self.negative.push(Negative { at, width });
+                self.negative.push(NegativeSize { at, width });
                 Ok(None)
             }
             size => usize::try_from(size)
@@ -317,8 +318,7 @@ impl From<Malformed> for DecodeError {
     }
 }
 
-// What follows reads `requests.txt`, which is part of this program: it panics where that is wrong,
-// and a test reads it.
+// The functions below parse `requests.txt`. That file is part of this program, so they panic if it is wrong, and a test parses it.
 
 fn parse(text: &'static str) -> HashMap<i16, Shape> {
     let mut lines: Vec<&str> = text.lines().filter(|line| !line.is_empty()).rev().collect();
@@ -336,7 +336,7 @@ fn parse(text: &'static str) -> HashMap<i16, Shape> {
     shapes
 }
 
-/// Takes the fields at the end of `lines` (they are in reverse) with this indentation.
+/// Pops the fields with this indentation off `lines`, which are in reverse order.
 fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
     let mut fields = Vec::new();
     while let Some(line) = lines
@@ -372,7 +372,7 @@ fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
     fields
 }
 
-/// `3+`, `0-12` or `7`.
+/// Parses a range of versions, such as `3+`, `0-12` or `7`.
 fn range(versions: &str) -> Range {
     let number = |text: &str| text.parse().expect("a version");
     if let Some(from) = versions.strip_suffix('+') {
@@ -480,7 +480,7 @@ mod tests {
         assert!(check(ApiKey::DescribeCluster, 0, b"\0\x01\x7f\0").is_ok());
     }
 
-    /// What comes of it is written into records whose strings cannot be longer.
+    /// Such strings are written into records, whose strings cannot be longer.
     #[test]
     fn a_compact_string_is_no_longer_than_kafka_reads_one() {
         let heartbeat = |size: u32| {

@@ -10,7 +10,7 @@ use crate::{
 };
 
 schema! {
-    /// A member asks for records, and says what became of those that it had.
+    /// A member fetches records, and acknowledges those that it has received before.
     pub struct ShareFetchRequest 1..=2, flexible 0 {
         group_id: Option<StrBytes>,
         member_id: Option<StrBytes>,
@@ -20,7 +20,7 @@ schema! {
         min_bytes: i32,
         max_bytes: i32 = i32::MAX,
         max_records: i32,
-        /// How many records there should be in one piece of `acquired_records`.
+        /// The number of records that one entry of `acquired_records` should have.
         batch_size: i32,
         /// 0 if the last batch may bring more records than `max_records`, 1 if not (KIP-1206).
         share_acquire_mode: i8 [2..; ignorable],
@@ -43,7 +43,7 @@ schema! {
     pub struct AcknowledgementBatch 1..=2, flexible 0 {
         first_offset: i64,
         last_offset: i64,
-        /// One for each offset, or one for all of them.
+        /// One type for each offset, or a single one for all of them.
         acknowledge_types: Vec<i8>,
     }
 
@@ -73,12 +73,12 @@ schema! {
         acknowledge_error_code: i16,
         acknowledge_error_message: Option<StrBytes>,
         current_leader: LeaderIdAndEpoch,
-        /// Whole batches of producers: the member uses only what it has acquired.
+        /// The producers' batches in full. The member uses only the records that it has acquired.
         records: Records,
         acquired_records: Vec<AcquiredRecords>,
     }
 
-    /// 0 and 0 if there is nothing to say.
+    /// Both fields are 0 if there is no leader to report.
     pub struct LeaderIdAndEpoch 1..=2, flexible 0 {
         leader_id: i32,
         leader_epoch: i32,
@@ -97,7 +97,7 @@ schema! {
         rack: Option<StrBytes>,
     }
 
-    /// A member says what became of its records.
+    /// A member acknowledges its records.
     pub struct ShareAcknowledgeRequest 1..=2, flexible 0 {
         group_id: Option<StrBytes>,
         member_id: Option<StrBytes>,
@@ -129,7 +129,7 @@ schema! {
 }
 
 schema! {
-    /// How far groups have come, for those who watch them.
+    /// The progress of share groups, for admin clients.
     pub struct DescribeShareGroupOffsetsResponse 0..=1, flexible 0 {
         throttle_time_ms: i32,
         groups: Vec<OffsetsOfGroup>,
@@ -152,16 +152,16 @@ schema! {
         partition_index: i32,
         start_offset: i64,
         leader_epoch: i32,
-        /// How many records are still to be processed; -1 if that is not known (KIP-1226).
+        /// The number of records that are still to be processed, or -1 if it is not known (KIP-1226).
         lag: i64 [1..; ignorable] = -1,
         error_code: i16,
         error_message: Option<StrBytes>,
     }
 }
 
-// Between brokers.
+// Brokers send the following messages to each other.
 schema! {
-    /// The leader of partitions has their outcomes stored.
+    /// A partition's leader stores the delivery state of its records at the share coordinator.
     pub struct WriteShareGroupStateRequest 0..=1, flexible 0 {
         group_id: StrBytes,
         topics: Vec<WriteStateData>,
@@ -181,7 +181,7 @@ schema! {
         state_batches: Vec<StateBatch>,
     }
 
-    /// How far groups have come.
+    /// The progress of share groups, as the share coordinator has stored it.
     pub struct ReadShareGroupStateSummaryResponse 0..=1, flexible 0 {
         results: Vec<SummaryOfTopic>,
     }

@@ -8,32 +8,32 @@ use crate::{
 };
 
 schema! {
-    /// A member joins, lives and leaves. What is null is as it was.
+    /// A member joins the group, stays in it or leaves it. A null field is unchanged since the last heartbeat.
     pub struct StreamsGroupHeartbeatRequest 0..=1, flexible 0 {
         group_id: StrBytes,
         member_id: StrBytes,
-        /// 0 joins, -1 leaves, and with -2 a static member goes for a while.
+        /// 0 joins, -1 leaves, and with -2 a static member leaves temporarily.
         member_epoch: i32,
-        /// Of what the member knows of other members' addresses.
+        /// The epoch of the member's information about the other members' endpoints.
         endpoint_information_epoch: i32,
         instance_id: Option<StrBytes>,
         rack_id: Option<StrBytes>,
-        /// ms; -1 if it is as it was.
+        /// The timeout in ms, or -1 if it is unchanged.
         rebalance_timeout_ms: i32 = -1,
-        /// What the application processes. Only who joins says it.
+        /// The topology that the application processes. Only a joining member sends it.
         topology: Option<StreamsGroupTopologyValue>,
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
         /// Threads of one process share its state on disk.
         process_id: Option<StrBytes>,
-        /// Where the application answers queries.
+        /// The endpoint at which the application serves interactive queries.
         user_endpoint: Option<Endpoint>,
         client_tags: Option<Vec<KeyValue>>,
-        /// How far the member's copies of state are, and how far they could be.
+        /// The offsets that the member's copies of state have reached, and their end offsets.
         task_offsets: Option<Vec<TaskOffset>>,
         task_end_offsets: Option<Vec<TaskOffset>>,
-        /// All members are to stop.
+        /// Requests that all members shut down.
         shutdown_application: bool,
     }
 
@@ -60,7 +60,7 @@ schema! {
         acceptable_recovery_lag: i64 [1..; ignorable] = -1,
         /// Empty if all is well.
         status: Option<Vec<Status>>,
-        /// `None` if the member's tasks are what they were.
+        /// `None` if the member's tasks are unchanged.
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
@@ -87,7 +87,7 @@ schema! {
 }
 
 schema! {
-    /// Groups with their topology, members and tasks.
+    /// Describes groups with their topology, members and tasks.
     pub struct StreamsGroupDescribeRequest 0..=1, flexible 0 {
         group_ids: Vec<StrBytes>,
         include_authorized_operations: bool,
@@ -110,7 +110,7 @@ schema! {
         members: Vec<Member>,
         authorized_operations: i32 = i32::MIN,
         topology_description: Option<TopologyDescription> [1..; ignorable],
-        /// 0 if nobody asked for it, 1 if the group has none.
+        /// 0 if the description was not requested, 1 if the group has none.
         topology_description_status: i8 [1..; ignorable],
         assignor_name: Option<StrBytes> [1..; ignorable],
     }

@@ -1,6 +1,6 @@
 //! Topic names: the rules for a valid one, and the names of the internal topics.
 
-/// Longest name, in bytes: a directory is called after it, with a partition index and a suffix.
+/// The length of the longest name, in bytes. A directory is named after the topic, with a partition index and a suffix.
 pub const LENGTH_MAX: usize = 249;
 
 /// The topic of groups' metadata and committed offsets.
@@ -14,12 +14,12 @@ pub const SHARE_STATE: &str = "__share_group_state";
 
 const INTERNAL: [&str; 3] = [OFFSETS, TRANSACTIONS, SHARE_STATE];
 
-/// Is this a topic that only brokers write to?
+/// Whether only brokers write to this topic.
 pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// `Err` says why the name is invalid.
+/// Checks a topic name. The error says why it is invalid.
 pub fn check(name: &str) -> Result<(), &'static str> {
     if name.is_empty() {
         return Err("the empty string is not allowed");

@@ -1,11 +1,11 @@
-//! May a client's batch be appended? One walk over its records, on the produce hot path.
+//! Validates a client's batch before it is appended, in one pass over its records on the hot path of Produce.
 //!
-//! The rules are those of Kafka's `LogValidator` and of the checks in front of it. The walk copies
-//! and allocates nothing for an uncompressed batch; a compressed one streams through a fixed
-//! buffer, so a batch that decompresses to gigabytes costs time up to the limit but no memory.
+//! The rules are those of Kafka's `LogValidator` and of the checks before it. The pass copies and allocates nothing for an uncompressed
+//! batch. A compressed one streams through a fixed buffer, so a batch that decompresses to gigabytes costs time up to the limit, but no
+//! memory.
 //!
-//! What is refused here is INVALID_RECORD (see [`BatchError`] for the exceptions) or, as soon as
-//! one [`RecordError`] is about a timestamp, INVALID_TIMESTAMP for the whole batch.
+//! A refused batch gets INVALID_RECORD, apart from the exceptions in [`BatchError`]. If any [`RecordError`] concerns a timestamp, the whole
+//! batch gets INVALID_TIMESTAMP instead.
 
 use std::{fmt, ops::RangeInclusive};
 
@@ -13,54 +13,55 @@ pub use crate::released::validate::*;
 use crate::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
-    record::{Base, View},
-    walk::{self, InMemory, Seen, Source, Streamed},
+    record::{RecordBase, View},
+    walk::{self, ByteSource, DecompressingSource, RecordSummary, SliceSource},
 };
 
-/// What a topic asks of its records.
+/// The rules that a topic's configuration sets for its records.
+// RENAME: ValidationRules released
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
-    /// Every record needs a key: the topic is compacted.
+    /// Every record needs a key, because the topic is compacted.
     pub keyed: bool,
-    /// The times (ms) a record may carry, both ends included; -1 (unknown) always may. `None` when
-    /// the topic keeps append times.
+    /// The allowed range of record timestamps, in ms. The unknown timestamp -1 is always allowed. `None` if the topic uses LogAppendTime.
     pub timestamps: Option<RangeInclusive<i64>>,
-    /// `max.decompressed.message.bytes`: the most that one record of a compressed batch may take, in bytes. Its size,
-    /// which stands in front of it, does not count.
+    /// `max.decompressed.message.bytes`: the largest size of one record of a compressed batch, in bytes and without its size prefix.
     pub record_max: usize,
-    /// The most that all records of a compressed batch may take, in bytes.
+    /// The largest size of all records of a compressed batch together, in bytes after decompression.
     pub decompressed_max: usize,
 }
 
-/// A caller's look at the key, the value and the headers of each record, in the order of the batch.
+/// A callback that sees the key, the value and the headers of each record, in the order of the batch.
 pub type Inspect<'a> = &'a mut dyn FnMut(&View<'_>);
 
-/// What the walk has seen.
+/// The facts that validation has collected about a batch.
+// RENAME: BatchSummary released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
-    /// The largest timestamp (ms) of a record: -1 if none has one. The header's may be another;
-    /// see [`Batch::with_create_time`].
+    /// The largest timestamp of any record in ms, or -1 if none has one. The header's max timestamp may differ: see
+    /// [`Batch::with_create_time`].
     pub max_timestamp: i64,
-    /// Bytes of all records, decompressed.
+    /// The size of all records in bytes, after decompression.
     pub records_size: usize,
 }
 
-/// Why a client's batch is not appended.
+/// The reason why a client's batch is not appended.
+// RENAME: BatchRefusal released
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The records do not decompress, do too much so, or are not records.
+    /// The records are malformed, do not decompress, or decompress to too many bytes.
     #[error(transparent)]
     Malformed(#[from] BatchError),
-    /// Clients count from 0.
+    /// A client's batch must have the base offset 0.
     #[error("the base offset of the record batch should be 0, but it is {0}")]
     BaseOffset(i64),
-    /// A client's batch has at least one record, and as many as it spans offsets.
+    /// A client's batch must have at least one record, and as many records as it spans offsets.
     #[error("inconsistent batch: {records} records, last offset delta {last_offset_delta}")]
     Count { records: i32, last_offset_delta: i32 },
     /// Only brokers write control batches.
     #[error("Clients are not allowed to write control records")]
     Control,
-    /// An idempotent producer without a sequence number.
+    /// The batch of an idempotent producer has no sequence number.
     #[error("Invalid sequence number {0} in record batch with a producer id")]
     Sequence(i32),
     /// Some records break the topic's rules.
@@ -71,40 +72,39 @@ pub enum Refusal {
 /// The records that break the topic's rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordErrors {
-    /// How many there are.
+    /// The number of invalid records.
     pub total: usize,
-    /// The first of them, at most [`RecordErrors::KEPT`]. Never empty.
+    /// The first invalid records, at most [`RecordErrors::KEPT`]. It is never empty.
     pub first: Vec<RecordError>,
-    /// Whether any of all of them is about a timestamp, which decides the batch's error code.
+    /// Whether any invalid record, listed or not, has a timestamp error. That decides the batch's error code.
     pub any_timestamp: bool,
 }
 
 impl RecordErrors {
-    /// Kafka keeps all; a batch of a million records without keys shall not cost us more than it
-    /// cost its sender.
+    /// The number of errors that are listed. Apache Kafka lists all, but a batch of a million records without keys must not cost the broker
+    /// more than it cost its sender.
     pub const KEPT: usize = 1000;
 }
 
 /// One record that breaks a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordError {
-    /// Its place in the batch, from 0.
+    /// The record's index in the batch, from 0.
     pub index: i32,
     pub reason: RecordReason,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordReason {
-    /// The topic is compacted.
+    /// The record has no key, and the topic is compacted.
     NoKey,
-    /// The record's time (ms) is outside [`Rules::timestamps`].
+    /// The record's timestamp, in ms, is outside [`Rules::timestamps`].
     Timestamp(i64),
-    /// The batch claims log append time, which is the broker's to set. As Kafka, we let it pass on
-    /// a topic that keeps create times if the time it claims is there and allowed.
+    /// The batch claims LogAppendTime, which only a broker may set. As in Apache Kafka, it still passes on a topic with CreateTime if it
+    /// has a timestamp that is allowed.
     TimestampType,
-    /// Offset deltas are 0, 1, 2... Kafka looks only at those of compressed batches (and trips over
-    /// them: UNKNOWN_SERVER_ERROR). In others it takes any, and consumers then see offsets that
-    /// belong to later batches.
+    /// The offset deltas are not 0, 1, 2 and so on. Apache Kafka checks this only in compressed batches, where it fails with
+    /// UNKNOWN_SERVER_ERROR. In other batches it accepts any delta, and consumers then see offsets that belong to later batches.
     OffsetDelta(i32),
 }
 
@@ -141,8 +141,8 @@ impl fmt::Display for RecordReason {
     }
 }
 
-/// Checks a client's batch against the format and the topic's rules. The same walk shows each record to `inspect`, even if the batch
-/// is refused afterwards.
+/// Checks a client's batch against the format and the topic's rules. The same pass calls `inspect` for each record, even if the batch is
+/// refused afterwards.
 ///
 /// Inspecting a compressed batch holds one record in memory at a time: up to [`Rules::record_max`] bytes.
 pub fn inspected_batch(
@@ -154,7 +154,7 @@ pub fn inspected_batch(
     if header.base_offset != 0 {
         return Err(Refusal::BaseOffset(header.base_offset));
     }
-    // `parse` has seen to it that the delta is not negative.
+    // `Batch::parse` has checked that the delta is not negative.
     if header.record_count == 0 || header.record_count - 1 != header.last_offset_delta {
         return Err(Refusal::Count {
             records: header.record_count,
@@ -170,11 +170,11 @@ pub fn inspected_batch(
 
     let records = &batch.bytes()[crate::batch::HEADER_SIZE..];
     match header.compression() {
-        Compression::None => walk(batch, rules, InMemory::new(records), usize::MAX, inspect),
+        Compression::None => walk(batch, rules, SliceSource::new(records), usize::MAX, inspect),
         codec => walk(
             batch,
             rules,
-            Streamed::new(codec, records, rules.decompressed_max)?,
+            DecompressingSource::new(codec, records, rules.decompressed_max)?,
             rules.record_max,
             inspect,
         ),
@@ -184,7 +184,7 @@ pub fn inspected_batch(
 fn walk(
     batch: &Batch,
     rules: &Rules,
-    source: impl Source,
+    source: impl ByteSource,
     record_max: usize,
     inspect: Option<Inspect<'_>>,
 ) -> Result<Summary, Refusal> {
@@ -192,7 +192,7 @@ fn walk(
     match inspect {
         None => check_records(batch, rules, source, |source| walk::record(source, record_max)),
         Some(inspect) => {
-            let base = Base::of(batch.header());
+            let base = RecordBase::of(batch.header());
             check_records(batch, rules, source, |source| {
                 walk::inspected_record(source, record_max, &base, inspect)
             })
@@ -200,11 +200,11 @@ fn walk(
     }
 }
 
-fn check_records<S: Source>(
+fn check_records<S: ByteSource>(
     batch: &Batch,
     rules: &Rules,
     mut source: S,
-    mut next: impl FnMut(&mut S) -> Result<Seen, BatchError>,
+    mut next: impl FnMut(&mut S) -> Result<RecordSummary, BatchError>,
 ) -> Result<Summary, Refusal> {
     let header = batch.header();
     let append_time = match header.timestamp_type() {
@@ -215,16 +215,16 @@ fn check_records<S: Source>(
     let mut max_timestamp = -1;
     for index in 0..header.record_count {
         let record = next(&mut source)?;
-        // Wraps as Java's does; where times are checked, what has wrapped is out of range.
+        // The sum wraps as in Java. Where timestamps are checked, a wrapped one is out of range.
         let timestamp = append_time
             .unwrap_or_else(|| header.base_timestamp.wrapping_add(record.timestamp_delta));
         max_timestamp = max_timestamp.max(timestamp);
 
-        let fault = timestamp_fault(rules, append_time, timestamp);
+        let error = timestamp_error(rules, append_time, timestamp);
         let reason = if rules.keyed && !record.has_key {
             RecordReason::NoKey
-        } else if let Some(fault) = fault {
-            fault
+        } else if let Some(error) = error {
+            error
         } else if record.offset_delta != index {
             RecordReason::OffsetDelta(record.offset_delta)
         } else {
@@ -245,7 +245,7 @@ fn check_records<S: Source>(
     Ok(Summary { max_timestamp, records_size: source.position() })
 }
 
-fn timestamp_fault(
+fn timestamp_error(
     rules: &Rules,
     append_time: Option<i64>,
     timestamp: i64,
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_broker_writes_is_refused() {
+    fn fields_that_only_a_broker_sets_are_refused() {
         let record = |builder: Builder| {
             let mut builder = builder;
             builder.push(1, None, None, &[]);
@@ -374,7 +374,7 @@ mod tests {
         assert_eq!(errors.first[0].reason, RecordReason::OffsetDelta(2));
     }
 
-    /// As Apache Kafka 4.4.0 was seen to count.
+    /// Apache Kafka 4.4.0 was observed to count the sizes in the same way.
     #[test]
     fn a_compressed_record_has_a_limit_and_a_batch_of_many_has_not() {
         const LIMIT: usize = 100_000;

@@ -1,8 +1,7 @@
-//! Variable-length integers: seven bits a byte, least significant first.
+//! Variable-length integers: seven bits in each byte, least significant first.
 //!
-//! Record fields are zigzag-encoded (small negatives stay short), sizes and tags in flexible
-//! messages are plain. As in Kafka's `ByteUtils`, bits of the last byte that do not fit are dropped,
-//! and a continuation bit on the last byte that can have one is an error.
+//! Record fields are zigzag-encoded, so that small negative numbers stay short. Sizes and tags in flexible messages are not. As in Kafka's
+//! `ByteUtils`, the bits of the last byte that do not fit are dropped, and a continuation bit on the last possible byte is an error.
 
 use bytes::BufMut;
 
@@ -10,7 +9,7 @@ use bytes::BufMut;
 #[derive(Debug)]
 pub(crate) struct Malformed;
 
-/// Takes an unsigned varint (1 to 5 bytes) from `next`, which yields one byte at a time.
+/// Reads an unsigned varint (1 to 5 bytes) from `next`, which yields one byte at a time.
 #[inline(always)]
 pub(crate) fn unsigned<E: From<Malformed>>(
     mut next: impl FnMut() -> Result<u8, E>,
@@ -30,7 +29,7 @@ pub(crate) fn unsigned<E: From<Malformed>>(
     Err(Malformed.into())
 }
 
-/// Takes an unsigned varlong (1 to 10 bytes) from `next`.
+/// Reads an unsigned varlong (1 to 10 bytes) from `next`.
 #[inline(always)]
 pub(crate) fn unsigned_long<E: From<Malformed>>(
     mut next: impl FnMut() -> Result<u8, E>,
@@ -46,13 +45,13 @@ pub(crate) fn unsigned_long<E: From<Malformed>>(
     Err(Malformed.into())
 }
 
-/// Undoes zigzag: 0, 1, 2, 3 stand for 0, -1, 1, -2.
+/// Decodes a zigzag number: 0, 1, 2, 3 stand for 0, -1, 1, -2.
 #[inline]
 pub(crate) fn signed(zigzag: u32) -> i32 {
     (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()
 }
 
-/// As [`signed`], for 64 bits.
+/// Like [`signed`], for 64 bits.
 #[inline]
 pub(crate) fn signed_long(zigzag: u64) -> i64 {
     (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()
@@ -78,12 +77,12 @@ pub(crate) fn put_signed_long(out: &mut impl BufMut, value: i64) {
     put_unsigned_long(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }
 
-/// How many bytes [`put_unsigned_long`] writes.
+/// Returns the number of bytes that [`put_unsigned_long`] writes.
 pub(crate) fn unsigned_size(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// How many bytes [`put_signed_long`] (or, for the same value, [`put_signed`]) writes.
+/// Returns the number of bytes that [`put_signed_long`] writes, and [`put_signed`] for the same value.
 pub(crate) fn signed_size(value: i64) -> usize {
     unsigned_size(((value << 1) ^ (value >> 63)).cast_unsigned())
 }
@@ -93,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_taken_back_and_has_the_announced_size() {
+    fn a_value_round_trips_and_has_the_announced_size() {
         for bits in 0..64 {
             for value in [1i64 << bits, (1i64 << bits).wrapping_sub(1), -1i64 << bits] {
                 let mut bytes = Vec::new();

@@ -1,15 +1,16 @@
-//! The one table: which API is served in which versions.
+//! The table of the APIs that are served, and of their versions.
 //!
-//! The ranges are those of Apache Kafka 4.4.0. The codec (`kafka-protocol` 0.18) is generated from 4.1:
-//! [`in_codec`] says where it is behind, and [`crate::messages`] has what it lacks. What is not here is
-//! not advertised, and who asks for it all the same has its connection closed, as Kafka does.
+//! The ranges are those of Apache Kafka 4.4.0. The codec (`kafka-protocol` 0.18) is generated from 4.1: [`in_codec`] says where it is
+//! behind, and [`crate::messages`] has the messages that it lacks. An API that is not in the table is not advertised, and a client that
+//! sends it anyway has its connection closed, as in Apache Kafka.
 //!
-//! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists
-//! what a controller's listener serves. `docs/compatibility.md` has this table for users, and a test compares the two.
+//! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists the APIs of
+//! a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the two.
 
 use crate::{ApiKey, between_brokers};
 
-/// Versions from `min` to `max`, both included.
+/// The versions from `min` to `max`, both included.
+// RENAME: VersionRange released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Range {
     pub min: i16,
@@ -22,7 +23,7 @@ impl Range {
     }
 }
 
-/// What is served, in the order of keys.
+/// The APIs that are served and their versions, in the order of their keys.
 pub const SERVED: &[(ApiKey, Range)] = &[
     (ApiKey::Produce, versions(3, 13)),
     (ApiKey::Fetch, versions(4, 18)),
@@ -149,8 +150,8 @@ pub const OF_CONTROLLERS_ALONE: &[ApiKey] = &[
     ApiKey::UpdateRaftVoter,
 ];
 
-/// What else a controller's listener serves, as in Apache Kafka: the metadata log, and requests that describe or change
-/// the cluster.
+/// The other APIs that a controller's listener serves, as in Apache Kafka: Fetch for the metadata log, and the requests that describe or
+/// change the cluster.
 pub const OF_CONTROLLERS: &[ApiKey] = &[
     ApiKey::Fetch,
     ApiKey::SaslHandshake,
@@ -182,7 +183,7 @@ pub const OF_CONTROLLERS: &[ApiKey] = &[
     ApiKey::UnregisterController,
 ];
 
-/// What a broker passes on to controllers of other processes, as in Apache Kafka.
+/// The APIs that a broker forwards to a controller in another process, as in Apache Kafka.
 pub const PASSED_ON: &[ApiKey] = &[
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
@@ -207,7 +208,7 @@ pub const PASSED_ON: &[ApiKey] = &[
     ApiKey::UnregisterController,
 ];
 
-/// The versions in which `key` is served, if it is.
+/// Returns the versions in which `key` is served, or `None` if it is not served.
 pub fn served(key: ApiKey) -> Option<Range> {
     SERVED.iter().find(|(served, _)| *served == key).map(|(_, range)| *range).or_else(|| {
         let only = versions(between_brokers::VERSION, between_brokers::VERSION);
@@ -215,34 +216,34 @@ pub fn served(key: ApiKey) -> Option<Range> {
     })
 }
 
-/// The version under which the codec knows what `version` looks like.
+/// Returns the version in which the codec encodes and decodes the messages of `version` that it can handle.
 pub fn in_codec(key: ApiKey, version: i16) -> i16 {
     match (key, version) {
-        // Only one more timestamp with a special meaning (KIP-1023).
+        // Version 11 only adds a timestamp with a special meaning (KIP-1023).
         (ApiKey::ListOffsets, 11) => 10,
-        // The answer is the old one; the request has a table of its own.
+        // The response is unchanged, and the request has a table of its own.
         (ApiKey::ApiVersions, 5) => 4,
-        // The request is the old one; the answer has a table of its own.
+        // The request is unchanged, and the response has a table of its own.
         (ApiKey::DescribeLogDirs, 5) => 4,
-        // The answer is the old one; the request has a table of its own.
+        // The response is unchanged, and the request has a table of its own.
         (ApiKey::WriteTxnMarkers, 2) => 1,
-        // Request and answer have tables of their own.
+        // The request and the response have tables of their own.
         (ApiKey::TxnOffsetCommit, 6) => 5,
-        // One tagged field more, which `cordoned_log_dirs` reads.
+        // Version 2 only adds a tagged field, which `cordoned_log_dirs` reads.
         (ApiKey::BrokerHeartbeat, 2) => 1,
-        // The request is the old one; the answer has a table of its own.
+        // The request is unchanged, and the response has a table of its own.
         (ApiKey::DeleteGroups, 3) => 2,
         (ApiKey::ReadShareGroupStateSummary | ApiKey::DescribeShareGroupOffsets, 1) => 0,
-        // Request and answer have tables of their own.
+        // The request and the response have tables of their own.
         (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, 2) => 1,
         (ApiKey::WriteShareGroupState, 1) => 0,
-        // The response is the old one; the request has a table of its own.
+        // The response is unchanged, and the request has a table of its own.
         (ApiKey::AddRaftVoter, 1) => 0,
         _ => version,
     }
 }
 
-/// What the answer to ApiVersions lists: [`SERVED`], but Produce from 0.
+/// Returns the versions that an ApiVersions response lists: those of [`SERVED`], but Produce from version 0.
 ///
 /// librdkafka up to 2.x takes a broker that does not list Produce v0 for one too old to compress
 /// (KAFKA-18659), so Apache Kafka lists versions it has not served since 4.0.
@@ -268,7 +269,7 @@ mod tests {
             let Some(codec) = key.in_codec().map(|key| key.valid_versions()) else {
                 continue;
             };
-            // Of these the codec has the newest version as an answer; `by_topic_id` has it as a request.
+            // The codec has only the responses of these two in their newest version. `by_topic_id` has the requests.
             let ours = matches!(key, ApiKey::OffsetCommit | ApiKey::OffsetFetch);
             let newest = in_codec(*key, range.max) - i16::from(ours);
             assert!(codec.min == range.min && newest <= codec.max, "{key:?}");

@@ -1,82 +1,94 @@
-//! One pass over a batch's records that keeps nothing of them, on the produce hot path (pure).
+//! A single pass over a batch's records that keeps none of them, on the hot path of Produce (pure).
 //!
-//! An uncompressed batch is read where it lies. A compressed one streams through a fixed buffer, so a batch that
-//! decompresses to gigabytes costs time up to the limit but no memory. Only a walk that inspects records holds one of them
-//! whole.
+//! An uncompressed batch is read in place. A compressed one streams through a fixed buffer, so a batch that decompresses to gigabytes costs
+//! time up to the limit, but no memory. Only a pass that inspects records holds a whole record in memory.
 
 use std::io::Read;
 
 use crate::{
     batch::{BatchError, Header, TimestampType},
     compression::{Compression, DecompressError, Reader},
-    record::{Base, View},
+    record::{RecordBase, View},
     varint,
 };
 
-/// What the walk keeps of a record.
-pub(crate) struct Seen {
+/// The fields of a record that validation needs.
+pub(crate) struct RecordSummary {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
     pub(crate) has_key: bool,
 }
 
-/// `size_max`: the most bytes that a record may take, its size not counted.
+/// Reads past one record. `size_max` is the largest allowed size of a record in bytes, without its size prefix.
 #[inline]
-pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
-    // Nearly every record lies in memory whole. Its walk then keeps the position in a register.
-    let mut buffered = InMemory::new(source.buffered());
-    match (fields(&mut buffered, size_max), buffered.at) {
-        (Ok(seen), size) => source.skip(size).map(|()| seen),
+pub(crate) fn record(
+    source: &mut impl ByteSource,
+    size_max: usize,
+) -> Result<RecordSummary, BatchError> {
+    // Nearly every record is in the buffer in full. Reading it as a slice keeps the position in a register.
+    let mut buffered = SliceSource::new(source.buffered());
+    match (read_fields(&mut buffered, size_max), buffered.at) {
+        (Ok(summary), size) => source.skip(size).map(|()| summary),
         (Err(_), _) => split_or_invalid_record(source, size_max),
     }
 }
 
 #[cold]
-fn split_or_invalid_record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
-    fields(source, size_max)
+fn split_or_invalid_record(
+    source: &mut impl ByteSource,
+    size_max: usize,
+) -> Result<RecordSummary, BatchError> {
+    read_fields(source, size_max)
 }
 
 #[inline(always)]
-fn fields(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
+fn read_fields(source: &mut impl ByteSource, size_max: usize) -> Result<RecordSummary, BatchError> {
     let head = head(source, size_max)?;
-    let has_key = field(source)?;
+    let has_key = skip_field(source)?;
     tail(source, &head)?;
-    Ok(Seen { timestamp_delta: head.timestamp_delta, offset_delta: head.offset_delta, has_key })
+    Ok(RecordSummary {
+        timestamp_delta: head.timestamp_delta,
+        offset_delta: head.offset_delta,
+        has_key,
+    })
 }
 
-/// A record up to its key.
-pub(crate) struct Head {
+/// The fields of a record before its key.
+pub(crate) struct RecordHead {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
-    /// The source's position behind the record, as its size says.
+    /// The source's position after the record, according to the record's size prefix.
     pub(crate) end: usize,
 }
 
 #[inline(always)]
-pub(crate) fn head(source: &mut impl Source, size_max: usize) -> Result<Head, BatchError> {
+pub(crate) fn head(
+    source: &mut impl ByteSource,
+    size_max: usize,
+) -> Result<RecordHead, BatchError> {
     let size = size(source, size_max)?;
     let end = source.position().saturating_add(size);
     source.byte()?;
-    Ok(Head {
+    Ok(RecordHead {
         timestamp_delta: varint::signed_long(varint::unsigned_long(|| source.byte())?),
         offset_delta: varint::signed(source.unsigned()?),
         end,
     })
 }
 
-/// Skips what follows a record's key. Returns whether the record has a value.
+/// Skips the value and the headers, which follow a record's key. Returns whether the record has a value.
 #[inline(always)]
-pub(crate) fn tail(source: &mut impl Source, head: &Head) -> Result<bool, BatchError> {
-    let has_value = field(source)?;
+pub(crate) fn tail(source: &mut impl ByteSource, head: &RecordHead) -> Result<bool, BatchError> {
+    let has_value = skip_field(source)?;
     let headers = varint::signed(source.unsigned()?);
     if headers < 0 {
         return Err(BatchError::Record("a record has a negative number of headers"));
     }
     for _ in 0..headers {
-        if !field(source)? {
+        if !skip_field(source)? {
             return Err(BatchError::Record("a record header has no key"));
         }
-        field(source)?;
+        skip_field(source)?;
     }
     if source.position() != head.end {
         return Err(WRONG_SIZE);
@@ -84,18 +96,18 @@ pub(crate) fn tail(source: &mut impl Source, head: &Head) -> Result<bool, BatchE
     Ok(has_value)
 }
 
-/// As [`record`], and shows the record to `inspect`.
+/// Like [`record`], and also passes the record to `inspect`.
 #[inline]
 pub(crate) fn inspected_record(
-    source: &mut impl Source,
+    source: &mut impl ByteSource,
     size_max: usize,
-    base: &Base,
+    base: &RecordBase,
     inspect: &mut dyn FnMut(&View<'_>),
-) -> Result<Seen, BatchError> {
+) -> Result<RecordSummary, BatchError> {
     let size = size(source, size_max)?;
     let view = base.view(source.take(size)?)?;
     inspect(&view);
-    Ok(Seen {
+    Ok(RecordSummary {
         timestamp_delta: view.timestamp_delta,
         offset_delta: view.offset_delta,
         has_key: view.key.is_some(),
@@ -105,7 +117,7 @@ pub(crate) fn inspected_record(
 /// See [`crate::batch::Batch::find_record`].
 pub(crate) fn find(
     header: &Header,
-    mut source: impl Source,
+    mut source: impl ByteSource,
     wanted: impl Fn(i64, i64) -> bool,
 ) -> Result<Option<(i64, i64)>, BatchError> {
     for _ in 0..header.record_count {
@@ -124,7 +136,7 @@ pub(crate) fn find(
 
 /// Reads the size in front of a record.
 #[inline(always)]
-fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> {
+fn size(source: &mut impl ByteSource, size_max: usize) -> Result<usize, BatchError> {
     let size = varint::signed(source.unsigned()?);
     let Ok(size) = usize::try_from(size) else {
         return Err(BatchError::Record("a record has a negative size"));
@@ -135,9 +147,9 @@ fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> 
     Ok(size)
 }
 
-/// Skips bytes with their size in front; false if they are null.
+/// Skips a size-prefixed byte string. Returns `false` if it is null.
 #[inline(always)]
-fn field(source: &mut impl Source) -> Result<bool, BatchError> {
+fn skip_field(source: &mut impl ByteSource) -> Result<bool, BatchError> {
     let size = varint::signed(source.unsigned()?);
     match usize::try_from(size) {
         Ok(size) => source.skip(size).map(|()| true),
@@ -149,15 +161,15 @@ pub(crate) const WRONG_SIZE: BatchError =
     BatchError::Record("a record's size is not that of its fields");
 const ENDS_EARLY: BatchError = BatchError::Record("the batch ends inside a record");
 
-/// Bytes in order, from memory or out of a decompressor.
-pub(crate) trait Source {
+/// A sequence of bytes, from a slice or from a decompressor.
+pub(crate) trait ByteSource {
     fn byte(&mut self) -> Result<u8, BatchError>;
     fn skip(&mut self, count: usize) -> Result<(), BatchError>;
-    /// The next `count` bytes, in one piece.
+    /// Consumes the next `count` bytes, and returns them as one slice.
     fn take(&mut self, count: usize) -> Result<&[u8], BatchError>;
-    /// The next bytes, as far as they are in memory.
+    /// Returns the next bytes that are already in memory, without consuming them.
     fn buffered(&self) -> &[u8];
-    /// Bytes taken and skipped so far.
+    /// Returns the number of bytes consumed so far.
     fn position(&self) -> usize;
     fn at_end(&mut self) -> Result<bool, BatchError>;
 
@@ -167,18 +179,18 @@ pub(crate) trait Source {
     }
 }
 
-pub(crate) struct InMemory<'a> {
+pub(crate) struct SliceSource<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> InMemory<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> InMemory<'a> {
-        InMemory { bytes, at: 0 }
+impl<'a> SliceSource<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> SliceSource<'a> {
+        SliceSource { bytes, at: 0 }
     }
 }
 
-impl Source for InMemory<'_> {
+impl ByteSource for SliceSource<'_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, BatchError> {
         let byte = *self.bytes.get(self.at).ok_or(ENDS_EARLY)?;
@@ -215,34 +227,34 @@ impl Source for InMemory<'_> {
     }
 }
 
-pub(crate) struct Streamed<'a> {
+pub(crate) struct DecompressingSource<'a> {
     codec: Compression,
     reader: Reader<'a>,
     limit: usize,
-    /// What has been decompressed and not yet taken is `window[at..filled]`.
+    /// The bytes that are decompressed but not yet consumed are `window[at..filled]`.
     window: Box<[u8]>,
     at: usize,
     filled: usize,
-    /// Bytes that went through the window before its present contents.
+    /// The number of bytes that went through the window before its current contents.
     passed: usize,
-    /// The last bytes that were taken across the end of the window.
+    /// The result of the last `take` that crossed the end of the window.
     joined: Vec<u8>,
 }
 
-impl<'a> Streamed<'a> {
+impl<'a> DecompressingSource<'a> {
     const WINDOW_MIN: usize = 4 << 10;
-    /// lz4 then decompresses a block without a copy, and gzip copies less into its own window.
+    /// With a window of this size, lz4 decompresses a block without a copy, and gzip copies less into its own window.
     const WINDOW_MAX: usize = 64 << 10;
 
     pub(crate) fn new(
         codec: Compression,
         bytes: &'a [u8],
         limit: usize,
-    ) -> Result<Streamed<'a>, BatchError> {
+    ) -> Result<DecompressingSource<'a>, BatchError> {
         let reader = Reader::new(codec, bytes).map_err(|_| BatchError::Decompress(codec))?;
         let size = bytes.len().saturating_mul(8).clamp(Self::WINDOW_MIN, Self::WINDOW_MAX);
         let window = vec![0; size].into();
-        Ok(Streamed {
+        Ok(DecompressingSource {
             codec,
             reader,
             limit,
@@ -254,7 +266,7 @@ impl<'a> Streamed<'a> {
         })
     }
 
-    /// Decompresses the next piece into the used-up window; it stays empty at the end.
+    /// Decompresses the next piece into the window, which must be used up. The window stays empty at the end of the data.
     #[inline(never)]
     fn refill(&mut self) -> Result<(), BatchError> {
         self.passed += self.filled;
@@ -271,7 +283,7 @@ impl<'a> Streamed<'a> {
     }
 }
 
-impl Source for Streamed<'_> {
+impl ByteSource for DecompressingSource<'_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, BatchError> {
         if self.at_end()? {

@@ -1,4 +1,4 @@
-//! Putting records together to a batch.
+//! Builds a record batch from records.
 
 use super::{
     Batch,
@@ -6,24 +6,25 @@ use super::{
         CODEC_MASK, CONTROL, DELETE_HORIZON, HEADER_SIZE, Header, LOG_APPEND_TIME, MAGIC, NONE,
         TRANSACTIONAL, TimestampType,
     },
-    seal,
+    write_crc,
 };
 use crate::{
     compression::{self, Compression},
     record, varint,
 };
 
-/// Puts records together to a batch.
+/// Builds a record batch.
 ///
-/// Records get the offsets 0, 1, 2... after the base offset unless placed by [`Builder::push_at`].
-/// Made for what a broker writes itself: its own logs, markers, recompressed and compacted batches.
+/// Records get the offset deltas 0, 1, 2 and so on, unless [`Self::push_at`] places them. The broker uses the builder for the batches that
+/// it writes itself: those of its internal logs, transaction markers, and recompressed and compacted batches.
+// RENAME: BatchBuilder released
 #[derive(Debug, Clone)]
 pub struct Builder {
     pub(super) header: Header,
     level: Option<i32>,
-    /// The delta is fixed by [`Builder::spanning`] rather than by the last record.
-    spanning: bool,
-    /// The records after room for the header.
+    /// The last offset delta was fixed by [`Self::spanning`] or [`Self::like`], and does not follow the last record.
+    has_fixed_span: bool,
+    /// Space for the header, followed by the records.
     bytes: Vec<u8>,
 }
 
@@ -34,7 +35,7 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// An uncompressed batch at offset 0 of no producer, leader epoch -1.
+    /// Starts an uncompressed batch at offset 0, with no producer and leader epoch -1.
     pub fn new() -> Builder {
         Builder {
             header: Header {
@@ -53,21 +54,22 @@ impl Builder {
                 record_count: 0,
             },
             level: None,
-            spanning: false,
+            has_fixed_span: false,
             bytes: vec![0; HEADER_SIZE],
         }
     }
 
-    /// An empty batch with everything but the records taken from `header`: the same offsets,
-    /// producer, flags and codec. For compaction (which keeps some of the records and all of the
-    /// rest, so that producers' sequences survive) and recompression.
+    /// Starts an empty batch with the offsets, the producer, the flags and the codec of `header`.
+    ///
+    /// Recompression uses it, and so does compaction, which keeps some of the records and the whole header so that producers' sequence
+    /// numbers survive.
     pub fn like(header: &Header) -> Builder {
         let max_timestamp = match header.timestamp_type() {
             TimestampType::CreateTime => i64::from(NONE),
             TimestampType::LogAppendTime => header.max_timestamp,
         };
         let header = Header { size: HEADER_SIZE, record_count: 0, max_timestamp, ..*header };
-        Builder { header, level: None, spanning: true, bytes: vec![0; HEADER_SIZE] }
+        Builder { header, level: None, has_fixed_span: true, bytes: vec![0; HEADER_SIZE] }
     }
 
     pub fn base_offset(mut self, offset: i64) -> Builder {
@@ -87,7 +89,7 @@ impl Builder {
         self
     }
 
-    /// Compresses the records, at `level` or, with `None`, at Kafka's default for the codec.
+    /// Compresses the records at `level`, or at Kafka's default for the codec if that is `None`.
     pub fn compression(mut self, codec: Compression, level: Option<i32>) -> Builder {
         self.header.attributes = self.header.attributes & !CODEC_MASK | codec.id();
         self.level = level;
@@ -104,17 +106,17 @@ impl Builder {
         self
     }
 
-    /// Every record's time is `now` (ms), whatever the records say.
+    /// Gives every record the timestamp `now`, in ms, whatever its own timestamp is.
     pub fn log_append_time(mut self, now: i64) -> Builder {
         self.header.attributes |= LOG_APPEND_TIME;
         self.header.max_timestamp = now;
         self
     }
 
-    /// Tombstones and markers in this batch may be dropped from `at` (ms) on.
+    /// Lets compaction remove this batch's tombstones and markers from the time `at` on, in ms.
     ///
     /// # Panics
-    /// After the first record: the horizon is stored as what records count their time from.
+    /// If a record has been added. The horizon is stored as the base timestamp, from which the records' timestamp deltas count.
     pub fn delete_horizon(mut self, at: i64) -> Builder {
         assert!(self.is_empty(), "the delete horizon is set before the first record");
         self.header.attributes |= DELETE_HORIZON;
@@ -125,17 +127,17 @@ impl Builder {
     /// Ends the batch `last_offset_delta` after its base offset, whatever the last record is.
     pub fn spanning(mut self, last_offset_delta: i32) -> Builder {
         self.header.last_offset_delta = last_offset_delta;
-        self.spanning = true;
+        self.has_fixed_span = true;
         self
     }
 
-    /// Sets the max timestamp (ms) of a batch that has no record left to tell it.
+    /// Sets the max timestamp, in ms, of a batch that has no record left to derive it from.
     pub fn max_timestamp(mut self, timestamp: i64) -> Builder {
         self.header.max_timestamp = timestamp;
         self
     }
 
-    /// Adds a record after the last one. `timestamp` in ms.
+    /// Adds a record after the last one. `timestamp` is in ms.
     pub fn push(
         &mut self,
         timestamp: i64,
@@ -143,7 +145,7 @@ impl Builder {
         value: Option<&[u8]>,
         headers: &[(&[u8], Option<&[u8]>)],
     ) {
-        // Counts records, so it is right only as long as nobody left a gap with `push_at`.
+        // The record count is the next offset delta only if `push_at` has left no gap.
         self.push_at(self.header.record_count, timestamp, key, value, headers);
     }
 
@@ -156,13 +158,13 @@ impl Builder {
         value: Option<&[u8]>,
         headers: &[(&[u8], Option<&[u8]>)],
     ) {
-        let timestamp_delta = self.count(offset_delta, timestamp);
+        let timestamp_delta = self.count_record(offset_delta, timestamp);
         record::put(&mut self.bytes, offset_delta, timestamp_delta, key, value, headers);
     }
 
-    /// Adds a record to the header. Returns the record's timestamp delta.
+    /// Updates the header for one more record. Returns the record's timestamp delta.
     #[inline]
-    pub(super) fn count(&mut self, offset_delta: i32, timestamp: i64) -> i64 {
+    pub(super) fn count_record(&mut self, offset_delta: i32, timestamp: i64) -> i64 {
         if self.is_empty() && !self.header.has_delete_horizon() {
             self.header.base_timestamp = timestamp;
         }
@@ -170,13 +172,13 @@ impl Builder {
             self.header.max_timestamp = self.header.max_timestamp.max(timestamp);
         }
         self.header.record_count += 1;
-        if !self.spanning {
+        if !self.has_fixed_span {
             self.header.last_offset_delta = offset_delta;
         }
         timestamp.wrapping_sub(self.header.base_timestamp)
     }
 
-    /// The bytes that [`Builder::push`] would add for this record, before compression.
+    /// Returns the number of bytes that [`Self::push`] would add for this record, before compression.
     pub fn size_of_next(
         &self,
         timestamp: i64,
@@ -193,7 +195,7 @@ impl Builder {
         varint::signed_size(size as i64) + size
     }
 
-    /// Makes room for `size` more bytes of records, so that the batch is not copied while it grows.
+    /// Reserves `size` more bytes for records, so that the batch is not copied as it grows.
     pub fn reserve(&mut self, size: usize) {
         self.bytes.reserve_exact(size);
     }
@@ -206,12 +208,12 @@ impl Builder {
         self.header.record_count
     }
 
-    /// Bytes the batch takes so far, before compression.
+    /// Returns the size of the batch so far in bytes, before compression.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The finished batch. `None` if it has neither records nor a span, or does not fit 2 GiB.
+    /// Returns the finished batch, or `None` if it has neither records nor a span of offsets, or exceeds 2 GiB.
     pub fn build(self) -> Option<Batch> {
         let Builder { mut header, level, mut bytes, .. } = self;
         if header.check().is_err() {
@@ -231,7 +233,7 @@ impl Builder {
         header.size = bytes.len();
         i32::try_from(header.size).ok()?;
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
-        seal(&mut header, &mut bytes);
+        write_crc(&mut header, &mut bytes);
         Some(Batch { header, bytes: bytes.into() })
     }
 }

@@ -1,20 +1,20 @@
-//! The 61 bytes in front of the records.
+//! The header of a record batch: the 61 bytes in front of its records.
 
 use bytes::BufMut;
 
 use super::BatchError;
 use crate::compression::Compression;
 
-/// Bytes before the first record.
+/// The number of bytes before the first record.
 pub const HEADER_SIZE: usize = 61;
 
-/// Bytes that `length` does not count: base offset and length itself.
+/// The number of bytes that the field `length` does not count: the base offset and the length itself.
 pub(super) const PREFIX_SIZE: usize = 12;
 
-/// A producer id, epoch or sequence that is not there; a timestamp that is not known.
+/// The value of an absent producer id, epoch or sequence number, and of an unknown timestamp.
 pub(super) const NONE: i8 = -1;
 
-/// What the smallest message of the oldest format counted in `length`.
+/// The `length` of the smallest message in the oldest message format.
 pub(super) const MESSAGE_LENGTH_MIN: i32 = 14;
 
 pub(super) const MAGIC: i8 = 2;
@@ -25,20 +25,21 @@ pub(super) const TRANSACTIONAL: i16 = 0x10;
 pub(super) const CONTROL: i16 = 0x20;
 pub(super) const DELETE_HORIZON: i16 = 0x40;
 
-/// What a batch's timestamps mean.
+/// The meaning of a batch's timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
-    /// Each record carries its producer's time.
+    /// Each record has the timestamp that its producer gave it.
     CreateTime,
-    /// The batch's max timestamp is when the broker appended it, and holds for all its records.
+    /// The batch's max timestamp is the time at which the broker appended it, and applies to all its records.
     LogAppendTime,
 }
 
-/// The 61 bytes in front of the records, as numbers.
+/// The decoded header of a record batch.
+// RENAME: BatchHeader released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     pub base_offset: i64,
-    /// The whole batch in bytes, the 12 of the prefix included. At least [`HEADER_SIZE`].
+    /// The size of the whole batch in bytes, including the 12 of the prefix. It is at least [`HEADER_SIZE`].
     pub size: usize,
     pub leader_epoch: i32,
     pub magic: i8,
@@ -55,13 +56,13 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads the header in front of `bytes`, which need not hold the rest of the batch.
+    /// Parses the header at the start of `bytes`, which need not contain the rest of the batch.
     ///
-    /// What is checked: magic, length at least [`HEADER_SIZE`], a known codec, offsets that do not
-    /// overflow and a count that fits the offsets. Not the CRC, which needs the rest.
+    /// It checks the magic byte, that the size is at least [`HEADER_SIZE`], that the codec is known, that the offsets do not overflow and
+    /// that the record count fits them. It does not check the CRC, which needs the whole batch.
     pub fn parse(bytes: &[u8]) -> Result<Header, BatchError> {
-        // Length and magic lie at the same place in every version, and an old message may be
-        // shorter than a header of ours: say what it is rather than that it is short.
+        // The length and the magic byte are at the same position in every format. A message in an old format may be shorter than this
+        // header, and the error should then name its format, not its size.
         if let Some(length) = bytes.get(8..).and_then(<[u8]>::first_chunk)
             && i32::from_be_bytes(*length) < MESSAGE_LENGTH_MIN
         {
@@ -114,14 +115,14 @@ impl Header {
                 last_offset_delta: self.last_offset_delta,
             });
         }
-        // One past the last offset must be an offset too: it is where the next batch goes.
+        // The offset after the last one must not overflow either, because the next batch starts there.
         if self.base_offset < 0 || self.base_offset > i64::MAX - 1 - i64::from(i32::MAX) {
             return Err(BatchError::BaseOffset(self.base_offset));
         }
         Ok(())
     }
 
-    /// The header as it lies in a log, with the CRC it was read with.
+    /// Encodes the header as it is stored in a log. The CRC is not recomputed.
     pub fn encode(&self) -> [u8; HEADER_SIZE] {
         let mut out = [0; HEADER_SIZE];
         let mut rest = &mut out[..];
@@ -143,7 +144,7 @@ impl Header {
     }
 
     pub fn compression(&self) -> Compression {
-        // Invariant: checked by `parse`, written by the builder.
+        // Invariant: `parse` has checked the codec id, or the builder has written it.
         Compression::from_id(self.attributes & CODEC_MASK)
             .expect("a parsed header's codec is known")
     }
@@ -160,7 +161,7 @@ impl Header {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether the one record is a marker of the broker's (commit, abort, leader change), not data.
+    /// Whether the batch has a control record (a commit, an abort or a leader change) instead of data.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
@@ -175,22 +176,22 @@ impl Header {
         self.has_delete_horizon().then_some(self.base_timestamp)
     }
 
-    /// Whether an idempotent or transactional producer wrote it.
+    /// Whether an idempotent or transactional producer wrote the batch.
     pub fn has_producer(&self) -> bool {
         self.producer_id >= 0
     }
 
-    /// The offset of the last record, or of the last one that compaction removed.
+    /// Returns the last offset that the batch spans. Compaction may have removed the record at that offset.
     pub fn last_offset(&self) -> i64 {
         self.base_offset + i64::from(self.last_offset_delta)
     }
 
-    /// Where the following batch starts.
+    /// Returns the offset at which the following batch starts.
     pub fn next_offset(&self) -> i64 {
         self.last_offset() + 1
     }
 
-    /// The sequence number of the last record. After `i32::MAX` comes 0. -1 without a sequence.
+    /// Returns the sequence number of the last record, or -1 if the batch has none. Sequence numbers wrap from `i32::MAX` to 0.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return i32::from(NONE);
@@ -199,7 +200,7 @@ impl Header {
     }
 }
 
-/// The sequence number `steps` after `sequence`; both are at least 0. After `i32::MAX` comes 0.
+/// Returns the sequence number that is `steps` after `sequence`, wrapping from `i32::MAX` to 0. Neither argument may be negative.
 pub fn sequence_after(sequence: i32, steps: i32) -> i32 {
     // 2^31 - 1 + 1 wraps to 0, as in Kafka's DefaultRecordBatch.incrementSequence.
     sequence.wrapping_add(steps) & i32::MAX

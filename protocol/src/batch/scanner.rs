@@ -1,4 +1,4 @@
-//! A batch's records as compaction reads and rewrites them: no record is in memory whole, whatever the batch decompresses to.
+//! Reads and rewrites a batch's records for compaction. No record is held in memory in full, however large the decompressed batch is.
 
 use std::{
     hash::Hasher,
@@ -7,36 +7,38 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Batch, BatchError, Builder, Header, Kept, TimestampType};
+use super::{Batch, BatchError, BoundedWriter, Builder, Header, TimestampType};
 use crate::{
     compression::{self, Compression, DecompressError},
     varint,
-    walk::{self, InMemory, Source, Streamed},
+    walk::{self, ByteSource, DecompressingSource, SliceSource},
 };
 
-/// Keys and values are read in pieces of this size, so a hasher gets equal keys in equal pieces.
-const PIECE: usize = 16 << 10;
+/// Keys and values are read in pieces of this many bytes, so a hasher receives equal keys in equal pieces.
+const PIECE_SIZE: usize = 16 << 10;
 
 /// The records of one batch, which can be read several times.
+// RENAME: BatchScanner
 pub struct Scanner {
     header: Header,
-    /// That of `records`.
+    /// The compression of `records`, which is `None` if they have been decompressed already.
     codec: Compression,
     records: Bytes,
 }
 
-/// What [`Scanner::scan`] keeps of a record.
+/// The facts that [`Scanner::scan`] reports about a record.
+// RENAME: ScannedRecord
 pub struct Scanned<H> {
     pub offset: i64,
     pub has_key: bool,
     /// False for a tombstone.
     pub has_value: bool,
-    /// The hasher that has been given the key. `None` if there was no key, or no hasher.
+    /// The hasher that has consumed the key, or `None` if there was no key or no hasher.
     pub key: Option<H>,
 }
 
 impl Scanner {
-    /// Records that decompress to at most `in_memory_max` bytes are decompressed only once, now.
+    /// Decompresses the records now, once, if they take at most `in_memory_max` bytes. Larger ones are decompressed again on each pass.
     pub fn new(batch: &Batch, in_memory_max: usize) -> Result<Scanner, BatchError> {
         let header = batch.header;
         let stored = batch.records_bytes();
@@ -51,20 +53,20 @@ impl Scanner {
         Ok(Scanner { header, codec, records })
     }
 
-    /// Shows each record to `each`, in order. `hasher` is called with a record's offset, and returns the hasher for its key.
+    /// Calls `each` for every record, in order. `hasher` is called with a record's offset, and returns the hasher for its key.
     pub fn scan<H: Hasher>(
         &self,
         hasher: impl Fn(i64) -> Option<H>,
         each: impl FnMut(Scanned<H>),
     ) -> Result<(), BatchError> {
         match self.codec {
-            Compression::None => scan(&self.header, InMemory::new(&self.records), hasher, each),
+            Compression::None => scan(&self.header, SliceSource::new(&self.records), hasher, each),
             _ => scan(&self.header, self.streamed()?, hasher, each),
         }
     }
 
-    /// The batch with only the records for whose index `is_kept` holds, which must be at least one. `builder` is
-    /// [like](Builder::like) the batch, and empty. `None` if the result would take more than `size_max` bytes.
+    /// Rewrites the batch with only the records for whose index `is_kept` holds, which must be at least one. `builder` must be empty and
+    /// [like](Builder::like) the batch. Returns `None` if the result would take more than `size_max` bytes.
     pub fn retain(
         &self,
         builder: Builder,
@@ -73,24 +75,24 @@ impl Scanner {
     ) -> Result<Option<Batch>, BatchError> {
         match self.codec {
             Compression::None => {
-                self.retain_from(InMemory::new(&self.records), builder, is_kept, size_max)
+                self.retain_from(SliceSource::new(&self.records), builder, is_kept, size_max)
             }
             _ => self.retain_from(self.streamed()?, builder, is_kept, size_max),
         }
     }
 
-    fn streamed(&self) -> Result<Streamed<'_>, BatchError> {
-        Streamed::new(self.codec, &self.records, usize::MAX)
+    fn streamed(&self) -> Result<DecompressingSource<'_>, BatchError> {
+        DecompressingSource::new(self.codec, &self.records, usize::MAX)
     }
 
     fn retain_from(
         &self,
-        source: impl Source,
+        source: impl ByteSource,
         builder: Builder,
         is_kept: &dyn Fn(usize) -> bool,
         size_max: usize,
     ) -> Result<Option<Batch>, BatchError> {
-        let mut retained = Retained {
+        let mut retained = RetainedRecords {
             header: &self.header,
             source,
             is_kept,
@@ -100,16 +102,16 @@ impl Scanner {
             left: 0,
         };
         let codec = self.header.compression();
-        let mut kept = Kept::new(size_max);
-        compression::encode(codec, None, &mut retained, &mut kept)
+        let mut writer = BoundedWriter::new(size_max);
+        compression::encode(codec, None, &mut retained, &mut writer)
             .map_err(|err| err.downcast().unwrap_or(BatchError::Decompress(codec)))?;
-        Ok(kept.into_batch(retained.builder.header).ok())
+        Ok(writer.into_batch(retained.builder.header).ok())
     }
 }
 
 fn scan<H: Hasher>(
     header: &Header,
-    mut source: impl Source,
+    mut source: impl ByteSource,
     hasher: impl Fn(i64) -> Option<H>,
     mut each: impl FnMut(Scanned<H>),
 ) -> Result<(), BatchError> {
@@ -120,8 +122,8 @@ fn scan<H: Hasher>(
         let mut key = key_size.and_then(|_| hasher(offset));
         let mut left = key_size.unwrap_or(0);
         while let Some(key) = key.as_mut().filter(|_| 0 < left) {
-            key.write(source.take(left.min(PIECE))?);
-            left = left.saturating_sub(PIECE);
+            key.write(source.take(left.min(PIECE_SIZE))?);
+            left = left.saturating_sub(PIECE_SIZE);
         }
         source.skip(left)?;
         let has_value = walk::tail(&mut source, &head)?;
@@ -134,27 +136,28 @@ fn scan<H: Hasher>(
     }
 }
 
-/// The encoded records that are kept, as a stream. Only their timestamp deltas change.
-struct Retained<'a, S> {
+/// A reader of the encoded records that are kept. Only their timestamp deltas change.
+struct RetainedRecords<'a, S> {
     header: &'a Header,
     source: S,
     is_kept: &'a dyn Fn(usize) -> bool,
-    /// Has the new header, and no records.
+    /// The builder accumulates the new header, and holds no records.
     builder: Builder,
     next_index: usize,
-    /// What is not read yet of the current record: of its new head, and how many bytes in the source.
+    /// The unread part of the current record's rewritten fields, up to its key.
     head: Vec<u8>,
+    /// The number of unread bytes of the current record that are still in `source`.
     left: usize,
 }
 
-impl<S: Source> Retained<'_, S> {
+impl<S: ByteSource> RetainedRecords<'_, S> {
     fn fill(&mut self, out: &mut [u8]) -> Result<usize, BatchError> {
         let mut filled = 0;
         while filled < out.len() && (!self.head.is_empty() || 0 < self.left || self.advance()?) {
             let room = &mut out[filled..];
             let count;
             if self.head.is_empty() {
-                count = room.len().min(self.left).min(PIECE);
+                count = room.len().min(self.left).min(PIECE_SIZE);
                 room[..count].copy_from_slice(self.source.take(count)?);
                 self.left -= count;
             } else {
@@ -166,7 +169,7 @@ impl<S: Source> Retained<'_, S> {
         Ok(filled)
     }
 
-    /// Begins the next record that is kept. False if there is none.
+    /// Moves to the next record that is kept. Returns `false` if there is none.
     fn advance(&mut self) -> Result<bool, BatchError> {
         while !self.source.at_end()? {
             let head = walk::head(&mut self.source, usize::MAX)?;
@@ -182,7 +185,7 @@ impl<S: Source> Retained<'_, S> {
                 }
                 TimestampType::LogAppendTime => self.header.max_timestamp,
             };
-            let timestamp_delta = self.builder.count(head.offset_delta, timestamp);
+            let timestamp_delta = self.builder.count_record(head.offset_delta, timestamp);
             let size = 1
                 + varint::signed_size(timestamp_delta)
                 + varint::signed_size(head.offset_delta.into())
@@ -198,7 +201,7 @@ impl<S: Source> Retained<'_, S> {
     }
 }
 
-impl<S: Source> Read for Retained<'_, S> {
+impl<S: ByteSource> Read for RetainedRecords<'_, S> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.fill(out).map_err(io::Error::other)
     }
@@ -212,7 +215,7 @@ mod tests {
 
     #[test]
     fn streamed_records_are_scanned_and_retained_as_those_in_memory() {
-        let long = Vec::from_iter((0..3 * PIECE + 1).map(|it| it.to_le_bytes()[0] / 3));
+        let long = Vec::from_iter((0..3 * PIECE_SIZE + 1).map(|it| it.to_le_bytes()[0] / 3));
         let fields = [Some(&long[..]), Some(&b""[..]), None, Some(&long[..]), Some(&long[1..])];
         let push = |mut builder: Builder, indexes: &[u8]| {
             for &at in indexes {

@@ -1,7 +1,7 @@
 //! Reads an LZ4 frame.
 //!
-//! Go's clients add a checksum of the content. liblz4 takes twice as long for it as for the decompression, and `twox_hash` less than
-//! half of that. liblz4 therefore gets the usual such frame with a header that announces no checksum.
+//! Go clients add a content checksum. liblz4 takes twice as long to compute it as to decompress, while `twox_hash` needs less than half of
+//! that. So the usual frame with a checksum is passed to liblz4 with a header that announces none, and the checksum is verified here.
 
 use std::{
     hash::Hasher,
@@ -19,7 +19,7 @@ type Header = [u8; 7];
 
 pub(super) struct Reader<'a> {
     decoder: lz4::Decoder<Chain<Cursor<Header>, &'a [u8]>>,
-    /// The checksum of the content so far and the frame's own, if the decoder does not compare them.
+    /// The running checksum of the content and the checksum stored in the frame, unless the decoder compares them itself.
     checksums: Option<(XxHash32, u32)>,
 }
 
@@ -54,7 +54,8 @@ impl Read for Reader<'_> {
     }
 }
 
-/// It follows the end mark, which is a block of size 0. The highest bit of a size says that the block is not compressed.
+/// Returns the content checksum, which follows the end mark: a block of size 0. The highest bit of a block's size only says that the block
+/// is not compressed.
 fn stored_checksum(mut blocks: &[u8]) -> Option<u32> {
     loop {
         let (size, rest) = blocks.split_first_chunk()?;

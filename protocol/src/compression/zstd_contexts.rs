@@ -1,4 +1,4 @@
-//! The contexts of zstd's compressor, of which each thread keeps one between batches.
+//! A cache of zstd's compression contexts. Each thread keeps one between batches.
 //!
 //! A context has about a megabyte of tables. The C library's allocator may return that much to the kernel, and a new context for each batch
 //! then costs more than a hundred page faults.
@@ -7,7 +7,8 @@ use std::{cell::Cell, io};
 
 use zstd::bulk::Compressor;
 
-/// A larger context, as for a high level, is not kept. Compressing then takes far longer than its page faults.
+/// The size, in bytes, of the largest context that is kept. A larger one belongs to a high level, at which compressing takes far longer
+/// than the page faults.
 const SIZE_MAX: usize = 2 << 20;
 
 thread_local! {

@@ -1,4 +1,4 @@
-//! Control records: what brokers and controllers write into a log about the log itself.
+//! Control records, which brokers and controllers write into a log about the log itself.
 //!
 //! Each is the only kind of record in a control batch. Its key is a version (i16, 0) and a type
 //! (i16). Transaction markers may be in any log; the others are in `__cluster_metadata` and its
@@ -16,7 +16,7 @@ use crate::{
 /// The value of a control record, by its type.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ControlRecord {
-    /// The producer's transaction is aborted: what it wrote here since its last marker is void.
+    /// The producer's transaction is aborted, which voids the records that it wrote here since its last marker.
     Abort(EndTxnMarker),
     /// The producer's transaction is committed.
     Commit(EndTxnMarker),
@@ -28,12 +28,12 @@ pub enum ControlRecord {
     SnapshotFooter(SnapshotFooterRecord),
     KRaftVersion(KRaftVersionRecord),
     Voters(VotersRecord),
-    /// A type of a later version. Kafka passes over it.
+    /// A record type of a later release. Apache Kafka skips it.
     Unknown(i16),
 }
 
 impl ControlRecord {
-    /// Understands a record of a control batch.
+    /// Decodes a record of a control batch.
     pub fn decode(mut key: Bytes, value: Bytes) -> Result<ControlRecord, DecodeError> {
         let cut = |_| DecodeError::new("a control record's key ends early");
         let version = key.try_get_i16().map_err(cut)?;
@@ -70,7 +70,7 @@ impl ControlRecord {
     /// The record's key and value. An unknown type has an empty value.
     ///
     /// # Panics
-    /// If a string in it is longer than 32,767 bytes, or its version is none there is.
+    /// If a string in the record is longer than 32,767 bytes, or its version does not exist.
     pub fn encode(&self) -> (Bytes, Bytes) {
         let mut out = Output::default();
         let (key, written) = match self {
@@ -110,7 +110,7 @@ fn marker(mut value: Bytes) -> Result<EndTxnMarker, DecodeError> {
     if version < 0 {
         return Err(DecodeError::new(format!("a transaction marker of version {version}")));
     }
-    // Later versions may add fields behind those we know, as Kafka reads it.
+    // Later versions may add fields after the known ones, which Apache Kafka ignores too.
     EndTxnMarker::read(&mut value, EndTxnMarker::form(0))
 }
 

@@ -1,10 +1,9 @@
 //! The records of `__consumer_offsets`: committed offsets, and groups of every protocol.
 //!
-//! A trap in the defaults: four tagged fields say in Kafka's schemas that they are null unless
-//! set, but in a way that its generator passes over. Its readers take them for *empty* when they
-//! are not there, and its writers write null; what comes of a member's classic metadata being taken
-//! for empty is that it counts as a classic member. So the default here is `Some` and empty as well,
-//! and who makes such a record says `None` and has it written.
+//! The defaults have a trap. Kafka's schemas say that four tagged fields are null unless set, but in a way that its generator ignores. Its
+//! readers therefore take an absent field as *empty*, and its writers write null explicitly. A member whose classic metadata is taken as
+//! empty counts as a classic member. So the default here is `Some` and empty too, and code that builds such a record must set `None`, which
+//! is then written.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
@@ -73,8 +72,8 @@ schema! {
     }
 }
 
-// Committed offsets and groups of the classic protocol. Nothing else is written as often: its strings
-// are those of the request.
+// Committed offsets and groups of the classic protocol. No other record is written as often, so their strings share the memory of the
+// request.
 schema! {
     pub struct LegacyOffsetCommitValue 0..=0, flexible 1 {
         offset: i64,
@@ -86,9 +85,9 @@ schema! {
         offset: i64,
         leader_epoch: i32 [3..; ignorable] = -1,
         metadata: StrBytes,
-        /// When it was committed (ms).
+        /// The time of the commit, in ms.
         commit_timestamp: i64,
-        /// When it goes (ms), if the client said so; such a value is written as version 1.
+        /// The time at which the offset expires, in ms, if the client has set one. Such a value is written in version 1.
         expire_timestamp: i64 [1..=1; ignorable] = -1,
         topic_id: Uuid [4.., tag 0; ignorable],
     }
@@ -98,7 +97,7 @@ schema! {
         generation: i32,
         protocol: Option<String>,
         leader: Option<String>,
-        /// When the group came into its state (ms).
+        /// The time at which the group entered its state, in ms.
         current_state_timestamp: i64 [2..; ignorable] = -1,
         members: Vec<MemberMetadata>,
     }
@@ -108,17 +107,16 @@ schema! {
         group_instance_id: Option<String> [3..; ignorable],
         client_id: String,
         client_host: String,
-        /// ms
+        /// The timeout in ms.
         rebalance_timeout: i32 [1..; ignorable] = -1,
-        /// ms
+        /// The timeout in ms.
         session_timeout: i32,
         subscription: Bytes,
         assignment: Bytes,
     }
 }
 
-// What consumers of the classic protocol say and are told, inside a member's `subscription` and `assignment`, behind its
-// version.
+// The classic consumer protocol's contents of a member's `subscription` and `assignment`, which follow a version number.
 schema! {
     pub struct ConsumerProtocolSubscription 0..=3, flexible 32767 {
         topics: Vec<String>,
@@ -139,11 +137,11 @@ schema! {
     }
 }
 
-/// The type of the groups that consumers are in.
+/// The protocol type of consumer groups.
 const CONSUMERS: &str = "consumer";
 
-/// Puts into `shown`, which is what tools are shown of `group`, what consumers say and are told in the place of its bytes,
-/// as far as those can be understood.
+/// Replaces the subscriptions and assignments in `shown`, the JSON of `group` for tools, with their decoded contents, as far as they can be
+/// decoded.
 pub fn explain_members(group: &GroupMetadataValue, shown: &mut Json) {
     let Some(Json::Array(members)) = shown.get_mut("members") else {
         return;
@@ -179,7 +177,7 @@ fn explained<T: Field>(bytes: &Bytes, form: impl Fn(i16) -> Form) -> Option<Json
 schema! {
     pub struct ConsumerGroupMetadataValue 0..=0, flexible 0 {
         epoch: i32,
-        /// Of the topics subscribed to; another hash means another assignment.
+        /// The hash of the subscribed topics. A new hash leads to a new assignment.
         metadata_hash: i64 [0.., tag 0],
     }
 
@@ -226,7 +224,7 @@ schema! {
 
     pub struct TargetAssignmentMetadataValue 0..=0, flexible 0 {
         assignment_epoch: i32,
-        /// When it was computed (ms).
+        /// The time at which the assignment was computed, in ms.
         assignment_timestamp: i64 [0.., tag 0; ignorable],
     }
 
@@ -257,7 +255,7 @@ schema! {
     pub struct ConsumerGroupRegularExpressionValue 0..=0, flexible 0 {
         /// The topics that matched.
         topics: Vec<String>,
-        /// The offset of the metadata log at which they did.
+        /// The offset of the metadata log at which the topics matched.
         version: i64,
         timestamp: i64,
     }

@@ -1,4 +1,4 @@
-//! The records of `__cluster_metadata`: what the cluster knows about itself, one change each.
+//! The records of `__cluster_metadata`. Each is one change to the cluster's metadata.
 //!
 //! Fields and versions are Apache Kafka 4.4.0's, so its own tools read our log and we read its.
 
@@ -12,14 +12,14 @@ use crate::{
     schema::{self, EncodeError, Field, schema},
 };
 
-/// [`PartitionChangeRecord::leader`]: the leader stays who it is.
+/// The value of [`PartitionChangeRecord::leader`] that leaves the leader unchanged.
 pub const NO_LEADER_CHANGE: i32 = -2;
 
-/// [`BrokerRegistrationChangeRecord`]: as before.
+/// The value that leaves a flag of [`BrokerRegistrationChangeRecord`] unchanged.
 pub const NO_CHANGE: i8 = 0;
 
 framed_records! {
-    /// One change to what the cluster knows.
+    /// One change to the cluster's metadata.
     MetadataRecord {
         RegisterBroker(RegisterBrokerRecord) = 0,
         UnregisterBroker(UnregisterBrokerRecord) = 1,
@@ -63,9 +63,8 @@ const IN_4_3_IV0: i16 = 30;
 const IN_4_4_IV2: i16 = 33;
 
 impl MetadataRecord {
-    /// The record's bytes as a cluster with this metadata.version finalized writes them: in a version that
-    /// the oldest software in it reads. What that version has no place for is left out. `None` if there is
-    /// no such record yet.
+    /// Encodes the record as a cluster with this finalized `metadata.version` writes it: in a version that its oldest software can read.
+    /// Fields that this version lacks are left out. Returns `None` if the record's type does not exist at that level.
     pub fn encode_for(&self, metadata_version: i16) -> Result<Option<Bytes>, EncodeError> {
         match self.version_for(metadata_version) {
             Some(version) => self.without_later_fields(version).encode_version(version).map(Some),
@@ -86,7 +85,7 @@ impl MetadataRecord {
             MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {
                 newest_of(&[(IN_4_0_IV1, 2), (IN_3_7_IV2, 1)])
             }
-            // This one is in the lowest version that has what it says, whatever is finalized.
+            // This record is written in the lowest version that has its contents, whatever level is finalized.
             MetadataRecord::BrokerRegistrationChange(r) => {
                 if r.cordoned_log_dirs.is_some() && IN_4_3_IV0 <= metadata_version {
                     Some(3)
@@ -173,7 +172,7 @@ schema! {
         is_migrating_zk_broker: bool [2..],
         /// New with every start of the process.
         incarnation_id: Uuid,
-        /// The offset of this record: what tells this registration from earlier ones.
+        /// The offset of this record, which distinguishes this registration from earlier ones.
         broker_epoch: i64,
         end_points: Vec<BrokerEndpoint>,
         features: Vec<BrokerFeature>,
@@ -240,7 +239,7 @@ schema! {
         value: Option<String>,
     }
 
-    /// What is not here stays as it was; the partition epoch goes up by one.
+    /// Changes a partition. A field that is absent stays unchanged, and the partition epoch goes up by one.
     pub struct PartitionChangeRecord 0..=2, flexible 0 {
         partition_id: i32 = -1,
         topic_id: Uuid,
@@ -360,7 +359,7 @@ schema! {
         mechanism: i8,
     }
 
-    /// What follows takes effect together at the matching [`EndTransactionRecord`], or not at all.
+    /// The records that follow take effect together at the matching [`EndTransactionRecord`], or not at all.
     pub struct BeginTransactionRecord 0..=0, flexible 0 {
         name: Option<String> [0.., tag 0],
     }

@@ -1,4 +1,4 @@
-//! The records of `__share_group_state`: what share groups have done with the records of a partition (KIP-932).
+//! The records of `__share_group_state`: the delivery state of a partition's records in share groups (KIP-932).
 //!
 //! A snapshot has all that is known. The updates after it, which name the snapshot's epoch, have what was written since.
 
@@ -33,7 +33,7 @@ schema! {
         state_epoch: i32,
         leader_epoch: i32,
         start_offset: i64,
-        /// How many records after the start offset have a final outcome; -1 if that is not known.
+        /// The number of records after the start offset that have a final outcome, or -1 if it is not known.
         delivery_complete_count: i32 [0.., tag 0] = -1,
         create_timestamp: i64,
         write_timestamp: i64,

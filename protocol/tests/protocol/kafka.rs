@@ -58,7 +58,7 @@ fn what_the_java_client_produced_passes_for_a_clients_batch() {
     for batch in
         Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/records.log"))).unwrap()
     {
-        // As it was when it came: at offset 0, and without a leader epoch.
+        // The client sent the batch with offset 0, and without a leader epoch.
         let mut bytes = batch.stamped(0, -1).to_vec();
         bytes.extend_from_slice(&batch.records_bytes());
         let batch = Batch::parse(bytes.into()).unwrap();
