@@ -5,18 +5,18 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-/// Milliseconds since the epoch.
+/// Returns the wall-clock time, in ms since the Unix epoch.
 pub fn now() -> i64 {
     millis(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
-/// Milliseconds on a monotonic clock, for deadlines. It counts from the first call.
+/// Returns the time in ms on a monotonic clock, for deadlines. It counts from the first call.
 pub fn steady_now() -> i64 {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     millis(FIRST.get_or_init(Instant::now).elapsed())
 }
 
-/// A duration in milliseconds, the unit of the state machines. Saturates.
+/// Converts a duration to ms, the unit of the state machines. The result saturates.
 #[doc(hidden)]
 pub fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)

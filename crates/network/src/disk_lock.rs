@@ -1,4 +1,4 @@
-//! A mutex that is held across calls to a disk, and so may be held for as long as that disk hangs.
+//! A mutex that is held across disk IO, and so may be held for as long as that disk hangs.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ pub use parking_lot::MutexGuard;
 
 use crate::run_queue::may_block;
 
-/// A holder that takes longer than this is probably waiting for the disk.
-const BRIEF: Duration = Duration::from_millis(1);
+/// The time for which a thread waits on its tokio worker. A holder that takes longer is probably waiting for the disk, so the wait
+/// continues within [`may_block`].
+const BRIEF_WAIT: Duration = Duration::from_millis(1);
 
 /// The interval at which a waiting thread checks whether it should give up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waiting for it does not keep a worker from its other tasks. A panic does not poison it.
+/// A mutex whose waiters do not keep a tokio worker from its other tasks, and can give up when the disk hangs. A panic does not poison it.
 #[derive(Debug, Default)]
 pub struct DiskLock<T>(Mutex<T>);
 
@@ -24,11 +25,11 @@ impl<T> DiskLock<T> {
 
     /// Waits for the lock, however long that takes.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        let soon = self.0.try_lock_for(BRIEF);
-        soon.unwrap_or_else(|| may_block(|| self.0.lock()))
+        self.0.try_lock_for(BRIEF_WAIT).unwrap_or_else(|| may_block(|| self.0.lock()))
     }
 
-    /// `None` if `hangs` is true at first, while this waits, or when it has the lock.
+    /// Waits for the lock unless the disk hangs. Returns `None` if `hangs` is true before the wait, during it, or once the lock is
+    /// acquired.
     pub fn lock_unless(&self, hangs: impl Fn() -> bool) -> Option<MutexGuard<'_, T>> {
         let wait = || {
             while !hangs() {
@@ -38,11 +39,11 @@ impl<T> DiskLock<T> {
             }
             None
         };
-        let soon = match self.0.try_lock() {
-            None if !hangs() => self.0.try_lock_for(BRIEF),
-            free => free,
+        let guard = match self.0.try_lock() {
+            None if !hangs() => self.0.try_lock_for(BRIEF_WAIT),
+            guard => guard,
         };
-        soon.or_else(|| may_block(wait)).filter(|_| !hangs())
+        guard.or_else(|| may_block(wait)).filter(|_| !hangs())
     }
 }
 

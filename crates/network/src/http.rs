@@ -72,7 +72,7 @@ impl Url {
         request: Request<Bytes>,
         size_max: usize,
     ) -> Result<Response<String>, String> {
-        let stream = Stream::connect(&self.address, &Security { tls, login: None }).await;
+        let stream = Stream::connect(&self.address, &Security { tls, ..Security::default() }).await;
         let stream = TokioIo::new(stream.map_err(|err| err.to_string())?);
         let (mut requests, connection) = http1::handshake(stream).await.map_err(reason)?;
         let exchange = async {
@@ -82,7 +82,7 @@ impl Url {
                 status if status.is_success() => text(body, size_max).await?,
                 status if status.is_redirection() => {
                     return Err(format!(
-                        "the answer is {status}, and another address is not followed: name it itself"
+                        "the response is {status}, and another address is not followed: name it itself"
                     ));
                 }
                 _ => text(body, size_max).await.unwrap_or_default(),
@@ -108,7 +108,7 @@ impl Url {
 async fn text(body: Incoming, size_max: usize) -> Result<String, String> {
     let body = Limited::new(body, size_max).collect().await;
     let body = body.map_err(|err| reason(&*err))?.to_bytes();
-    String::from_utf8(body.into()).map_err(|_| "the answer is no text".to_owned())
+    String::from_utf8(body.into()).map_err(|_| "the response is not text".to_owned())
 }
 
 /// The error with its causes: hyper's own message names only the step that failed.

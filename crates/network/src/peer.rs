@@ -1,7 +1,7 @@
-//! A connection to another broker: a request goes out, its response comes back.
+//! A client connection to another broker, for Kafka requests and their responses.
 //!
-//! Connecting includes an ApiVersions request, so a caller names the newest version that it can build and gets the newest that
-//! both sides support. Requests are sent one at a time, except by a [`pipeline`] and a [`multiplexer`].
+//! Connecting includes an ApiVersions request. A caller names the newest version of a request that it can build, and gets the newest one
+//! that both sides support. Requests are sent one at a time, except by a [`pipeline`] and a [`multiplexer`].
 
 #[doc(hidden)]
 pub mod multiplexer;
@@ -34,26 +34,26 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use self::relay::Relay;
 use crate::stream::{Caller, Failure, Stream};
 
-/// The largest response that is read. This bounds the size that a peer may claim. Its bytes are buffered as they arrive.
-const RESPONSE_MAX: usize = 256 << 20;
+/// The size, in bytes, of the largest response that is accepted. Memory for a response is allocated only as its bytes arrive.
+const RESPONSE_SIZE_MAX: usize = 256 << 20;
 
-/// The version of the first ApiVersions request. From 4 on the response lists all of the peer's features. Up to 3 it leaves out
+/// The version of the first ApiVersions request. From version 4 on, the response lists all of the peer's features. Up to version 3 it omits
 /// those that may be at level 0.
-const API_VERSIONS: i16 = 4;
+const API_VERSIONS_VERSION: i16 = 4;
 
-/// A connection that has been idle for this long is not used again. A firewall or a NAT may have forgotten it, and would drop the next
-/// request without a word.
+/// A connection that has been idle for this long is not reused. A firewall or a NAT may have forgotten it, and would silently drop the next
+/// request.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// An open connection to a broker that has said which versions it serves.
+/// An open connection to a broker whose API versions are known.
 #[derive(Debug)]
 pub struct Peer {
     address: String,
     client_id: StrBytes,
     transport: Transport,
-    /// When the SASL session is so close to expiry that a new connection should be used.
-    ends_at: Option<Instant>,
-    /// When the last call ended.
+    /// The time at which the SASL session is so close to expiry that a new connection should be used.
+    expires_at: Option<Instant>,
+    /// The time at which the last call ended.
     used_at: Instant,
     inbox: Inbox,
     correlation_id: i32,
@@ -63,11 +63,11 @@ pub struct Peer {
 #[derive(Debug)]
 enum Transport {
     Stream(Stream),
-    /// With the request that is sent when its response is awaited.
+    /// A relay, and the pending request. The request is sent when its response is awaited.
     Relay(Arc<dyn Relay>, Bytes),
 }
 
-/// Why a request to a peer failed. Each variant names the step that failed and the address.
+/// The reason why a request to a peer has failed. Each variant names the step that failed, and the address.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address is not `host:port`, or the host does not resolve.
@@ -77,10 +77,10 @@ pub enum Error {
     #[error("cannot connect to {address}")]
     Connect { address: String, source: io::Error },
     /// No response arrived in time.
-    #[error("no answer from {address} within {} ms", .waited.as_millis())]
+    #[error("no response from {address} within {} ms", .waited.as_millis())]
     Silent { address: String, waited: Duration },
     /// The connection closed while a response was awaited.
-    #[error("{address} closed the connection instead of answering {request:?}")]
+    #[error("{address} closed the connection instead of responding to {request:?}")]
     Closed { address: String, request: ApiKey },
     /// Reading or writing failed.
     #[error("the connection to {address} broke")]
@@ -88,13 +88,13 @@ pub enum Error {
     /// The two sides do not agree on how to encrypt, or one does not trust the other.
     #[error("no TLS connection to {address}: {reason}")]
     Handshake { address: String, reason: String },
-    /// This side is not let in.
-    #[error("the login at {address} is refused: {reason}")]
-    Login { address: String, reason: String },
-    /// The bytes received are not the response: the listener is not a broker, or it expects TLS.
-    #[error("{address} does not answer in Kafka's protocol: {reason}")]
+    /// SASL authentication has failed.
+    #[error("authentication at {address} is refused: {reason}")]
+    Login { address: String, reason: String }, // A released name.
+    /// The received bytes are not the expected response: the listener is not a broker, or it expects TLS.
+    #[error("{address} does not respond in Kafka's protocol: {reason}")]
     NotKafka { address: String, reason: String },
-    /// Both sides know the request, but no version of it in common; or this peer does not serve it at all.
+    /// The peer does not serve the request at all, or in no version that this side knows.
     #[error("the broker at {address} {}", support_for(.request, .served))]
     Unserved {
         address: String,
@@ -102,7 +102,7 @@ pub enum Error {
         /// The range of versions that the peer serves.
         served: Option<(i16, i16)>,
     },
-    /// This side cannot put the request into that version.
+    /// This side cannot encode the request in the chosen version.
     #[error("cannot send {request:?}: {reason}")]
     Unsendable { request: ApiKey, reason: String },
 }
@@ -113,38 +113,52 @@ impl Peer {
         let connecting = Self::open(address, caller, timeout);
         match tokio::time::timeout(timeout, connecting).await {
             Ok(peer) => peer,
-            Err(_) => Err(silent(address, timeout)),
+            Err(_) => Err(timed_out(address, timeout)),
         }
     }
 
     async fn open(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
-        let connected = caller.connect(address).await;
-        let (stream, ends_at) = connected.map_err(|failure| unconnected(address, failure))?;
-        Self::greet(address, &caller.client_id, Transport::Stream(stream), ends_at, timeout).await
+        let (stream, expires_at) =
+            caller.connect(address).await.map_err(|failure| connect_error(address, failure))?;
+        Self::negotiate_versions(
+            address,
+            &caller.client_id,
+            Transport::Stream(stream),
+            expires_at,
+            timeout,
+        )
+        .await
     }
 
-    /// Like [`Self::connect`], through a relay. Such a peer serves no pipeline, and no request that lacks a response.
+    /// Like [`Self::connect`], through a relay. Such a peer supports neither a pipeline nor requests without a response.
     pub async fn relayed(
         address: &str,
         client_id: &str,
         relay: Arc<dyn Relay>,
         timeout: Duration,
     ) -> Result<Peer, Error> {
-        Self::greet(address, client_id, Transport::Relay(relay, Bytes::new()), None, timeout).await
+        Self::negotiate_versions(
+            address,
+            client_id,
+            Transport::Relay(relay, Bytes::new()),
+            None,
+            timeout,
+        )
+        .await
     }
 
-    async fn greet(
+    async fn negotiate_versions(
         address: &str,
         client_id: &str,
         transport: Transport,
-        ends_at: Option<Instant>,
+        expires_at: Option<Instant>,
         timeout: Duration,
     ) -> Result<Peer, Error> {
         let mut peer = Peer {
             address: address.to_owned(),
             client_id: client_id.to_owned().into(),
             transport,
-            ends_at,
+            expires_at,
             used_at: Instant::now(),
             inbox: Inbox::default(),
             correlation_id: 0,
@@ -154,13 +168,13 @@ impl Peer {
         Ok(peer)
     }
 
-    /// A broker that does not support the request's version responds in version 0, and names there the newest version that it
-    /// supports.
+    /// Requests the peer's API versions. A broker that does not support the request's version responds in version 0 with the newest version
+    /// that it supports, and the request is then repeated in that version.
     async fn request_versions(&mut self, timeout: Duration) -> Result<ApiVersionsResponse, Error> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("sordini"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let mut version = API_VERSIONS;
+        let mut version = API_VERSIONS_VERSION;
         loop {
             let frame = self.encode(version, &request)?;
             let header_version = ApiVersionsResponse::header_version(version);
@@ -168,27 +182,28 @@ impl Peer {
             let refused = body.first_chunk::<2>().is_some_and(|code| {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
-            let answered = if refused { 0 } else { version };
-            let response = self.decode::<ApiVersionsRequest>(body, answered)?;
+            let response_version = if refused { 0 } else { version };
+            let response = self.decode::<ApiVersionsRequest>(body, response_version)?;
             if !refused || version == 0 {
                 return Ok(response);
             }
-            // Brokers before 2.4 only refuse.
-            let understood = served(&response, ApiVersionsRequest::KEY).map_or(0, |(_, max)| max);
-            version = understood.clamp(0, version - 1);
+            // Brokers before 2.4 refuse without naming a version.
+            let supported_max =
+                served(&response, ApiVersionsRequest::KEY).map_or(0, |(_, max)| max);
+            version = supported_max.clamp(0, version - 1);
         }
     }
 
-    /// Has the other side closed the connection, or sent unsolicited bytes while no response was awaited? Or has this side's SASL
-    /// session expired, or has the connection been idle for so long that a firewall may have dropped it?
+    /// Whether the connection must be replaced. That is the case if the other side has closed it or sent unsolicited bytes, if the SASL
+    /// session has expired, or if it has been idle for so long that a firewall may have dropped it.
     pub fn has_ended(&mut self) -> bool {
         let now = Instant::now();
-        self.ends_at.is_some_and(|end| end <= now)
+        self.expires_at.is_some_and(|end| end <= now)
             || IDLE_MAX <= now - self.used_at
             || self.transport.stream().is_ok_and(Stream::has_ended)
     }
 
-    /// The connection, unless it has ended.
+    /// Returns the connection, unless it [has ended](Self::has_ended).
     pub fn if_open(mut self) -> Option<Self> {
         (!self.has_ended()).then_some(self)
     }
@@ -203,13 +218,13 @@ impl Peer {
         &self.versions
     }
 
-    /// The newest version of `R`, up to `newest`, that both sides know.
+    /// Returns the newest version of `R`, up to `newest`, that both sides support.
     pub fn version<R: Message>(&self, newest: i16) -> Result<i16, Error> {
         let (min, max) = R::versions().into_inner();
         self.version_within(R::key(), min..=newest.min(max))
     }
 
-    /// The newest of these versions that the peer serves.
+    /// Returns the newest of the `known` versions that the peer serves.
     pub fn version_within(
         &self,
         request: ApiKey,
@@ -218,9 +233,9 @@ impl Peer {
         common_version(&self.address, &self.versions, request, known)
     }
 
-    /// Sends a request in `version` and waits for its response. Each of the two may take `timeout`.
+    /// Sends a request in `version` and waits for its response. Sending and waiting may each take `timeout`.
     ///
-    /// After an error the connection is unusable: a response may still be on its way.
+    /// After an error the connection is unusable, because a response may still be on its way.
     pub async fn call<R: Message>(
         &mut self,
         version: i16,
@@ -233,7 +248,7 @@ impl Peer {
         self.decode::<R>(body, version)
     }
 
-    /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
+    /// Like [`Self::call`], with a body that is already encoded. Returns the response's body without decoding it.
     pub async fn call_written(
         &mut self,
         request: ApiKey,
@@ -268,7 +283,7 @@ impl Peer {
         Ok(frame)
     }
 
-    /// Sends a frame, and returns the body of its response. Not generic, so that it is compiled once for all types of requests.
+    /// Sends a frame, and returns the body of its response. It is not generic, so that it is compiled once for all types of requests.
     async fn exchange(
         &mut self,
         frame: BytesMut,
@@ -277,9 +292,9 @@ impl Peer {
         timeout: Duration,
     ) -> Result<Bytes, Error> {
         self.write(frame, timeout).await?;
-        match tokio::time::timeout(timeout, self.frame(request)).await {
-            Ok(frame) => self.body(frame?, response_header_version, self.correlation_id),
-            Err(_) => Err(silent(&self.address, timeout)),
+        match tokio::time::timeout(timeout, self.read_frame(request)).await {
+            Ok(frame) => self.response_body(frame?, response_header_version, self.correlation_id),
+            Err(_) => Err(timed_out(&self.address, timeout)),
         }
     }
 
@@ -291,13 +306,14 @@ impl Peer {
                 return Ok(());
             }
         };
-        // A request that is larger than the socket's buffer waits for the other side, which may be cut off.
-        let sent = tokio::time::timeout(timeout, stream.send(&frame)).await;
-        let sent = sent.map_err(|_| silent(&self.address, timeout))?;
-        sent.map_err(|err| self.broken(err))
+        // A request that is larger than the socket's buffer waits for the other side, which may be unreachable.
+        tokio::time::timeout(timeout, stream.send(&frame))
+            .await
+            .map_err(|_| timed_out(&self.address, timeout))?
+            .map_err(|err| self.io_error(err))
     }
 
-    /// Writes the frames in `outbox`, as far as the socket takes them.
+    /// Writes as much of the frames in `outbox` as the socket accepts.
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -313,7 +329,7 @@ impl Peer {
             }
             stream.poll_flush(cx)
         };
-        write().map_err(|err| self.broken(err))
+        write().map_err(|err| self.io_error(err))
     }
 
     /// Appends a request with the next correlation id to `out`.
@@ -324,8 +340,7 @@ impl Peer {
         request: &R,
     ) -> Result<(), Error> {
         self.put_frame(out, R::key(), version, &|frame| {
-            let encoded = request.encode_body(frame, version);
-            encoded.map_err(|err| err.to_string())
+            request.encode_body(frame, version).map_err(|err| err.to_string())
         })
     }
 
@@ -345,16 +360,19 @@ impl Peer {
         let unsendable = |reason: String| Error::Unsendable { request, reason };
         let start = out.len();
         out.put_u32(0);
-        let encoded = header.encode(out, request.request_header_version(version));
-        encoded.map_err(|err| err.to_string()).and_then(|()| body(out)).map_err(unsendable)?;
+        header
+            .encode(out, request.request_header_version(version))
+            .map_err(|err| err.to_string())
+            .and_then(|()| body(out))
+            .map_err(unsendable)?;
         let size = i32::try_from(out.len() - start - 4)
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
         out[start..start + 4].copy_from_slice(&size.to_be_bytes());
         Ok(())
     }
 
-    /// The body of a frame that must be the response to the request with `correlation_id`.
-    fn body(
+    /// Checks that `frame` is the response to the request with `correlation_id`, and returns its body.
+    fn response_body(
         &self,
         mut frame: Bytes,
         header_version: i16,
@@ -364,17 +382,19 @@ impl Peer {
             .map_err(|err| self.not_kafka(err.to_string()))?;
         if header.correlation_id != correlation_id {
             return Err(self.not_kafka(format!(
-                "request {correlation_id} was answered as number {}",
+                "request {correlation_id} got a response with the correlation id {}",
                 header.correlation_id
             )));
         }
         Ok(frame)
     }
 
-    async fn frame(&mut self, request: ApiKey) -> Result<Bytes, Error> {
+    async fn read_frame(&mut self, request: ApiKey) -> Result<Bytes, Error> {
         loop {
-            let next =
-                self.inbox.next(RESPONSE_MAX).map_err(|err| self.not_kafka(other_protocol(err)))?;
+            let next = self
+                .inbox
+                .next(RESPONSE_SIZE_MAX)
+                .map_err(|err| self.not_kafka(other_protocol(err)))?;
             if let Some(frame) = next {
                 self.used_at = Instant::now();
                 return Ok(frame);
@@ -384,7 +404,7 @@ impl Peer {
                 Transport::Relay(relay, request) => {
                     let response = relay.call(&self.address, std::mem::take(request)).await;
                     self.used_at = Instant::now();
-                    return response.map_err(|err| self.broken(err));
+                    return response.map_err(|err| self.io_error(err));
                 }
             };
             match read {
@@ -392,7 +412,7 @@ impl Peer {
                     return Err(Error::Closed { address: self.address.clone(), request });
                 }
                 Ok(_) => (),
-                Err(err) => return Err(self.broken(err)),
+                Err(err) => return Err(self.io_error(err)),
             }
         }
     }
@@ -402,7 +422,7 @@ impl Peer {
             .map_err(|err| self.not_kafka(format!("{:?} response: {err}", R::key())))
     }
 
-    fn broken(&self, source: io::Error) -> Error {
+    fn io_error(&self, source: io::Error) -> Error {
         Error::Io { address: self.address.clone(), source }
     }
 
@@ -439,35 +459,36 @@ fn common_version(
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {
-    let mut served = versions.api_keys.iter();
-    served
+    versions
+        .api_keys
+        .iter()
         .find(|served| served.api_key == key)
         .map(|served| (served.min_version, served.max_version))
 }
 
-fn unconnected(address: &str, failure: Failure) -> Error {
+fn connect_error(address: &str, failure: Failure) -> Error {
     let address = address.to_owned();
     match failure {
         Failure::Address(reason) => Error::Address { address, reason },
         Failure::Connect(source) => Error::Connect { address, source },
         Failure::Io(source) => Error::Io { address, source },
         Failure::Handshake(reason) => Error::Handshake { address, reason },
-        Failure::Login(reason) => Error::Login { address, reason },
+        Failure::Login(reason) => Error::Login { address, reason }, // A released name.
     }
 }
 
-fn silent(address: &str, waited: Duration) -> Error {
+fn timed_out(address: &str, waited: Duration) -> Error {
     Error::Silent { address: address.to_owned(), waited }
 }
 
-/// What a peer has sent, by the bytes that were taken for the size of its response.
+/// Guesses which protocol the peer speaks, from the four bytes that were read as the size of its response.
 fn other_protocol(err: TooLarge) -> String {
     match &u32::try_from(err.size).unwrap_or_default().to_be_bytes() {
         b"HTTP" => {
             "it speaks HTTP, as the ports of the metrics, the console and the schema registry do"
                 .to_owned()
         }
-        // An alert record.
+        // A TLS alert record.
         [0x15, 3, ..] => "it expects TLS".to_owned(),
         _ => format!("it announces a response of {} bytes", err.size),
     }
@@ -518,7 +539,7 @@ mod tests {
         let said = error_after(b"HTTP/1.1 400 Bad Request\r\n\r\n", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::NotKafka { .. }), "{said}");
         let said = error_after(b"\0\0\0\x04\0\0\0\x09", REQUEST_TIMEOUT).await;
-        assert!(said.to_string().contains("answered as number 9"), "{said}");
+        assert!(said.to_string().contains("with the correlation id 9"), "{said}");
         let said = error_after(b"", REQUEST_TIMEOUT).await;
         assert!(matches!(said, Error::Closed { .. }), "{said}");
     }
@@ -536,18 +557,18 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         let short = Duration::from_millis(20);
-        let silent = Peer::connect(&address, &CALLER, short).await.unwrap_err();
-        assert!(matches!(silent, Error::Silent { .. }), "{silent}");
+        let timed_out = Peer::connect(&address, &CALLER, short).await.unwrap_err();
+        assert!(matches!(timed_out, Error::Silent { .. }), "{timed_out}");
     }
 
-    /// A machine that is cut off acknowledges nothing, and TCP tries for a quarter of an hour.
+    /// A machine that is unreachable acknowledges nothing, and TCP retries for a quarter of an hour.
     #[tokio::test]
     async fn a_peer_that_takes_no_more_bytes_is_given_up() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         let server = async {
             let (mut socket, _) = listener.accept().await.expect("a client");
-            respond(&mut socket, API_VERSIONS, 0, None).await;
+            respond(&mut socket, API_VERSIONS_VERSION, 0, None).await;
             socket
         };
         let (peer, _unread) =
@@ -564,12 +585,12 @@ mod tests {
     async fn api_versions_is_sent_in_the_newest_version_that_the_broker_supports() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
-        // (the newest version that the broker supports, the version of the next request)
-        for (understood, asked) in [(Some(3), 3), (Some(2), 2), (Some(9), 3), (None, 0)] {
+        // Each case has the newest version that the broker supports, and the expected version of the next request.
+        for (supported_max, expected) in [(Some(3), 3), (Some(2), 2), (Some(9), 3), (None, 0)] {
             let server = async {
                 let (mut socket, _) = listener.accept().await.expect("a client");
-                assert_eq!(respond(&mut socket, 0, 35, understood).await, 4);
-                assert_eq!(respond(&mut socket, asked, 0, Some(3)).await, asked);
+                assert_eq!(respond(&mut socket, 0, 35, supported_max).await, 4);
+                assert_eq!(respond(&mut socket, expected, 0, Some(3)).await, expected);
             };
             let (peer, ()) =
                 tokio::join!(Peer::connect(&address, &CALLER, REQUEST_TIMEOUT), server);
@@ -583,7 +604,7 @@ mod tests {
         socket: &mut TcpStream,
         version: i16,
         code: i16,
-        understood: Option<i16>,
+        supported_max: Option<i16>,
     ) -> i16 {
         let size = socket.read_u32().await.expect("a size");
         let mut request = vec![0; size as usize];
@@ -592,17 +613,17 @@ mod tests {
             |max| ApiVersion::default().with_api_key(ApiVersionsRequest::KEY).with_max_version(max);
         let response = ApiVersionsResponse::default()
             .with_error_code(code)
-            .with_api_keys(understood.into_iter().map(row).collect());
+            .with_api_keys(supported_max.into_iter().map(row).collect());
         let mut frame = BytesMut::new();
         frame.put_slice(&request[4..8]);
         response.encode(&mut frame, version).expect("it encodes");
-        let size = u32::try_from(frame.len()).expect("a small answer");
+        let size = u32::try_from(frame.len()).expect("a small response");
         socket.write_u32(size).await.expect("the client reads");
         socket.write_all(&frame).await.expect("the client reads");
         i16::from_be_bytes([request[2], request[3]])
     }
 
-    /// The client's error after a server reads its first request, sends `response` and disconnects.
+    /// Returns the client's error after a server reads its first request, sends `response` and disconnects.
     async fn error_after(response: &'static [u8], timeout: Duration) -> Error {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();

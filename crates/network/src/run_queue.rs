@@ -1,15 +1,18 @@
-//! A run queue for the tasks of connections, which wakes a second thread only if one does not keep up.
+//! A run queue for the tasks of connections, which wakes a second thread only if one thread does not keep up.
 //!
-//! tokio wakes a sleeping worker as soon as two tasks are ready. One Produce makes several fetches ready, and each takes less CPU
-//! time than waking a thread does. So the tasks of [`spawn`] wait in this queue, and tokio sees a single task, the runner, that
-//! polls them in turn. With one runner a waiting fetch runs once for a Produce, after all of its appends.
+//! tokio wakes a sleeping worker as soon as two tasks are ready. One Produce makes several fetches ready, and each takes less CPU time than
+//! waking a thread does. So the tasks of [`spawn`] wait in this queue, and tokio sees a single task, the *runner*, that polls them one
+//! after the other. One such poll is a task's *turn*. With one runner, a waiting fetch runs once for each Produce, after all of its
+//! appends.
 //!
-//! Another runner starts if the queue is saturated and its tasks wait, or if no runner has taken a task for a while, for example because an append
-//! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
-//! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
+//! Another runner starts if the queue is saturated and its tasks wait, or if no runner has taken a task for a while, for example because an
+//! append waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and any
+//! further ones on blocking threads. A disk that hangs therefore cannot occupy all workers, provided that tasks outside the queue use
+//! [`may_block`].
 //!
-//! A small request does not wait behind large ones. A task whose recent turns were long lets those with short turns go first, and a short
-//! turn gets a runner of its own while all others are in long ones. [`yield_if_due`] ends a long turn, as between two requests.
+//! A small request does not wait behind large ones. A task whose recent turns were long lets tasks with short turns go first, and a short
+//! turn gets a runner of its own while all other runners are in long turns. [`yield_if_due`] ends a long turn, for example between two
+//! requests.
 //!
 //! The queue holds the connections of broker listeners, the replica fetchers, the writers of transaction markers and the ends of group
 //! commits. It is saturated when it has not been idle for a millisecond. The runtime of a program that embeds the broker has no queue, and
@@ -31,8 +34,8 @@ use tokio::{runtime::Handle, task::JoinHandle};
 #[doc(hidden)]
 pub use self::turn::yield_if_due;
 use self::{
-    state::{State, Step},
-    turn::{History, Turn, wake_self},
+    state::{QueueState, RunnerStep},
+    turn::{TurnHistory, TurnLength, wake_self},
 };
 use crate::mutex::lock;
 
@@ -42,16 +45,16 @@ thread_local! {
 
 /// Like [`tokio::spawn`], for a task that serves or fetches records. It uses the run queue of the current thread, if there is one.
 ///
-/// There a panic while an aborted task is dropped aborts the process.
+/// In the run queue, a panic while an aborted task is dropped aborts the process.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     match CURRENT.with(|queue| queue.get().cloned()) {
-        // tokio's task only waits for the end. Aborting it drops the other one.
+        // The tokio task only waits for the queued task to finish. Aborting it drops the queued task.
         Some(queue) => tokio::spawn(queue.spawn(Box::pin(task))),
         None => tokio::spawn(task),
     }
 }
 
-/// As [`spawn`], for a short task that nobody joins. Its start and its end wake no other thread.
+/// Like [`spawn`], for a short task that is never joined. Its start and its end wake no other thread.
 #[doc(hidden)]
 pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
     match CURRENT.with(|queue| queue.get().cloned()) {
@@ -68,29 +71,30 @@ pub fn hand_over() {
     }
 }
 
-/// Runs `work`, which may wait for a disk. A task of the queue just calls it. Any other task first gives its worker to another thread.
+/// Runs `work`, which may block on a disk. A task of the run queue just calls it. Any other task first hands its tokio worker over to
+/// another thread.
 #[doc(hidden)]
 pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
-    if turn::BEGAN.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
+    if turn::TURN_STARTED_AT.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
         work()
     } else {
         tokio::task::block_in_place(work)
     }
 }
 
-/// The ready tasks of one runtime. Tasks that are left when the runtime shuts down are not dropped.
+/// The queue of the ready tasks of one runtime. Tasks that remain when the runtime shuts down are not dropped.
 #[derive(Debug)]
 pub struct RunQueue {
     runtime: OnceLock<Handle>,
-    state: Mutex<State<Runnable>>,
+    state: Mutex<QueueState<Runnable>>,
 }
 
 impl RunQueue {
-    /// Saturation starts at most `cores` runners.
+    /// Creates a queue that starts at most `cores` runners because of saturation. It starts more if runners are blocked.
     pub fn new(cores: usize) -> Arc<Self> {
         Arc::new(Self {
             runtime: OnceLock::new(),
-            state: Mutex::new(State::new(cores, Instant::now())),
+            state: Mutex::new(QueueState::new(cores, Instant::now())),
         })
     }
 
@@ -108,7 +112,7 @@ impl RunQueue {
         }
     }
 
-    /// The longest time that a task has waited in the queue since the last call.
+    /// Returns the longest time that a task has waited in the queue since the last call.
     pub fn take_longest_delay(&self) -> Duration {
         std::mem::take(&mut self.state().longest_delay)
     }
@@ -116,21 +120,24 @@ impl RunQueue {
     fn spawn(self: Arc<Self>, task: Pin<Box<dyn Future<Output = ()> + Send>>) -> Task<()> {
         self.runtime.get_or_init(Handle::current);
         let builder = async_task::Builder::new().propagate_panic(true);
-        let history = Arc::new(History::default());
+        let history = Arc::new(TurnHistory::default());
         let recorded = Arc::clone(&history);
         let (runnable, task) = builder.spawn(
             |()| async move { recorded.record(task).await },
-            WithInfo(move |runnable, info: ScheduleInfo| match info.woken_while_running {
-                // Its runner is about to take the next task, so it needs no other.
-                true => self.state().enqueue(runnable, history.expected(), Instant::now()),
-                false => self.push(runnable, history.expected()),
+            WithInfo(move |runnable, info: ScheduleInfo| {
+                if info.woken_while_running {
+                    // The task's own runner is about to take the next task, so no other runner is needed.
+                    self.state().enqueue(runnable, history.expected(), Instant::now());
+                } else {
+                    self.push(runnable, history.expected());
+                }
             }),
         );
         runnable.schedule();
         task
     }
 
-    fn push(self: &Arc<Self>, task: Runnable, turn: Turn) {
+    fn push(self: &Arc<Self>, task: Runnable, turn: TurnLength) {
         // All connections share the lock, so the clock is read before it.
         let now = Instant::now();
         if self.state().push(task, turn, now) {
@@ -139,7 +146,7 @@ impl RunQueue {
     }
 
     fn start_runner(self: &Arc<Self>) {
-        // `spawn` has set it before the first task.
+        // `spawn` has set the runtime before it queued the first task.
         let Some(runtime) = self.runtime.get() else {
             return;
         };
@@ -157,28 +164,28 @@ impl RunQueue {
             let now = Instant::now();
             let step = self.state().step(long_turn.take(), now);
             match step {
-                Step::Poll(task, turn) => {
-                    turn::BEGAN.set(Some(now));
+                RunnerStep::Poll(task, turn) => {
+                    turn::TURN_STARTED_AT.set(Some(now));
                     task.run();
-                    turn::BEGAN.set(None);
-                    long_turn = (turn == Turn::Long).then_some(now);
+                    turn::TURN_STARTED_AT.set(None);
+                    long_turn = (turn == TurnLength::Long).then_some(now);
                     match turn {
-                        Turn::Short => tokio::task::consume_budget().await,
-                        // tokio then polls the sockets, for which no other worker may be waiting.
-                        Turn::Long => tokio::task::yield_now().await,
+                        TurnLength::Short => tokio::task::consume_budget().await,
+                        // Yielding lets tokio poll the sockets, for which no other worker may be waiting.
+                        TurnLength::Long => tokio::task::yield_now().await,
                     }
                 }
-                Step::Split => {
+                RunnerStep::StartRunner => {
                     self.start_runner();
                     // tokio keeps a new task for the worker that has spawned it, but offers a task that wakes itself to the others.
                     wake_self().await;
                 }
-                Step::Exit => return,
+                RunnerStep::Exit => return,
             }
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State<Runnable>> {
+    fn state(&self) -> MutexGuard<'_, QueueState<Runnable>> {
         // No task runs under the lock.
         lock(&self.state)
     }
@@ -195,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    /// Two workers with a queue that nobody checks.
+    /// Returns a runtime of two workers, with a queue that no watchdog checks.
     fn runtime() -> (Runtime, Arc<RunQueue>) {
         let queue = RunQueue::new(1);
         let entered = Arc::clone(&queue);

@@ -1,8 +1,7 @@
 //! Lets a test run several controllers on one thread, deterministically.
 //!
-//! On a thread with a [`Simulator`], a [`Wire`](crate::peer::wire::Wire) is a pipe in memory, every other connection of a caller
-//! ends at once, and
-//! [`spawn_blocking`](crate::task::spawn_blocking) works on that thread. Reads and writes of sockets do not look here.
+//! On a thread with a [`Simulator`], a [`Wire`](crate::peer::wire::Wire) is a pipe in memory, and every other outgoing connection closes at
+//! once. [`spawn_blocking`](crate::task::spawn_blocking) runs its work on that same thread. Reads and writes of sockets are not affected.
 
 use std::{cell::OnceCell, io, pin::Pin, sync::Arc, time::Duration};
 
@@ -14,7 +13,7 @@ pub trait Simulator: Send + Sync {
     /// Connects the caller with this `client.id` to `host:port`.
     fn connect(self: Arc<Self>, client_id: &str, address: &str) -> Connecting;
 
-    /// How long the next blocking work takes.
+    /// Returns the time that the next blocking work takes.
     fn blocking_time(&self) -> Duration;
 }
 
@@ -22,7 +21,7 @@ thread_local! {
     static SIMULATOR: OnceCell<Arc<dyn Simulator>> = const { OnceCell::new() };
 }
 
-/// Simulates on this thread from now on. Only the first call counts.
+/// Installs the simulator on this thread. Only the first call takes effect.
 pub fn install(simulator: Arc<dyn Simulator>) {
     SIMULATOR.with(|installed| drop(installed.set(simulator)));
 }

@@ -1,13 +1,13 @@
-//! A connection that is encrypted or not, for clients that come in and for nodes that are called.
+//! A connection with or without TLS, both for accepted clients and for calls to other nodes.
 //!
-//! A plaintext connection is just its socket, so TLS costs it nothing. TLS handshakes of clients compute on threads of their own, half
-//! as many as there are CPUs. These threads yield to all others (`scheduling`), so that connected clients are served meanwhile.
+//! A plaintext connection is just its socket, so TLS support costs it nothing. The TLS handshakes of clients run on threads of their own,
+//! half as many as there are CPUs. These threads yield the CPU to all others, so that connected clients are still served meanwhile.
 
 mod accept;
-mod read_ahead;
 mod dial;
-mod sasl;
 pub(crate) mod lookup;
+mod read_ahead;
+mod sasl;
 
 use std::{
     io,
@@ -25,30 +25,31 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use self::read_ahead::Ahead;
+use self::read_ahead::ReadAheadSocket;
 
-/// How many bytes an accepted connection encrypts for one system call. Eleven records of TLS fit into three packets of 64 KiB,
-/// the most that the kernel passes on in one piece. Twelve would need a fourth.
+/// The number of bytes that an accepted connection encrypts for one system call. Eleven TLS records fit into three packets of 64 KiB, the
+/// largest that the kernel passes on in one piece. Twelve would need a fourth.
 pub const TLS_WRITE_MAX: usize = 11 * (16 << 10);
 
-/// Reading and writing cost on a plain connection what they cost on its socket.
+/// A TCP connection with or without TLS. Reading and writing a plaintext one costs no more than using its socket.
 #[derive(Debug)]
 pub enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<Ahead>>),
+    Tls(Box<TlsStream<ReadAheadSocket>>),
 }
 
-/// How connections of one kind are secured: those between brokers, those to controllers, or those of a tool. Cheap to clone;
-/// certificates can be exchanged behind it.
+/// The TLS and SASL settings for one kind of connection: between brokers, to controllers, or from a tool. It is cheap to clone, and its
+/// clones see replaced certificates.
+// RENAME: ConnectionSecurity released
 #[derive(Debug, Clone, Default)]
 pub struct Security {
-    /// `None`: connections are not encrypted.
+    /// `None` if connections are not encrypted.
     pub tls: Option<Arc<tls::Client>>,
-    /// `None`: the connection does not authenticate by SASL.
-    pub login: Option<Arc<Login>>,
+    /// `None` if connections do not authenticate by SASL.
+    pub login: Option<Arc<Login>>, // A released name.
 }
 
-/// The client side of connections to other nodes: its id and its security settings.
+/// The client id and the security settings with which this side connects to other nodes.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// This side's `client.id`.
@@ -56,7 +57,8 @@ pub struct Caller {
     pub security: Security,
 }
 
-/// Why there is no connection.
+/// The reason why a connection could not be established.
+// RENAME: ConnectError released
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The address is not `host:port`, or the host does not resolve.
@@ -72,19 +74,19 @@ pub enum Failure {
     #[error("no TLS connection: {0}")]
     Handshake(String),
     /// Authentication failed. The text has the other side's reason, and no password.
-    #[error("the login is refused: {0}")]
-    Login(String),
+    #[error("authentication is refused: {0}")]
+    Login(String), // A released name.
 }
 
 impl Security {
-    /// A caller with this `client_id` and these settings.
+    /// Returns a caller with this `client_id` and these settings.
     pub fn caller(&self, client_id: &str) -> Caller {
         Caller { client_id: client_id.into(), security: self.clone() }
     }
 }
 
 impl Caller {
-    /// A caller without TLS and without SASL.
+    /// Returns a caller without TLS and without SASL.
     pub fn plain(client_id: &str) -> Self {
         Security::default().caller(client_id)
     }
@@ -99,31 +101,32 @@ impl Caller {
             return Err(Failure::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         let mut stream = Stream::connect(address, &self.security).await?;
-        let Some(login) = &self.security.login else {
+        let credentials = &self.security.login; // A released name.
+        let Some(credentials) = credentials else {
             return Ok((stream, None));
         };
-        let logging_in =
-            Box::pin(sasl::log_in(&mut stream, login, host(address), &self.client_id));
-        let ends_at = logging_in.await?;
-        Ok((stream, ends_at))
+        let expires_at =
+            Box::pin(sasl::authenticate(&mut stream, credentials, host(address), &self.client_id))
+                .await?;
+        Ok((stream, expires_at))
     }
 }
 
 impl Stream {
-    /// Connects to `host:port`, and agrees on encryption if there is to be any.
+    /// Connects to `host:port`, and does the TLS handshake if TLS is configured.
     pub async fn connect(address: &str, security: &Security) -> Result<Self, Failure> {
         let resolved = lookup::addresses_of(address).await.map_err(Failure::Address)?;
-        let again = || async { lookup::addresses_of(address).await.unwrap_or_default() };
-        let socket = Box::pin(dial::any(resolved, again)).await;
-        let socket = socket.map_err(Failure::Connect)?;
+        let resolve_again = || async { lookup::addresses_of(address).await.unwrap_or_default() };
+        let socket =
+            Box::pin(dial::any(resolved, resolve_again)).await.map_err(Failure::Connect)?;
         socket.set_nodelay(true).map_err(Failure::Io)?;
         let Some(tls) = &security.tls else {
             return Ok(Self::Plain(socket));
         };
         let name = tls::server_name(host(address)).map_err(Failure::Address)?;
-        // The state of a handshake is large, and most connections have none.
+        // The future is boxed because the state of a handshake is large, and most connections have none.
         let handshake =
-            Box::pin(TlsConnector::from(tls.config()).connect(name, Ahead::new(socket)));
+            Box::pin(TlsConnector::from(tls.config()).connect(name, ReadAheadSocket::new(socket)));
         match handshake.await {
             Ok(stream) => Ok(Self::Tls(Box::new(stream.into()))),
             Err(err) => Err(match tls::reason(&err) {
@@ -133,13 +136,13 @@ impl Stream {
         }
     }
 
-    /// Agrees with a client on encryption. This takes a while, and ends with the time that a client has for it.
+    /// Does the server's side of a TLS handshake. It fails if the client does not finish within the time limit.
     pub async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Self, Failure> {
-        // The state of a handshake is large, and most of a connection's life has none.
+        // The future is boxed because the state of a handshake is large, and is needed only at the start of a connection.
         Box::pin(accept::accept(socket, tls)).await
     }
 
-    /// The certificates that the other side has shown.
+    /// Returns the certificates that the other side has presented.
     pub fn certificates(&self) -> Option<&[tls::CertificateDer<'static>]> {
         match self {
             Self::Plain(_) => None,
@@ -147,7 +150,7 @@ impl Stream {
         }
     }
 
-    /// The underlying socket, for operations that do not depend on encryption. Nothing is read from it or written to it.
+    /// Returns the underlying socket, for operations that do not depend on encryption. The caller must not read from it or write to it.
     pub fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
@@ -169,18 +172,18 @@ impl Stream {
         Ok(())
     }
 
-    /// Returns when there may be something to read, or the other side has ended the connection.
+    /// Waits until there may be something to read, or the other side has closed the connection.
     pub async fn readable(&self) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.readable().await,
-            Self::Tls(stream) if has_more(stream) => Ok(()),
+            Self::Tls(stream) if has_buffered_bytes(stream) => Ok(()),
             Self::Tls(stream) => stream.get_ref().0.socket().readable().await,
         }
     }
 
     /// Declares that the other side will send at least `missing` more bytes unprompted. Call it again after each read.
     ///
-    /// Clients write TLS in records of 16 KiB or less. Waking up for each costs more than decrypting it.
+    /// Clients write TLS in records of 16 KiB or less, and waking up for each record costs more than decrypting it.
     pub fn anticipate(&mut self, missing: usize) -> io::Result<()> {
         match self {
             Self::Plain(_) => Ok(()),
@@ -188,7 +191,7 @@ impl Stream {
         }
     }
 
-    /// Writes everything, and keeps nothing back.
+    /// Writes all bytes, and flushes them.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.write_all(bytes).await,
@@ -207,8 +210,8 @@ impl Stream {
         }
     }
 
-    /// Says by TLS that nothing more comes, as far as the socket takes it at once. Without it some clients take the end of a
-    /// connection for an attack.
+    /// Sends the TLS alert `close_notify`, if the socket accepts it at once. Without it, some clients take the end of a connection for an
+    /// attack.
     pub fn close(&mut self) {
         if let Self::Tls(stream) = self {
             let mut context = Context::from_waker(Waker::noop());
@@ -217,9 +220,9 @@ impl Stream {
         }
     }
 
-    /// Has the other side closed the connection, or sent unsolicited bytes? Call it only while no response is awaited.
+    /// Whether the other side has closed the connection, or sent unsolicited bytes. Call it only while no response is awaited.
     pub fn has_ended(&mut self) -> bool {
-        // Reading has nothing to read as long as all is well.
+        // On a healthy connection, a read would block.
         match self {
             Self::Plain(socket) => match socket.try_read(&mut [0]) {
                 Err(err) => err.kind() != io::ErrorKind::WouldBlock,
@@ -236,15 +239,15 @@ impl Stream {
     }
 }
 
-/// The part of `host:port` that certificates and tickets are for.
+/// Returns the host of `host:port`, which certificates and Kerberos tickets name.
 fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// Are there bytes that have been read or decrypted but not consumed yet? Such bytes wake no task.
-fn has_more(stream: &TlsStream<Ahead>) -> bool {
+/// Whether bytes have been read or decrypted, but not consumed yet. Such bytes wake no task.
+fn has_buffered_bytes(stream: &TlsStream<ReadAheadSocket>) -> bool {
     let (socket, session) = stream.get_ref();
-    socket.has_more() || !session.wants_read()
+    socket.has_buffered_bytes() || !session.wants_read()
 }
 
 impl AsyncRead for Stream {
@@ -292,7 +295,7 @@ impl From<Failure> for io::Error {
         match failure {
             Failure::Connect(err) | Failure::Io(err) => err,
             Failure::Address(_) => io::Error::new(io::ErrorKind::InvalidInput, failure),
-            Failure::Handshake(_) | Failure::Login(_) => io::Error::other(failure),
+            Failure::Handshake(_) | Failure::Login(_) => io::Error::other(failure), // A released name.
         }
     }
 }

@@ -34,7 +34,7 @@ const NO_NODE: i32 = -101;
 const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
 
-/// The errors that last until somebody changes a setting. Any other may come from a server that is starting, busy or read-only.
+/// The errors that last until an operator changes a setting. Any other may come from a server that is starting, busy or read-only.
 const REFUSALS: [(i32, &str); 7] = [
     (-8, "it does not allow this path"),
     (-102, "the ACL of a znode does not admit this broker"),

@@ -16,7 +16,7 @@ pub mod file {
         sys::socket::{self, MsgFlags},
     };
 
-    /// What the socket does not take of a piece is read again.
+    /// The number of bytes that `send` reads at a time. Those that the socket does not take are read again.
     const PIECE: usize = 64 << 10;
 
     pub fn open_direct(_: &Path) -> io::Result<File> {
@@ -103,7 +103,7 @@ pub mod process {
         command
     }
 
-    pub fn ask_for_long_slices() -> io::Result<()> {
+    pub fn request_long_slices() -> io::Result<()> {
         Ok(())
     }
 }

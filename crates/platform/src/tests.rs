@@ -1,4 +1,4 @@
-//! What holds for both versions.
+//! Tests that both the Linux version and the POSIX version must pass.
 
 use std::{
     io::{ErrorKind, Read, Write},

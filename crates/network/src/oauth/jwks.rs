@@ -25,16 +25,16 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-use self::missing::Missing;
+use self::missing::MissingKeys;
 use super::source::Source;
 use crate::mutex::lock;
 
 const LOG: &str = "sordini::jwks";
 
-/// The shortest time between two readings that unknown keys have caused.
+/// The shortest time between two refreshes that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
 
-/// The shortest time after which a reading that has failed is repeated, whatever the configuration says.
+/// The shortest time after which a failed refresh is repeated, whatever the configuration says.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 
 /// A file costs nothing to read, so a new one is found soon.
@@ -54,14 +54,14 @@ pub struct Issuer {
     rules: Signed,
     source: Source,
     times: Times,
-    /// `None`: none were read yet.
+    /// `None` until the keys have been read once.
     keys: ArcSwapOption<Keys>,
-    missing: Mutex<Missing>,
-    /// Is told of each key that is worth a reading.
+    missing: Mutex<MissingKeys>,
+    /// Notified of each unknown key that justifies an early refresh.
     wanted: Notify,
 }
 
-/// Reads the keys of all issuers, for as long as it is there.
+/// The tasks that keep the keys of all issuers up to date. They end when this is dropped.
 #[derive(Debug, Default)]
 pub struct Readers(Mutex<Vec<Reader>>);
 
@@ -174,7 +174,8 @@ impl Issuer {
         }
     }
 
-    /// Takes the issuer's keys, and returns whether it has some. `failure` is why the last reading has failed: it is told once.
+    /// Reads the issuer's keys, and returns whether it has any. `failure` is the reason why the last attempt failed, which is logged only
+    /// once.
     async fn read(&self, failure: &mut Option<String>) -> bool {
         let source = &self.source;
         let read = source.read(None).await;
@@ -201,7 +202,7 @@ impl Issuer {
                 let meanwhile = if self.keys.load().is_some() {
                     "those that were read before stay in use"
                 } else {
-                    "nobody can log in by a signed token until they are"
+                    "no client can authenticate by a signed token until they are"
                 };
                 if failure.as_ref() == Some(&why) {
                     debug!(

@@ -14,7 +14,7 @@ use crate::{http::Url, text_file};
 /// The timeout for an issuer's response.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// More than any issuer has.
+/// The size, in bytes, of the largest response that is accepted. No issuer's is that large.
 const SIZE_MAX: usize = 1 << 20;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -55,7 +55,8 @@ impl Source {
         }
     }
 
-    /// Fails with the reason, within a time, and before it is too much. A page is sent the `grant`, if there is one.
+    /// Reads the file or the page, within limits on time and size. The request for a page carries `grant`, if there is one. The error is
+    /// the reason.
     pub async fn read(&self, grant: Option<&Grant>) -> Result<String, String> {
         match self {
             Self::File(path) => {
@@ -66,7 +67,7 @@ impl Source {
             }
             Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.call(grant)).await {
                 Ok(response) => response,
-                Err(_) => Err(format!("there is no answer within {} s", TIME_MAX.as_secs())),
+                Err(_) => Err(format!("there is no response within {} s", TIME_MAX.as_secs())),
             },
         }
     }
@@ -80,8 +81,8 @@ impl Address {
         match response.status() {
             StatusCode::OK | StatusCode::CREATED => Ok(response.into_body()),
             status => Err(match issued::refusal(response.body()) {
-                Some(why) => format!("the answer is {status}, {why}"),
-                None => format!("the answer is {status}"),
+                Some(why) => format!("the response is {status}, {why}"),
+                None => format!("the response is {status}"),
             }),
         }
     }

@@ -81,7 +81,7 @@ impl Tokens for TokenProvider {
         if let Some(token) = cache.and_then(|it| it.token(now_ms)) {
             return Ok(token.message(&self.extensions));
         }
-        let why = cache.and_then(Cache::failure).unwrap_or("there is no answer yet");
+        let why = cache.and_then(Cache::failure).unwrap_or("there is no response yet");
         Err(format!("cannot get a token from {}: {why}", self.source))
     }
 
@@ -100,10 +100,10 @@ async fn stay_current(
     let mut next_early = Instant::now();
     loop {
         let outcome = call(source, grant).await;
-        let told = cache.borrow().failure().map(str::to_owned);
+        let logged_failure = cache.borrow().failure().map(str::to_owned);
         match &outcome {
-            Ok(_) if told.is_some() => info!(target: LOG, "got a token from {source}"),
-            Err(why) if told.as_ref() != Some(why) => {
+            Ok(_) if logged_failure.is_some() => info!(target: LOG, "got a token from {source}"),
+            Err(why) if logged_failure.as_ref() != Some(why) => {
                 warn!(target: LOG, "cannot get a token from {source}: {why}; trying again");
             }
             _ => (),

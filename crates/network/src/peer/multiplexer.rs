@@ -1,9 +1,10 @@
-//! A connection that carries any number of calls at once. The peer responds to each when that is done, so a slow call delays no other.
+//! A connection that carries any number of concurrent calls. The peer responds to each as soon as it is done, so a slow call delays no
+//! other.
 //!
-//! - One task owns the connection. It writes all calls that have gathered since its last turn together.
+//! - One task owns the connection. Each time it runs, it writes all calls that have been queued meanwhile together.
 //! - A call that times out leaves the connection open, because it says nothing about the network. The task pings a silent peer, and
 //!   closes the connection only if the ping gets no response.
-//! - The pings of an idle connection keep it known to firewalls.
+//! - The pings on an idle connection keep firewalls from forgetting it.
 
 use std::{
     collections::HashMap,
@@ -25,14 +26,16 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{Error, Peer, common_version, silent};
+use super::{Error, Peer, common_version, timed_out};
 use crate::run_queue;
 
 const LOG: &str = "sordini::broker::link";
 
-/// How long the peer may be silent before it is pinged, while calls wait and while none does.
+/// The time for which the peer may be silent before it is pinged, while calls are waiting for responses.
 const BUSY_SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The same time while no call is waiting.
 const IDLE_SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The connection is closed if a ping gets no response within this time.
 
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -41,28 +44,28 @@ const PING_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct Multiplexer {
     address: String,
     versions: ApiVersionsResponse,
-    /// When the SASL session is so close to expiry that a new connection should be used.
-    ends_at: Option<std::time::Instant>,
-    calls: mpsc::UnboundedSender<Call>,
+    /// The time at which the SASL session is so close to expiry that a new connection should be used.
+    expires_at: Option<std::time::Instant>,
+    calls: mpsc::UnboundedSender<QueuedCall>,
 }
 
-struct Call {
+struct QueuedCall {
     key: ApiKey,
     version: i16,
     body: BytesMut,
     response: oneshot::Sender<Bytes>,
 }
 
-/// The state of the task.
-struct Connection {
+/// The state of the task that owns the connection.
+struct ConnectionTask {
     peer: Peer,
-    /// Frames that the socket has not taken yet.
+    /// The frames that the socket has not accepted yet.
     outbox: BytesMut,
-    /// The callers that wait for a frame, by correlation id.
+    /// The callers that wait for a response, by correlation id.
     waiting: HashMap<i32, oneshot::Sender<Bytes>>,
-    /// The time of the last response, or of the call that ended an idle time.
+    /// The time of the last response, or of the first call after an idle period.
     silent_since: Instant,
-    /// When a ping was sent, if nothing has arrived since.
+    /// The time at which a ping was sent, if nothing has arrived since.
     pinged_at: Option<Instant>,
 }
 
@@ -78,10 +81,10 @@ impl Multiplexer {
         let multiplexer = Self {
             address: peer.address.clone(),
             versions: peer.versions.clone(),
-            ends_at: peer.ends_at,
+            expires_at: peer.expires_at,
             calls,
         };
-        let connection = Connection {
+        let connection = ConnectionTask {
             peer,
             outbox: BytesMut::new(),
             waiting: HashMap::new(),
@@ -98,10 +101,11 @@ impl Multiplexer {
 
     /// Whether further calls need a new connection.
     pub fn has_ended(&self) -> bool {
-        self.calls.is_closed() || self.ends_at.is_some_and(|end| end <= std::time::Instant::now())
+        self.calls.is_closed()
+            || self.expires_at.is_some_and(|end| end <= std::time::Instant::now())
     }
 
-    /// The newest version of `R`, up to `newest`, that both sides know.
+    /// Returns the newest version of `R`, up to `newest`, that both sides support.
     pub fn version<R: Message>(&self, newest: i16) -> Result<i16, Error> {
         let known = *R::versions().start()..=newest;
         common_version(&self.address, &self.versions, R::key(), known)
@@ -115,8 +119,9 @@ impl Multiplexer {
         timeout: Duration,
     ) -> Result<R::Response, Error> {
         let mut body = BytesMut::new();
-        let encoded = request.encode_body(&mut body, version);
-        encoded.map_err(|err| Error::Unsendable { request: R::key(), reason: err.to_string() })?;
+        request
+            .encode_body(&mut body, version)
+            .map_err(|err| Error::Unsendable { request: R::key(), reason: err.to_string() })?;
         let body = self.exchange(R::key(), version, body, timeout).await?;
         R::decode_response(body, version).map_err(|err| self.not_kafka(R::key(), &err))
     }
@@ -131,11 +136,11 @@ impl Multiplexer {
     ) -> Result<Bytes, Error> {
         let (response, received) = oneshot::channel();
         // If the task has ended, the call is dropped, and `received` fails.
-        let _ = self.calls.send(Call { key, version, body, response });
-        let in_time = tokio::time::timeout(timeout, received).await;
-        let received = in_time.map_err(|_| silent(&self.address, timeout))?;
-        let mut frame =
-            received.map_err(|_| Error::Closed { address: self.address.clone(), request: key })?;
+        let _ = self.calls.send(QueuedCall { key, version, body, response });
+        let mut frame = tokio::time::timeout(timeout, received)
+            .await
+            .map_err(|_| timed_out(&self.address, timeout))?
+            .map_err(|_| Error::Closed { address: self.address.clone(), request: key })?;
         ResponseHeader::decode(&mut frame, key.response_header_version(version))
             .map_err(|err| self.not_kafka(key, &err))?;
         Ok(frame)
@@ -149,11 +154,11 @@ impl Multiplexer {
     }
 }
 
-impl Connection {
-    async fn run(mut self, mut calls: mpsc::UnboundedReceiver<Call>) -> Result<(), Error> {
+impl ConnectionTask {
+    async fn run(mut self, mut calls: mpsc::UnboundedReceiver<QueuedCall>) -> Result<(), Error> {
         let mut timer = pin!(sleep_until(self.next_check()));
         loop {
-            // A timer that is too early is set again when it fires, so a busy connection hardly touches it.
+            // A timer that fires too early is simply set again, so a busy connection hardly ever resets it.
             if self.next_check() < timer.deadline() {
                 timer.as_mut().reset(self.next_check());
             }
@@ -170,7 +175,7 @@ impl Connection {
                 () = &mut timer => {
                     self.waiting.retain(|_, caller| !caller.is_closed());
                     let now = Instant::now();
-                    if self.waiting.is_empty() && self.peer.ends_at.is_some_and(|end| end <= now.into_std()) {
+                    if self.waiting.is_empty() && self.peer.expires_at.is_some_and(|end| end <= now.into_std()) {
                         return Ok(());
                     }
                     self.check_silence(now)?;
@@ -180,7 +185,7 @@ impl Connection {
         }
     }
 
-    fn push(&mut self, call: Call) -> Result<(), Error> {
+    fn push(&mut self, call: QueuedCall) -> Result<(), Error> {
         if self.waiting.is_empty() {
             self.silent_since = Instant::now();
         }
@@ -195,10 +200,10 @@ impl Connection {
     /// Writes and reads together. A task that read only after its write could block on a peer that is itself blocked on a response.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, Error>> {
         let _ = self.peer.poll_write(cx, &mut self.outbox)?;
-        pin!(self.peer.frame(ApiKey::ApiVersions)).poll(cx)
+        pin!(self.peer.read_frame(ApiKey::ApiVersions)).poll(cx)
     }
 
-    /// Drops the response to a ping, and one whose caller has given up.
+    /// Passes a response to its caller. The response to a ping is dropped, and so is one whose caller has given up.
     fn deliver(&mut self, frame: Bytes) {
         self.silent_since = self.peer.used_at.into();
         self.pinged_at = None;
@@ -221,7 +226,7 @@ impl Connection {
             return Ok(());
         }
         if self.pinged_at.replace(now).is_some() {
-            return Err(silent(&self.peer.address, PING_TIMEOUT));
+            return Err(timed_out(&self.peer.address, PING_TIMEOUT));
         }
         self.peer.put_request(&mut self.outbox, 0, &ApiVersionsRequest::default())
     }

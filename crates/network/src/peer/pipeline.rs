@@ -16,17 +16,18 @@ use bytes::BytesMut;
 use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
 
-use super::{Error, Peer, Transport, key, silent};
+use super::{Error, Peer, Transport, key, timed_out};
 use crate::stream::Stream;
 
-/// What holds for all requests of a [`Pipeline`].
+/// The settings for all requests of a [`Pipeline`].
+// RENAME: PipelineOptions released
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// The newest version that the caller can fill in.
+    /// The newest version of the request that the caller can build.
     pub newest_version: i16,
     /// `false` for Produce with `acks=0`.
     pub has_responses: bool,
-    /// The time from [`Pipeline::push`] to the response.
+    /// The time that may pass between [`Pipeline::push`] and the response.
     pub timeout: Duration,
     /// `SO_SNDBUF` in bytes. `None` leaves the size to the operating system.
     pub send_buffer_size: Option<usize>,
@@ -34,13 +35,14 @@ pub struct Options {
     pub receive_buffer_size: Option<usize>,
 }
 
-/// After an error the pipeline is unusable. The caller limits the number of requests in flight, and with it the memory.
+/// A connection with several requests of type `R` in flight. It is unusable after an error. The caller limits the number of requests in
+/// flight, and with it the memory.
 #[derive(Debug)]
 pub struct Pipeline<R> {
     peer: Peer,
     options: Options,
     version: i16,
-    /// Frames that the socket has not taken yet.
+    /// The frames that the socket has not accepted yet.
     outbox: BytesMut,
     /// The correlation id and the deadline of each request in flight, oldest first.
     in_flight: VecDeque<(i32, Instant)>,
@@ -60,7 +62,7 @@ impl<R: Request> Pipeline<R> {
             }
             Ok(())
         });
-        sized.map_err(|err| peer.broken(err))?;
+        sized.map_err(|err| peer.io_error(err))?;
         Ok(Self {
             version: peer.version::<R>(options.newest_version)?,
             peer,
@@ -78,7 +80,7 @@ impl<R: Request> Pipeline<R> {
 
     /// Whether the SASL session is so close to its end that further requests need a new connection.
     pub fn is_expiring(&self) -> bool {
-        self.peer.ends_at.is_some_and(|end| end <= Instant::now())
+        self.peer.expires_at.is_some_and(|end| end <= Instant::now())
     }
 
     /// Queues a request. [`Self::completion`] writes it.
@@ -103,8 +105,9 @@ impl<R: Request> Pipeline<R> {
         let Some(deadline) = deadline else {
             return completion.await;
         };
-        let in_time = tokio::time::timeout_at(deadline.into(), completion).await;
-        in_time.map_err(|_| silent(&self.peer.address, self.options.timeout))?
+        tokio::time::timeout_at(deadline.into(), completion)
+            .await
+            .map_err(|_| timed_out(&self.peer.address, self.options.timeout))?
     }
 
     fn poll_completion(
@@ -116,17 +119,18 @@ impl<R: Request> Pipeline<R> {
         {
             return Poll::Ready(Ok(None));
         }
-        // A read reserves room. While the caller still holds the previous response, that would give up the inbox's large buffer.
+        // A read reserves buffer space. While the caller still holds the previous response, that would replace the large receive buffer, so
+        // wait until there is something to read.
         if let Transport::Stream(Stream::Plain(socket)) = &self.peer.transport
             && self.peer.inbox.is_empty()
         {
-            ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.broken(err))?;
+            ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.io_error(err))?;
         }
-        let frame = ready!(pin!(self.peer.frame(key::<R>())).poll(cx))?;
+        let frame = ready!(pin!(self.peer.read_frame(key::<R>())).poll(cx))?;
         let unsolicited = || self.peer.not_kafka("a response has no request".to_owned());
         let (correlation_id, _) = self.in_flight.pop_front().ok_or_else(unsolicited)?;
         let header_version = R::Response::header_version(self.version);
-        let body = self.peer.body(frame, header_version, correlation_id)?;
+        let body = self.peer.response_body(frame, header_version, correlation_id)?;
         Poll::Ready(self.peer.decode::<R>(body, self.version).map(Some))
     }
 }

@@ -4,11 +4,11 @@ use std::{fmt, io, pin::Pin};
 
 use bytes::Bytes;
 
-/// A response on its way.
+/// The future of a response frame.
 pub type Response<'a> = Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send + 'a>>;
 
 /// Carries requests to brokers.
 pub trait Relay: fmt::Debug + Send + Sync {
-    /// Has the broker that advertises `address` serve a request. Neither frame has its size in front.
+    /// Passes a request to the broker that advertises `address`, and returns its response. Neither frame has a size prefix.
     fn call<'a>(&'a self, address: &'a str, request: Bytes) -> Response<'a>;
 }

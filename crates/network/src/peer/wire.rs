@@ -1,6 +1,6 @@
-//! A connection for requests that are not Kafka's own: Kafka's frames and headers, and a body of bytes.
+//! A connection for requests that are not Kafka's own. It uses Kafka's frames and headers, with an opaque body.
 //!
-//! Requests are sent one at a time. After an error, or when a call is given up, the connection is of no more use.
+//! Requests are sent one at a time. After an error, or when a call is cancelled, the connection is unusable.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use crate::{
     stream::{Caller, Stream},
 };
 
-/// The largest response that is read.
+/// The size, in bytes, of the largest response that is accepted.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -28,9 +28,9 @@ pub struct Wire {
     link: Link,
     client_id: Arc<str>,
     correlation_id: i32,
-    /// Shortly before the SASL session ends. The other side closes the connection at the first request after that end.
+    /// A time shortly before the SASL session expires. The other side closes the connection at the first request after the expiry.
     expires_at: Option<Instant>,
-    /// When the last call began.
+    /// The time at which the last call began.
     used_at: Instant,
 }
 
@@ -66,7 +66,7 @@ impl Wire {
         self.correlation_id = self.correlation_id.wrapping_add(1);
         self.used_at = Instant::now();
         let mut frame = self.head(key, version, body.len())?;
-        // In one piece, which wakes the other side once.
+        // The frame is written in one piece, so that it wakes the other side only once.
         frame.put_slice(body);
         match &mut self.link {
             Link::Stream(stream) => stream.send(&frame).await?,
@@ -88,11 +88,11 @@ impl Wire {
         };
         match response.try_get_i32() {
             Ok(id) if id == self.correlation_id && inbox.is_empty() => Ok(response),
-            _ => Err(invalid(&"this is no answer to the request")),
+            _ => Err(invalid(&"this is not the response to the request")),
         }
     }
 
-    /// The frame up to the body: its size, and the request's header in version 1.
+    /// Returns the frame up to a body of `body` bytes: the size prefix, and a request header of version 1.
     fn head(&self, key: i16, version: i16, body: usize) -> io::Result<BytesMut> {
         let name = i16::try_from(self.client_id.len()).map_err(|err| invalid(&err))?;
         let mut head = BytesMut::new();
@@ -115,8 +115,8 @@ impl Wire {
         }
     }
 
-    /// May another request be sent? Not if the session is about to end, if the other side has closed the connection, or if a firewall
-    /// may have dropped it.
+    /// Whether another request may be sent. It may not if the SASL session is about to expire, if the other side has closed the connection,
+    /// or if a firewall may have dropped it.
     pub fn is_usable(&mut self) -> bool {
         let now = Instant::now();
         self.expires_at.is_none_or(|at| now < at)

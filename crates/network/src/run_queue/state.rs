@@ -5,60 +5,62 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::turn::Turn;
+use super::turn::TurnLength;
 
-/// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
+/// A queue that has not been idle for this long is saturated. Runners that have made no progress for this long count as blocked.
 const DELAY_MAX: Duration = Duration::from_millis(1);
 
-/// The same, once two runners for each core have started. Every further one may get stuck too, and take a thread with it.
+/// The time after which runners count as blocked once two have started for each core. It is longer because every further runner may get
+/// stuck too, and take a thread with it.
 const CROWDED_DELAY_MAX: Duration = Duration::from_millis(20);
 
-/// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
+/// A time without runners counts as idle only if it is at least this long, which is about the time that polling the sockets takes.
 const IDLE_MIN: Duration = Duration::from_micros(50);
 
-/// A saturated queue starts another runner only when its oldest task has waited this long. A shorter wait ends before that runner would
-/// begin, and it would exit at once.
-const SPLIT_DELAY: Duration = Duration::from_micros(100);
+/// A saturated queue starts another runner only when its oldest task has waited this long. A shorter wait would end before the new runner
+/// began, and that runner would exit at once.
+const RUNNER_START_DELAY: Duration = Duration::from_micros(100);
 
-/// The time that a new runner gets to begin, before the next one is started.
-const SPLIT_INTERVAL: Duration = Duration::from_micros(50);
+/// The time that a new runner gets to begin before saturation starts the next one.
+const RUNNER_START_INTERVAL: Duration = Duration::from_micros(50);
 
-/// So many short turns may overtake each long one. Followers and consumers have long turns, and must keep up with many small producers.
+/// The number of short turns that may overtake each long one. It is limited because followers and consumers have long turns, and must keep
+/// up with many small producers.
 const OVERTAKES_MAX: usize = 16;
 
-/// What a runner does next.
+/// The next step of a runner.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step<T> {
-    Poll(T, Turn),
+pub(super) enum RunnerStep<T> {
+    Poll(T, TurnLength),
     /// Start another runner.
-    Split,
+    StartRunner,
     Exit,
 }
 
-/// Each decision that asks for a runner has counted it already.
+/// The ready tasks and the runners of a queue. A method that tells its caller to start a runner has already counted that runner.
 #[derive(Debug)]
-pub(super) struct State<T> {
-    /// The ready tasks by their expected turns: oldest first, each with the time when it became ready.
+pub(super) struct QueueState<T> {
+    /// The ready tasks by the expected length of their turn, oldest first. Each has the time at which it became ready.
     short: VecDeque<(T, Instant)>,
     long: VecDeque<(T, Instant)>,
-    /// The short turns that have overtaken the first of `long`.
+    /// The number of short turns that have overtaken the first task in `long`.
     overtakes: usize,
-    /// When each long turn in progress began.
+    /// The start time of each long turn in progress.
     long_turns: Vec<Instant>,
     runners: usize,
     cores: usize,
-    /// When a runner last started, took a task or exited.
+    /// The time at which a runner last started, took a task or exited.
     progress_at: Instant,
     /// No runner has made progress since another one exited or announced that it blocks.
     pub(super) may_be_blocked: bool,
-    /// When the queue was last idle.
+    /// The time at which the queue was last idle.
     busy_since: Instant,
     /// Saturation starts no runner before this time.
-    next_split_at: Instant,
+    next_runner_at: Instant,
     pub(super) longest_delay: Duration,
 }
 
-impl<T> State<T> {
+impl<T> QueueState<T> {
     pub(super) fn new(cores: usize, now: Instant) -> Self {
         Self {
             short: VecDeque::new(),
@@ -70,13 +72,13 @@ impl<T> State<T> {
             progress_at: now,
             may_be_blocked: false,
             busy_since: now,
-            next_split_at: now,
+            next_runner_at: now,
             longest_delay: Duration::ZERO,
         }
     }
 
-    /// Returns whether to start a runner.
-    pub(super) fn push(&mut self, task: T, turn: Turn, now: Instant) -> bool {
+    /// Queues a ready task, and returns whether the caller must start a runner.
+    pub(super) fn push(&mut self, task: T, turn: TurnLength, now: Instant) -> bool {
         if self.runners == 0 && IDLE_MIN <= now - self.progress_at {
             self.busy_since = now;
         }
@@ -84,10 +86,10 @@ impl<T> State<T> {
         self.needs_runner(now)
     }
 
-    pub(super) fn enqueue(&mut self, task: T, turn: Turn, now: Instant) {
+    pub(super) fn enqueue(&mut self, task: T, turn: TurnLength, now: Instant) {
         match turn {
-            Turn::Short => self.short.push_back((task, now)),
-            Turn::Long => self.long.push_back((task, now)),
+            TurnLength::Short => self.short.push_back((task, now)),
+            TurnLength::Long => self.long.push_back((task, now)),
         }
     }
 
@@ -109,58 +111,66 @@ impl<T> State<T> {
         self.runners <= self.cores
     }
 
-    /// If the runner's last step was a long turn, `ended` is the time of that step.
-    pub(super) fn step(&mut self, ended: Option<Instant>, now: Instant) -> Step<T> {
-        if let Some(at) = self.long_turns.iter().position(|it| Some(*it) == ended) {
+    /// Decides what a runner does next. If its last step was a long turn, `finished_long_turn` is the time at which that turn began.
+    pub(super) fn step(
+        &mut self,
+        finished_long_turn: Option<Instant>,
+        now: Instant,
+    ) -> RunnerStep<T> {
+        if let Some(at) =
+            self.long_turns.iter().position(|began| Some(*began) == finished_long_turn)
+        {
             self.long_turns.swap_remove(at);
         }
         self.progress_at = now;
         self.may_be_blocked = false;
         if self.runners < self.cores && self.falls_behind(now) {
             self.runners += 1;
-            self.next_split_at = now + SPLIT_INTERVAL;
-            return Step::Split;
+            self.next_runner_at = now + RUNNER_START_INTERVAL;
+            return RunnerStep::StartRunner;
         }
         let turn = match (self.short.front(), self.next_long(now)) {
-            (_, None) => Turn::Short,
-            (Some((_, short)), Some(long)) if *short < long => Turn::Short,
+            (_, None) => TurnLength::Short,
+            (Some((_, short)), Some(long)) if *short < long => TurnLength::Short,
             (Some(_), Some(_)) if self.overtakes < OVERTAKES_MAX => {
                 self.overtakes += 1;
-                Turn::Short
+                TurnLength::Short
             }
             (_, Some(_)) => {
                 self.overtakes = 0;
                 self.long_turns.push(now);
-                Turn::Long
+                TurnLength::Long
             }
         };
         let next = match turn {
-            Turn::Short => self.short.pop_front(),
-            Turn::Long => self.long.pop_front(),
+            TurnLength::Short => self.short.pop_front(),
+            TurnLength::Long => self.long.pop_front(),
         };
         let Some((task, ready_at)) = next else {
             self.runners -= 1;
             self.may_be_blocked = true;
-            return Step::Exit;
+            return RunnerStep::Exit;
         };
         self.longest_delay = self.longest_delay.max(now - ready_at);
-        Step::Poll(task, turn)
+        RunnerStep::Poll(task, turn)
     }
 
     /// Whether the runners do not keep up with the ready tasks.
     fn falls_behind(&self, now: Instant) -> bool {
         let oldest = self.short.front().into_iter().chain(self.long.front());
         DELAY_MAX <= now - self.busy_since
-            && self.next_split_at <= now
+            && self.next_runner_at <= now
             && 1 < self.short.len() + self.long.len()
-            && oldest.map(|(_, ready_at)| now - *ready_at).max() >= Some(SPLIT_DELAY)
+            && oldest.map(|(_, ready_at)| now - *ready_at).max() >= Some(RUNNER_START_DELAY)
     }
 
-    /// When the next task with a long turn became ready, if a core is free for it. With more long turns than cores, the kernel would
-    /// make short ones wait for their time slices. A turn that lasts very long may be waiting for a disk, and does not count.
+    /// Returns the time at which the next task with a long turn became ready, if a core is free for it.
+    ///
+    /// With more long turns than cores, the kernel would make short turns wait for their time slices. A turn that lasts very long may be
+    /// waiting for a disk, and does not count.
     fn next_long(&self, now: Instant) -> Option<Instant> {
         let (_, ready_at) = self.long.front()?;
-        let computing = self.long_turns.iter().filter(|it| now - **it < CROWDED_DELAY_MAX);
+        let computing = self.long_turns.iter().filter(|began| now - **began < CROWDED_DELAY_MAX);
         (computing.count() < self.cores).then_some(*ready_at)
     }
 }
@@ -173,13 +183,13 @@ mod tests {
         hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     };
 
-    use super::{Turn::*, *};
+    use super::{TurnLength::*, *};
 
-    /// A queue for two cores, and the time in microseconds.
-    fn state() -> (State<char>, impl Fn(u64) -> Instant) {
+    /// Returns a queue for two cores, and a function that converts microseconds to an instant.
+    fn state() -> (QueueState<char>, impl Fn(u64) -> Instant) {
         let start = Instant::now();
         let at = move |micros| start + Duration::from_micros(micros);
-        (State::new(2, start), at)
+        (QueueState::new(2, start), at)
     }
 
     #[test]
@@ -187,11 +197,11 @@ mod tests {
         let (mut state, at) = state();
         assert!(state.push('a', Short, at(5000)));
         assert!(!state.push('b', Short, at(5000)));
-        assert_eq!(state.step(None, at(5010)), Step::Poll('a', Short));
+        assert_eq!(state.step(None, at(5010)), RunnerStep::Poll('a', Short));
         assert!(!state.push('c', Short, at(5100)));
-        assert_eq!(state.step(None, at(5200)), Step::Poll('b', Short));
-        assert_eq!(state.step(None, at(5250)), Step::Poll('c', Short));
-        assert_eq!(state.step(None, at(5300)), Step::Exit);
+        assert_eq!(state.step(None, at(5200)), RunnerStep::Poll('b', Short));
+        assert_eq!(state.step(None, at(5250)), RunnerStep::Poll('c', Short));
+        assert_eq!(state.step(None, at(5300)), RunnerStep::Exit);
         assert_eq!(state.longest_delay, Duration::from_micros(200));
         assert!(state.push('d', Short, at(5301)), "the runner has exited");
     }
@@ -200,11 +210,11 @@ mod tests {
     fn tasks_behind_a_blocked_runner_get_another_one() {
         let (mut state, at) = state();
         state.push('a', Short, at(0));
-        assert_eq!(state.step(None, at(0)), Step::Poll('a', Short));
+        assert_eq!(state.step(None, at(0)), RunnerStep::Poll('a', Short));
         assert!(!state.needs_runner(at(5000)), "no task waits");
         assert!(state.push('b', Short, at(5000)));
         assert!(!state.push('c', Short, at(5001)), "a runner is on its way");
-        assert_eq!(state.step(None, at(5002)), Step::Poll('b', Short));
+        assert_eq!(state.step(None, at(5002)), RunnerStep::Poll('b', Short));
         assert!(!state.needs_runner(at(6001)));
         assert!(state.needs_runner(at(6002)), "also beyond the cores");
     }
@@ -213,27 +223,28 @@ mod tests {
     fn a_fast_client_does_not_wait_for_a_runner_that_stays_blocked() {
         let (mut state, at) = state();
         state.push('a', Short, at(0));
-        assert_eq!(state.step(None, at(0)), Step::Poll('a', Short));
+        assert_eq!(state.step(None, at(0)), RunnerStep::Poll('a', Short));
         for micros in [5000, 5100, 5200] {
             assert!(state.push('b', Short, at(micros)), "at {micros} µs");
-            assert_eq!(state.step(None, at(micros + 10)), Step::Poll('b', Short));
-            assert_eq!(state.step(None, at(micros + 20)), Step::Exit);
+            assert_eq!(state.step(None, at(micros + 10)), RunnerStep::Poll('b', Short));
+            assert_eq!(state.step(None, at(micros + 20)), RunnerStep::Exit);
         }
     }
 
     #[test]
     fn a_saturated_queue_uses_all_cores() {
-        for (pause, expected) in [(49, Step::Split), (50, Step::Poll('b', Short))] {
+        for (pause, expected) in [(49, RunnerStep::StartRunner), (50, RunnerStep::Poll('b', Short))]
+        {
             let (mut state, at) = state();
             state.push('a', Short, at(0));
             state.step(None, at(0));
-            assert_eq!(state.step(None, at(990)), Step::Exit);
+            assert_eq!(state.step(None, at(990)), RunnerStep::Exit);
             for task in ['b', 'c', 'd'] {
                 state.push(task, Short, at(990 + pause));
             }
             let now = at(1200);
             assert_eq!(state.step(None, now), expected, "after {pause} µs");
-            assert!(matches!(state.step(None, now), Step::Poll(_, Short)));
+            assert!(matches!(state.step(None, now), RunnerStep::Poll(_, Short)));
         }
     }
 
@@ -256,7 +267,7 @@ mod tests {
     fn run(cores: usize, interval_micros: u64, turn_micros: u64) -> (usize, Duration) {
         const START_MICROS: u64 = 30;
         let start = Instant::now();
-        let mut state = State::new(cores, start);
+        let mut state = QueueState::new(cores, start);
         // Each event is a time, and whether a task arrives then. Otherwise a runner takes a step.
         let mut events = BinaryHeap::new();
         let mut arrival = 0;
@@ -274,11 +285,11 @@ mod tests {
             } else {
                 let step = state.step(None, now);
                 match step {
-                    Step::Poll(..) => step_after(turn_micros),
-                    Step::Split => step_after(1),
-                    Step::Exit => (),
+                    RunnerStep::Poll(..) => step_after(turn_micros),
+                    RunnerStep::StartRunner => step_after(1),
+                    RunnerStep::Exit => (),
                 }
-                step == Step::Split
+                step == RunnerStep::StartRunner
             };
             if starts_runner {
                 starts += 1;
@@ -293,17 +304,17 @@ mod tests {
         let (mut state, at) = state();
         for task in ['a', 'b'] {
             assert!(state.push(task, Long, at(0)));
-            assert_eq!(state.step(None, at(0)), Step::Poll(task, Long));
+            assert_eq!(state.step(None, at(0)), RunnerStep::Poll(task, Long));
         }
         assert!(!state.push('c', Long, at(10)));
         assert!(state.push('d', Short, at(20)));
-        assert_eq!(state.step(None, at(30)), Step::Poll('d', Short));
-        assert_eq!(state.step(None, at(40)), Step::Exit);
-        assert_eq!(state.step(Some(at(0)), at(5000)), Step::Poll('c', Long));
+        assert_eq!(state.step(None, at(30)), RunnerStep::Poll('d', Short));
+        assert_eq!(state.step(None, at(40)), RunnerStep::Exit);
+        assert_eq!(state.step(Some(at(0)), at(5000)), RunnerStep::Poll('c', Long));
 
         assert!(!state.push('a', Long, at(19_999)));
         assert!(state.needs_runner(at(20_000)), "the disk of b may hang");
-        assert_eq!(state.step(None, at(20_000)), Step::Poll('a', Long));
+        assert_eq!(state.step(None, at(20_000)), RunnerStep::Poll('a', Long));
     }
 
     #[test]
@@ -313,7 +324,7 @@ mod tests {
         for _ in 0..100 {
             state.push('b', Short, at(1));
         }
-        let place = (0..=100).position(|_| state.step(None, at(2)) == Step::Poll('a', Long));
+        let place = (0..=100).position(|_| state.step(None, at(2)) == RunnerStep::Poll('a', Long));
         assert_eq!(place, Some(OVERTAKES_MAX));
     }
 }

@@ -1,4 +1,4 @@
-//! Connecting to a host that has several addresses (RFC 8305).
+//! Connects to a host that has several addresses (RFC 8305, "Happy Eyeballs").
 //!
 //! A connection to an address that drops packets hangs for minutes, longer than any caller waits. So the next address is tried
 //! beside it after a short delay, and the first connection that is accepted wins.

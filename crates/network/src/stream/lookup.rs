@@ -1,8 +1,8 @@
-//! The addresses of hosts.
+//! Resolves host names.
 //!
-//! A lookup takes 5 seconds while the first name server is down, which is longer than nodes wait for each other. So a lookup goes on when
-//! its caller gives up, and later callers share it. Addresses are kept for twice as long as it took. Names that resolve quickly are
-//! therefore as good as never cached, and a host that moves is found at once.
+//! A lookup takes 5 seconds while the first name server is down, which is longer than nodes wait for each other. So a lookup continues when
+//! its caller gives up, and later callers share it. Its result is cached for twice as long as it took. Names that resolve quickly are
+//! therefore hardly ever cached, and a host that moves is found at once.
 
 use std::{
     collections::BTreeMap,
@@ -14,15 +14,15 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::mutex::lock;
 
-/// The addresses, or why there are none.
-type Found = Result<Vec<SocketAddr>, String>;
+/// The addresses of a host, or the reason why there are none.
+type LookupResult = Result<Vec<SocketAddr>, String>;
 
-/// Lookups that are under way or still kept, by `host:port`. The sender of any other has been dropped.
-type Lookups = BTreeMap<String, watch::Receiver<Option<Found>>>;
+/// The lookups that are in progress or still cached, by `host:port`. An entry whose sender has been dropped has expired.
+type Lookups = BTreeMap<String, watch::Receiver<Option<LookupResult>>>;
 
 static LOOKUPS: Mutex<Lookups> = Mutex::new(BTreeMap::new());
 
-pub(crate) async fn addresses_of(address: &str) -> Found {
+pub(crate) async fn addresses_of(address: &str) -> LookupResult {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
     }
@@ -34,8 +34,11 @@ pub(crate) async fn addresses_of(address: &str) -> Found {
     shared(address, by_system).await
 }
 
-/// The result of the lookup that there is for `address`. If there is none, `lookup` becomes it.
-async fn shared(address: &str, lookup: impl Future<Output = Found> + Send + 'static) -> Found {
+/// Returns the result of the current lookup for `address`. If there is none, it starts `lookup`.
+async fn shared(
+    address: &str,
+    lookup: impl Future<Output = LookupResult> + Send + 'static,
+) -> LookupResult {
     let start = || {
         let (sender, receiver) = watch::channel(None);
         tokio::spawn(async move {
@@ -72,8 +75,8 @@ mod tests {
     #[tokio::test]
     async fn a_lookup_outlives_its_caller_and_its_result_is_not_kept_for_long() {
         let at = |port| Ok(vec![SocketAddr::from(([127, 0, 0, 1], port))]);
-        let (response, answered) = oneshot::channel();
-        let slow = shared("host:1", async { answered.await.unwrap() });
+        let (response, received) = oneshot::channel();
+        let slow = shared("host:1", async { received.await.unwrap() });
         timeout(Duration::ZERO, slow).await.unwrap_err();
 
         let again = || shared("host:1", std::future::ready(at(2)));

@@ -1,4 +1,4 @@
-//! A socket with read-ahead: rustls reads only 4 KiB at a time, while a record has up to 16.
+//! A socket with read-ahead for TLS. rustls reads only 4 KiB at a time, while a TLS record has up to 16 KiB.
 
 use std::{
     io::{self, IoSlice},
@@ -13,29 +13,29 @@ use tokio::{
     net::TcpStream,
 };
 
-/// How much is read at a time, in bytes. It grows while reads fill their buffer, so small requests need only a small one.
+/// The range for the size of one read, in bytes. The size grows while reads fill their buffer, so small requests need only a small buffer.
 const READ_MIN: usize = 4 << 10;
 const READ_MAX: usize = 128 << 10;
 
-/// How many bytes of a large request gather in the socket before it wakes the reader.
-const GATHERED: u32 = 96 << 10;
+/// The value of `SO_RCVLOWAT` during a large request: the number of bytes that gather in the socket before it wakes the reader.
+const LOW_WATER_BYTES: u32 = 96 << 10;
 
-/// More than rustls holds of a record that is not whole yet.
-const UNFINISHED_MAX: u32 = 32 << 10;
+/// An upper bound on the bytes that rustls holds of an incomplete TLS record.
+const PARTIAL_RECORD_MAX: u32 = 32 << 10;
 
 #[derive(Debug)]
-pub struct Ahead {
+pub struct ReadAheadSocket {
     socket: TcpStream,
-    /// The bytes that were read ahead and not consumed yet, from `at` on. An idle connection has no buffer.
-    kept: Vec<u8>,
+    /// The bytes that were read ahead, of which those from `at` on are not consumed yet. An idle connection has no buffer.
+    buffer: Vec<u8>,
     at: usize,
     read_size: usize,
-    gathers: bool,
+    has_low_water_mark: bool,
 }
 
-impl Ahead {
+impl ReadAheadSocket {
     pub(super) fn new(socket: TcpStream) -> Self {
-        Self { socket, kept: Vec::new(), at: 0, read_size: READ_MIN, gathers: false }
+        Self { socket, buffer: Vec::new(), at: 0, read_size: READ_MIN, has_low_water_mark: false }
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
@@ -52,52 +52,53 @@ impl Ahead {
 
     /// See [`super::Stream::anticipate`].
     pub(super) fn anticipate(&mut self, missing: usize) -> io::Result<()> {
-        let gathers = (GATHERED + UNFINISHED_MAX) as usize <= missing;
-        if gathers == std::mem::replace(&mut self.gathers, gathers) {
+        let has_low_water_mark = (LOW_WATER_BYTES + PARTIAL_RECORD_MAX) as usize <= missing;
+        if has_low_water_mark == std::mem::replace(&mut self.has_low_water_mark, has_low_water_mark)
+        {
             return Ok(());
         }
-        let least: u32 = if gathers { GATHERED } else { 1 };
+        let low_water: u32 = if has_low_water_mark { LOW_WATER_BYTES } else { 1 };
         let socket = self.socket.as_raw_fd();
-        let value = (&raw const least).cast();
-        // SAFETY: the socket is open, and the kernel reads the four bytes of `least` during the call.
-        let done =
+        let value = (&raw const low_water).cast();
+        // SAFETY: the socket is open, and the kernel reads the four bytes of `low_water` during the call.
+        let result =
             unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, 4) };
-        Errno::result(done)?;
+        Errno::result(result)?;
         Ok(())
     }
 
-    /// Is there something that the socket does not have any more?
-    pub(super) fn has_more(&self) -> bool {
-        self.at < self.kept.len()
+    /// Whether bytes have been read from the socket, but not consumed yet.
+    pub(super) fn has_buffered_bytes(&self) -> bool {
+        self.at < self.buffer.len()
     }
 }
 
-impl AsyncRead for Ahead {
+impl AsyncRead for ReadAheadSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if !this.has_more() {
+        if !this.has_buffered_bytes() {
             let mut room = Vec::with_capacity(this.read_size);
             let size = ready!(pin!(this.socket.read_buf(&mut room)).poll(cx))?;
             this.read_size = (size * 4).next_power_of_two().clamp(READ_MIN, READ_MAX);
-            this.kept = room;
+            this.buffer = room;
         }
-        let kept = &this.kept[this.at..];
-        let size = kept.len().min(buf.remaining());
-        buf.put_slice(&kept[..size]);
+        let buffer = &this.buffer[this.at..];
+        let size = buffer.len().min(buf.remaining());
+        buf.put_slice(&buffer[..size]);
         this.at += size;
-        if !this.has_more() {
-            this.kept = Vec::new();
+        if !this.has_buffered_bytes() {
+            this.buffer = Vec::new();
             this.at = 0;
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Ahead {
+impl AsyncWrite for ReadAheadSocket {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

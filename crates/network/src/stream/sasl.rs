@@ -16,34 +16,35 @@ use tokio::io::AsyncReadExt;
 
 use super::{Failure, Stream};
 
-/// From this version on, the mechanism's messages go in SaslAuthenticate. Brokers have it since 1.0.
-const HANDSHAKE: i16 = 1;
+/// The version of SaslHandshake that is sent. From this version on, the mechanism's messages go in SaslAuthenticate. Brokers have it since
+/// 1.0.
+const HANDSHAKE_VERSION: i16 = 1;
 
-/// The first version that has the session's lifetime. Brokers have it since 2.2.
-const AUTHENTICATE: i16 = 1;
+/// The version of SaslAuthenticate that is sent, which is the first with the session's lifetime. Brokers have it since 2.2.
+const AUTHENTICATE_VERSION: i16 = 1;
 
-/// The largest response during authentication.
+/// The size, in bytes, of the largest response during authentication.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 
-/// The share of a session's lifetime that is used. After it, the next request goes over a new connection.
-const USED: f64 = 0.85;
+/// The fraction of a session's lifetime for which a connection is used. Later requests go over a new connection.
+const LIFETIME_FRACTION: f64 = 0.85;
 
-/// Logs in, and returns when the connection should not be used any more.
-pub(super) async fn log_in(
+/// Authenticates, and returns the time after which the connection should not be used any more.
+pub(super) async fn authenticate(
     stream: &mut Stream,
-    login: &Arc<Login>,
+    credentials: &Arc<Login>,
     host: &str,
     client_id: &str,
 ) -> Result<Option<Instant>, Failure> {
-    let mechanism = login.mechanism();
+    let mechanism = credentials.mechanism();
     let refused = |why: String| {
-        Failure::Login(format!("{why} (user {}, mechanism {mechanism})", login.user()))
+        failure(format!("{why} (user {}, mechanism {mechanism})", credentials.user()))
     };
-    let mut conversation =
-        Conversation { stream, client_id: client_id.to_owned().into(), count: 0 };
+    let mut connection =
+        SaslConnection { stream, client_id: client_id.to_owned().into(), correlation_id: 0 };
     let request =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
-    let response = conversation.call(HANDSHAKE, &request).await?;
+    let response = connection.call(HANDSHAKE_VERSION, &request).await?;
     match ErrorCode::try_from_code(response.error_code) {
         None if response.error_code == 0 => (),
         Some(ErrorCode::UnsupportedSaslMechanism) => {
@@ -51,60 +52,69 @@ pub(super) async fn log_in(
             return Err(refused(format!("the listener offers only {}", offered.join(", "))));
         }
         Some(ErrorCode::IllegalSaslState) => {
-            return Err(refused("the listener asks for no login".to_owned()));
+            return Err(refused("the listener does not use SASL".to_owned()));
         }
         _ => return Err(refused(format!("error {}", response.error_code))),
     }
-    login.prepare().await;
+    credentials.prepare().await;
     let now_ms = crate::clock::now();
-    let own = Arc::clone(login);
+    let shared_credentials = Arc::clone(credentials);
     let host = host.to_owned();
     // Kerberos may block while it requests a ticket.
-    let begun = tokio::task::spawn_blocking(move || own.begin(&host, now_ms)).await;
-    let begun = begun.map_err(|err| Failure::Login(err.to_string()))?;
-    let mut step = Some(begun.map_err(|err| refused(err.to_string()))?);
+    let first_step =
+        tokio::task::spawn_blocking(move || shared_credentials.begin(&host, now_ms)).await;
+    let first_step = first_step.map_err(|err| failure(err.to_string()))?;
+    let mut step = Some(first_step.map_err(|err| refused(err.to_string()))?);
     let mut lifetime_ms = 0;
     while let Some(Step { message, next }) = step {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        let response = conversation.call(AUTHENTICATE, &request).await?;
+        let response = connection.call(AUTHENTICATE_VERSION, &request).await?;
         if response.error_code != 0 {
             let why = response.error_message.as_deref();
             let why = why.map_or_else(|| format!("error {}", response.error_code), str::to_owned);
             return Err(refused(why));
         }
         lifetime_ms = response.session_lifetime_ms;
-        // Keys are derived from passwords in milliseconds.
-        let taken = tokio::task::spawn_blocking(move || next.answer(&response.auth_bytes)).await;
-        let taken = taken.map_err(|err| Failure::Login(err.to_string()))?;
-        let taken = taken.inspect_err(|err| login.note_failure(err));
-        step = taken.map_err(|err| refused(err.to_string()))?;
+        // Deriving a key from a password takes milliseconds, so it needs a blocking thread.
+        let next_step =
+            tokio::task::spawn_blocking(move || next.answer(&response.auth_bytes)).await;
+        let next_step = next_step.map_err(|err| failure(err.to_string()))?;
+        let next_step = next_step.inspect_err(|err| credentials.note_failure(err));
+        step = next_step.map_err(|err| refused(err.to_string()))?;
     }
     Ok(match u64::try_from(lifetime_ms) {
-        Ok(ms) if 0 < ms => Some(Instant::now() + Duration::from_millis(ms).mul_f64(USED)),
+        Ok(ms) if 0 < ms => {
+            Some(Instant::now() + Duration::from_millis(ms).mul_f64(LIFETIME_FRACTION))
+        }
         _ => None,
     })
 }
 
-struct Conversation<'a> {
-    stream: &'a mut Stream,
-    client_id: StrBytes,
-    count: i32,
+fn failure(reason: String) -> Failure {
+    Failure::Login(reason) // A released name.
 }
 
-impl Conversation<'_> {
+/// The connection while its SASL requests are sent.
+struct SaslConnection<'a> {
+    stream: &'a mut Stream,
+    client_id: StrBytes,
+    correlation_id: i32,
+}
+
+impl SaslConnection<'_> {
     async fn call<R: Request>(
         &mut self,
         version: i16,
         request: &R,
     ) -> Result<R::Response, Failure> {
         let malformed = |err: &dyn std::fmt::Display| {
-            Failure::Login(format!("it is not answered in Kafka's protocol: {err}"))
+            failure(format!("the response is not in Kafka's protocol: {err}"))
         };
-        self.count += 1;
+        self.correlation_id += 1;
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.count)
+            .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.client_id.clone()));
         let mut frame = BytesMut::new();
         frame.put_u32(0);
@@ -124,8 +134,8 @@ impl Conversation<'_> {
             }
             let read = self.stream.read_buf(&mut inbox.room()).await;
             if read.map_err(Failure::Io)? == 0 {
-                let why = "the other side closed the connection instead of answering";
-                return Err(Failure::Login(why.to_owned()));
+                let why = "the other side closed the connection instead of responding";
+                return Err(failure(why.to_owned()));
             }
         };
         ResponseHeader::decode(&mut response, R::Response::header_version(version))

@@ -1,4 +1,4 @@
-//! What differs between file systems.
+//! The features that differ between file systems.
 
 use std::{
     fs::{self, File},

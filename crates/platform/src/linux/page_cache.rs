@@ -1,4 +1,4 @@
-//! What the page cache has of a file, and hints for it.
+//! Queries and hints for a file's pages in the page cache.
 
 use std::{fs::File, io, num::NonZero, os::fd::AsRawFd, sync::LazyLock};
 
@@ -67,14 +67,14 @@ pub fn release(file: &File, size: u64) -> io::Result<()> {
     Ok(posix_fadvise(file, 0, offset(size)?, advice)?)
 }
 
-/// How many pages the range touches.
+/// Returns the number of pages that the range touches.
 fn page_count(position: u64, size: usize, page_size: u64) -> u64 {
     let last = position + size as u64 - 1;
     last / page_size - position / page_size + 1
 }
 
-/// How many pages of the range are in the page cache, by `cachestat(2)`: one call, where `mincore` needs three and `RWF_NOWAIT` one for
-/// each page. `None` before Linux 6.5 and on file systems without it.
+/// Returns the number of the range's pages that are in the page cache, by `cachestat(2)`. That is one call, where `mincore` needs three and
+/// `RWF_NOWAIT` one for each page. Returns `None` before Linux 6.5, and on file systems without support.
 fn cached_pages(file: &File, position: u64, size: usize) -> Option<u64> {
     #[repr(C)]
     struct Range {
@@ -108,7 +108,7 @@ fn cached_pages(file: &File, position: u64, size: usize) -> Option<u64> {
     (result == 0).then_some(stat.cached)
 }
 
-/// Asks `mincore(2)`. `None` if the file cannot be mapped.
+/// Checks the range with `mincore(2)`. Returns `None` if the file cannot be mapped.
 fn has_by_mapping(file: &File, position: u64, size: usize) -> Option<bool> {
     let count = page_count(position, size, *PAGE_SIZE);
     let start = offset(position - position % *PAGE_SIZE).ok()?;

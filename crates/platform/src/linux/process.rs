@@ -1,4 +1,4 @@
-//! What the kernel reports of this process, and how it schedules its threads.
+//! The kernel's information about this process, and the scheduling of its threads.
 
 use std::{fs, io, os::unix::process::CommandExt, path::Path, process::Command};
 
@@ -9,7 +9,7 @@ use nix::{
     unistd::Pid,
 };
 
-/// The highest soft limit of open files to ask for, if the hard limit allows it.
+/// The highest soft limit of open files to request, if the hard limit allows it.
 pub const OPEN_FILES_MAX: u64 = u64::MAX;
 
 /// The longest time slice that Linux grants, in nanoseconds.
@@ -21,7 +21,7 @@ pub fn kernel_file(path: impl AsRef<Path>) -> Option<String> {
     Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
 }
 
-/// How many descriptors the process has open.
+/// Returns the number of descriptors that the process has open.
 pub fn open_files() -> Option<usize> {
     Some(fs::read_dir("/proc/self/fd").ok()?.count())
 }
@@ -42,7 +42,7 @@ pub fn kill_with_parent(command: &mut Command) -> &mut Command {
 /// does not starve as it would with a lower priority.
 ///
 /// Linux 6.12 and later prefer the thread with the shorter time slice. Older kernels ignore the hint.
-pub fn ask_for_long_slices() -> io::Result<()> {
+pub fn request_long_slices() -> io::Result<()> {
     let wanted = libc::sched_attr { sched_runtime: SLICE_MAX_NS, ..attributes()? };
     // SAFETY: the kernel reads `wanted` during the call, as far as its own `size` says.
     let done = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) };
@@ -50,7 +50,7 @@ pub fn ask_for_long_slices() -> io::Result<()> {
     Ok(())
 }
 
-/// How the calling thread is scheduled.
+/// Returns the scheduling attributes of the calling thread.
 fn attributes() -> nix::Result<libc::sched_attr> {
     // SAFETY: the struct has only integers.
     let mut found: libc::sched_attr = unsafe { std::mem::zeroed() };
@@ -71,7 +71,7 @@ mod tests {
         if before.sched_runtime == 0 {
             return skip("time slices need Linux 6.12");
         }
-        ask_for_long_slices().unwrap();
+        request_long_slices().unwrap();
         let after = attributes().unwrap();
         assert_eq!(after.sched_runtime, SLICE_MAX_NS);
         assert_eq!(

@@ -13,9 +13,9 @@ const ID_MAX: usize = 1000;
 
 /// Keys that triggered a refresh, with the time. The oldest come first.
 #[derive(Debug, Default)]
-pub(super) struct Missing(VecDeque<(String, i64)>);
+pub(super) struct MissingKeys(VecDeque<(String, i64)>);
 
-impl Missing {
+impl MissingKeys {
     /// Also records that the key triggers a refresh now.
     pub(super) fn should_refresh(&mut self, id: &str, now_ms: i64) -> bool {
         self.0.retain(|(_, refreshed_ms)| now_ms < refreshed_ms.saturating_add(AGAIN_AFTER_MS));
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_key_triggers_a_refresh_once_a_minute() {
-        let mut missing = Missing::default();
+        let mut missing = MissingKeys::default();
         assert!(missing.should_refresh("a", 0));
         assert!(!missing.should_refresh("a", 59_999));
         assert!(missing.should_refresh("b", 59_999));
@@ -46,7 +46,7 @@ mod tests {
 
     #[test]
     fn made_up_keys_take_no_memory() {
-        let mut missing = Missing::default();
+        let mut missing = MissingKeys::default();
         assert!(!missing.should_refresh(&"x".repeat(1001), 0));
         for id in 0..100 {
             assert!(missing.should_refresh(&id.to_string(), 0));
