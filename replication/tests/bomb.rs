@@ -10,7 +10,7 @@ use sordini_replication::admission::{self, Refusal, Rules};
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// What comes out of it.
+/// The decompressed size of the batch, in bytes.
 const SIZE: usize = 64 << 20;
 
 #[test]
@@ -59,13 +59,13 @@ fn bomb() -> Bytes {
     builder.build().expect("a batch").bytes().clone()
 }
 
-/// Forgets how much memory there once was. Returns how much there is.
+/// Resets the peak of the resident memory, and returns the current size.
 fn begin() -> usize {
     std::fs::write("/proc/self/clear_refs", "5").expect("Linux forgets");
     peak()
 }
 
-/// The most memory there has been.
+/// Returns the peak of the resident memory.
 fn peak() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux tells");
     let kib = status

@@ -1,4 +1,4 @@
-//! A broker follows a leader that is a log and a socket: what it asks, and where its own log ends up.
+//! A follower replicates from a fake leader, which is only a log and a socket. The tests check its requests and its resulting log.
 
 use std::{
     path::Path,
@@ -48,8 +48,8 @@ const FOLLOWER: i32 = 1;
 const LEADER: i32 = 2;
 const TOPIC: Uuid = Uuid::from_u128(7);
 
-/// Longer than any step takes, for a test that would otherwise never end.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A time longer than any step takes, after which a stuck test fails.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_watermark_and_log_start_are_taken_over() {
@@ -72,7 +72,7 @@ async fn records_watermark_and_log_start_are_taken_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_new_leader_does_not_have_is_cut_off() {
+async fn records_that_the_new_leader_lacks_are_truncated() {
     // (the leader's log, the follower's)
     for (leader, follower) in [
         ("1@0 3@10 20", "1@0 15"),
@@ -115,7 +115,7 @@ async fn a_log_that_ended_before_the_leaders_begins_is_begun_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_answers_and_passing_errors_are_asked_again() {
+async fn the_fetch_is_repeated_after_damaged_responses_and_transient_errors() {
     let cluster = Cluster::new("1@0 6", "").await;
     cluster.leader.damage.store(3, SeqCst);
     cluster.follow(1, 6).await;
@@ -136,7 +136,7 @@ async fn damaged_answers_and_passing_errors_are_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_leads_now_takes_nothing_from_the_leader_before() {
+async fn a_new_leader_takes_nothing_from_the_previous_one() {
     let cluster = Cluster::new("1@0 6", "").await;
     cluster.follow(1, 6).await;
     cluster.lead(FOLLOWER, 2);
@@ -232,15 +232,15 @@ async fn a_fetch_is_given_up_when_its_broker_leads_nothing_any_more() {
     let cluster = Cluster::new("1@0 6", "").await;
     cluster.leader.is_silent.store(true, SeqCst);
     cluster.lead(LEADER, 1);
-    until(|| cluster.leader.unanswered.load(SeqCst) == 1).await;
+    until(|| cluster.leader.ignored_requests.load(SeqCst) == 1).await;
     cluster.lead(NO_LEADER, 2);
-    until(|| cluster.leader.unanswered.load(SeqCst) == 0).await;
+    until(|| cluster.leader.ignored_requests.load(SeqCst) == 0).await;
     cluster.leader.is_silent.store(false, SeqCst);
     cluster.follow(3, 6).await;
 }
 
 struct Cluster {
-    leader: Arc<Leader>,
+    leader: Arc<FakeLeader>,
     follower: Arc<Partition>,
     fetchers: Fetchers,
     _dirs: (tempfile::TempDir, tempfile::TempDir),
@@ -252,16 +252,16 @@ impl Cluster {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let home = open(dirs.0.path(), LEADER);
         fill(&home.log, leader, LEADER);
-        let leader = Arc::new(Leader {
+        let leader = Arc::new(FakeLeader {
             committed: AtomicI64::new(home.log.end_offset()),
             epoch: AtomicI64::new(-1),
             log: home.log,
             damage: AtomicI64::new(0),
             refusal: AtomicI16::new(0),
             is_silent: AtomicBool::new(false),
-            unanswered: AtomicI64::new(0),
+            ignored_requests: AtomicI64::new(0),
             last_client: Mutex::default(),
-            news: Notify::new(),
+            changed: Notify::new(),
             _directory: home.directory,
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -284,7 +284,7 @@ impl Cluster {
             response_max_bytes: 1 << 20,
             partition_max_bytes: 300,
             backoff_max: Duration::from_millis(50),
-            patience: 2 * PATIENCE,
+            patience: 2 * TIMEOUT, // A released name.
             quota_window: (Duration::from_millis(10), 11),
             cached_bytes: None,
         };
@@ -303,7 +303,7 @@ impl Cluster {
         self.reaches(until).await;
     }
 
-    /// Returns when the follower's high watermark is there.
+    /// Waits until the follower's high watermark is at `offset`.
     async fn reaches(&self, offset: i64) {
         let waiter = Arc::new(Waiter::default());
         let _listening = self.follower.listen(Isolation::ReadUncommitted, &waiter);
@@ -312,14 +312,14 @@ impl Cluster {
                 waiter.woken().await;
             }
         };
-        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
         let log = self.follower.log();
         reached.unwrap_or_else(|_| panic!("{} of {offset}: {:?}", log.end_offset(), log.epochs()));
     }
 }
 
 async fn until(is_so: impl Fn() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(tokio::time::Instant::now() < deadline, "it does not happen");
         tokio::task::yield_now().await;
@@ -363,7 +363,7 @@ fn open(dir: &Path, node_id: i32) -> Home {
     }
 }
 
-/// A record an offset, which says whose it is from the second epoch on.
+/// Writes one record for each offset. From the second epoch on, a record's value is the id of the node that wrote it.
 fn fill(log: &Log, text: &str, node: i32) {
     let Some((epochs, end)) = text.rsplit_once(' ') else {
         return;
@@ -393,33 +393,33 @@ fn bytes(log: &Log) -> Bytes {
     read.and_then(|slice| slice.read()).expect("it is there")
 }
 
-struct Leader {
+struct FakeLeader {
     log: Arc<Log>,
-    /// -1: any is right.
+    /// The leader epoch that requests must have, or -1 to accept any.
     epoch: AtomicI64,
     committed: AtomicI64,
-    /// How many answers are still to be damaged.
+    /// The number of further responses that are damaged.
     damage: AtomicI64,
-    /// What a partition is answered with the next time, if not 0.
+    /// The error code for the partition in the next response, unless it is 0.
     refusal: AtomicI16,
     is_silent: AtomicBool,
-    /// Open connections with a request that came while it was silent.
-    unanswered: AtomicI64,
+    /// The number of open connections with a request that arrived while the leader was silent.
+    ignored_requests: AtomicI64,
     /// The client id of the latest request.
     last_client: Mutex<String>,
-    news: Notify,
+    changed: Notify,
     _directory: Arc<Directory>,
 }
 
-impl Leader {
+impl FakeLeader {
     fn append(&self, epoch: i32, count: usize) {
         (0..count).for_each(|_| append(&self.log, epoch, LEADER));
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
     }
 
     fn commit(&self, offset: i64) {
         self.committed.store(offset, SeqCst);
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
     }
 
     async fn listen(self: Arc<Self>, listener: TcpListener) {
@@ -429,16 +429,16 @@ impl Leader {
     }
 
     async fn serve(self: Arc<Self>, mut socket: TcpStream) {
-        let told = Mutex::new(-1);
+        let sent_watermark = Mutex::new(-1);
         while let Ok(size) = socket.read_u32().await {
             let mut frame = vec![0; size as usize];
             socket.read_exact(&mut frame).await.expect("a request");
             let mut frame = Bytes::from(frame);
             let (key, version) = (frame.slice(0..2).get_i16(), frame.slice(2..4).get_i16());
             if key == FetchRequest::KEY && self.is_silent.load(SeqCst) {
-                self.unanswered.fetch_add(1, SeqCst);
+                self.ignored_requests.fetch_add(1, SeqCst);
                 socket.read_u8().await.expect_err("one request at a time");
-                self.unanswered.fetch_sub(1, SeqCst);
+                self.ignored_requests.fetch_sub(1, SeqCst);
                 return;
             }
             let mut body = BytesMut::new();
@@ -453,21 +453,21 @@ impl Leader {
                 };
                 let header = RequestHeader::decode(&mut frame, header).expect("a header");
                 *self.last_client.lock().unwrap() = header.client_id.unwrap().to_string();
-                // No tagged fields in the answer's header.
+                // The response's header has no tagged fields.
                 body.put_u8(0);
                 if key == FetchRequest::KEY {
                     let request = FetchRequest::decode(&mut frame, version).expect("a Fetch");
                     assert_eq!(request.replica_state.replica_id.0, FOLLOWER);
                     assert_eq!(request.replica_state.replica_epoch, 5);
-                    let answer = self.fetch(&request, &told).await;
-                    answer.encode(&mut body, version).expect("it encodes");
+                    let response = self.fetch(&request, &sent_watermark).await;
+                    response.encode(&mut body, version).expect("it encodes");
                 } else {
                     let request = ListOffsetsRequest::decode(&mut frame, version);
-                    let answer = self.list_offsets(&request.expect("a ListOffsets"));
-                    answer.encode(&mut body, version).expect("it encodes");
+                    let response = self.list_offsets(&request.expect("a ListOffsets"));
+                    response.encode(&mut body, version).expect("it encodes");
                 }
             }
-            let size = u32::try_from(body.len()).expect("a small answer");
+            let size = u32::try_from(body.len()).expect("a small response");
             let mut frame = size.to_be_bytes().to_vec();
             frame.extend_from_slice(&body);
             if socket.write_all(&frame).await.is_err() {
@@ -476,8 +476,8 @@ impl Leader {
         }
     }
 
-    /// Keeps no session, and answers when there is something that this connection was not told.
-    async fn fetch(&self, request: &FetchRequest, told: &Mutex<i64>) -> FetchResponse {
+    /// Serves a Fetch without a session. It responds as soon as it has something that it has not sent on this connection.
+    async fn fetch(&self, request: &FetchRequest, sent_watermark: &Mutex<i64>) -> FetchResponse {
         let Some(topic) = request.topics.first() else {
             return FetchResponse::default();
         };
@@ -485,14 +485,14 @@ impl Leader {
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap());
         let deadline = tokio::time::Instant::now() + wait;
         loop {
-            let news = self.news.notified();
+            let changed = self.changed.notified();
             let data = self.partition(&topic.partitions[0]);
-            let is_news = data.error_code != 0
+            let has_changed = data.error_code != 0
                 || 0 <= data.diverging_epoch.epoch
                 || data.records.as_ref().is_some_and(|records| !records.is_empty())
-                || *told.lock().unwrap() != data.high_watermark;
-            if is_news || tokio::time::timeout_at(deadline, news).await.is_err() {
-                *told.lock().unwrap() = data.high_watermark;
+                || *sent_watermark.lock().unwrap() != data.high_watermark;
+            if has_changed || tokio::time::timeout_at(deadline, changed).await.is_err() {
+                *sent_watermark.lock().unwrap() = data.high_watermark;
                 let topic = FetchableTopicResponse::default()
                     .with_topic_id(TOPIC)
                     .with_partitions(vec![data]);
@@ -502,35 +502,32 @@ impl Leader {
     }
 
     /// The rules of Apache Kafka's leader.
-    fn partition(&self, asked: &FetchPartition) -> PartitionData {
+    fn partition(&self, request: &FetchPartition) -> PartitionData {
         let refused = |code: ErrorCode| PartitionData::default().with_error_code(code.code());
         let refusal = self.refusal.swap(0, SeqCst);
         if refusal != 0 {
             return PartitionData::default().with_error_code(refusal);
         }
         let epoch = self.epoch.load(SeqCst);
-        if 0 <= epoch && i64::from(asked.current_leader_epoch) != epoch {
-            return refused(match i64::from(asked.current_leader_epoch) < epoch {
-                true => ErrorCode::FencedLeaderEpoch,
-                false => ErrorCode::UnknownLeaderEpoch,
-            });
+        if 0 <= epoch && i64::from(request.current_leader_epoch) != epoch {
+            return refused(if i64::from(request.current_leader_epoch) < epoch { ErrorCode::FencedLeaderEpoch } else { ErrorCode::UnknownLeaderEpoch });
         }
-        let (offset, start) = (asked.fetch_offset, self.log.start_offset());
+        let (offset, start) = (request.fetch_offset, self.log.start_offset());
         let data = PartitionData::default()
             .with_high_watermark(self.committed.load(SeqCst))
             .with_log_start_offset(start);
-        if 0 <= asked.last_fetched_epoch {
-            let (epoch, end_offset) = self.log.end_offset_for_epoch(asked.last_fetched_epoch);
+        if 0 <= request.last_fetched_epoch {
+            let (epoch, end_offset) = self.log.end_offset_for_epoch(request.last_fetched_epoch);
             if epoch < 0 || offset < start {
                 return refused(ErrorCode::OffsetOutOfRange);
             }
-            if epoch < asked.last_fetched_epoch || end_offset < offset {
-                let parted =
+            if epoch < request.last_fetched_epoch || end_offset < offset {
+                let diverging =
                     EpochEndOffset::default().with_epoch(epoch).with_end_offset(end_offset);
-                return data.with_diverging_epoch(parted);
+                return data.with_diverging_epoch(diverging);
             }
         }
-        let max_bytes = usize::try_from(asked.partition_max_bytes).unwrap();
+        let max_bytes = usize::try_from(request.partition_max_bytes).unwrap();
         let read = self.log.read(offset, max_bytes, true, self.log.end_offset());
         let Ok(slice) = read else {
             return refused(ErrorCode::OffsetOutOfRange);
@@ -550,7 +547,7 @@ impl Leader {
         let offset = match topic.partitions[0].timestamp {
             -1 => self.log.end_offset(),
             -2 => self.log.start_offset(),
-            time => panic!("{time} was asked for"),
+            time => panic!("{time} was requested"),
         };
         let partition = ListOffsetsPartitionResponse::default().with_offset(offset);
         let topic = ListOffsetsTopicResponse::default()

@@ -44,10 +44,9 @@ impl Endpoint {
 }
 
 impl Broker {
-    /// Where clients of this listener reach the broker.
+    /// Returns the endpoint at which clients of this listener reach the broker.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        let mut endpoints = self.endpoints.iter();
-        endpoints.find(|endpoint| endpoint.name == listener)
+        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }
 
     pub fn is_active(&self) -> bool {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::{ClusterImage, Configs, Map, ResourceKind, Topic};
 
-/// No topic's name has a colon.
+/// The name of the topic whose configs are the marks. It cannot exist, because no topic's name has a colon.
 const MARKS: &str = "sordini:undeleted";
 
 const COMMIT: &str = "commit";
@@ -23,18 +23,20 @@ const PARTIAL: &str = "partial";
 const REMEMBERED_MIN: usize = 1000;
 const REMEMBERED_MS: i64 = 10 * 60 * 1000;
 
-/// A topic as its deletion has found it.
+/// A topic's state at the time of its deletion.
+// RENAME: TopicRemoval
 #[derive(Debug)]
 pub struct Removal {
     pub topic: Arc<Topic>,
     pub configs: Arc<Configs>,
     /// The offset of the record. It tells two deletions of one topic id apart.
     pub offset: i64,
-    /// By the controller's clock, in ms since the epoch.
+    /// The time of the deletion by the controller's clock, in ms since the epoch.
     pub timestamp: i64,
 }
 
 /// The last undelete of a topic.
+// RENAME: TopicUndelete
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Undeleted {
     /// The offset of the deletion that it has undone.
@@ -54,7 +56,7 @@ pub struct EndedTransaction {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Removals {
     by_id: Map<Uuid, Arc<Removal>>,
-    /// How many were left when old ones were last forgotten.
+    /// The number of deletions that were left when old ones were last forgotten.
     left_count: usize,
 }
 
@@ -86,7 +88,7 @@ impl ClusterImage {
         Some(Undeleted { offset: offset.parse().ok()?, partition_count: count.parse().ok()? })
     }
 
-    /// Of the partition's last undelete.
+    /// Returns the transactions that ended while the topic was deleted, as of the partition's last undelete.
     pub fn ended_transactions(&self, topic_id: Uuid, index: i32) -> Vec<EndedTransaction> {
         let parse = |(name, value): (&str, &str)| {
             let (producer_id, first_offset) = name.split_once(':')?;

@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resource {
     pub kind: ResourceKind,
-    /// For brokers, the empty name stands for the cluster-wide default.
+    /// The empty name of a broker resource stands for the cluster-wide default.
     pub name: String,
 }
 

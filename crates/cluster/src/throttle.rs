@@ -1,4 +1,4 @@
-//! How fast throttled partitions may be fetched (pure: `now` is an argument).
+//! The replication quota, which limits how fast throttled partitions are fetched (pure: `now` is an argument).
 //!
 //! The rate is measured as in Apache Kafka: the bytes of the last few spans, divided by the time since the first of them
 //! began. That time counts as one span at least. A partition that exceeds the rate is told how long to wait.
@@ -11,7 +11,7 @@ pub struct Throttle {
     span_ms: i64,
     /// The number of spans that count, with the current one.
     spans_max: usize,
-    /// When each span began (ms), and its bytes.
+    /// The start time of each span in ms, and its bytes.
     spans: VecDeque<(i64, u64)>,
 }
 

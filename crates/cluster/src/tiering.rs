@@ -12,14 +12,14 @@ use crate::{ClusterImage, Configs, ResourceKind, Topic};
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 
-/// An image remembers this many. The remote segments of a topic that it has forgotten too early stay in the bucket.
+/// The number of such records that an image remembers. The remote segments of a topic that it has forgotten too early stay in the bucket.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// Why a topic is no longer tiered.
+/// The reason why a topic is no longer tiered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TieringEnd {
     Deleted,
-    /// At this time of the controller's clock, in ms since the epoch. The topic may have become tiered again since.
+    /// Tiering was turned off at this time of the controller's clock, in ms since the epoch. The topic may have become tiered again since.
     Disabled(i64),
 }
 

@@ -149,7 +149,7 @@ pub fn may_be_online(directory: Uuid, online: &[Uuid]) -> bool {
     !is_assigned(directory) || online.is_empty() || online.contains(&directory)
 }
 
-/// A topic that the controller is asked to create.
+/// A topic in a request to the controller to create it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewTopic {
     pub name: String,
