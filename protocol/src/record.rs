@@ -78,7 +78,7 @@ impl<'a> View<'a> {
     }
 
     /// Converts the view to a record that shares `bytes`, the buffer that the view borrows from.
-    fn to_record(&self, bytes: &Bytes) -> Record {
+    fn share_from(&self, bytes: &Bytes) -> Record {
         let share = |part| bytes.slice_ref(part);
         Record {
             offset: self.offset,
@@ -168,7 +168,7 @@ impl Iterator for Records {
     fn next(&mut self) -> Option<Result<Record, BatchError>> {
         let mut views = self.views();
         let view = views.next()?;
-        let record = view.map(|view| view.to_record(&self.rest));
+        let record = view.map(|view| view.share_from(&self.rest));
         let remaining = views.remaining;
         let taken = self.rest.len() - views.rest.len();
         self.remaining = remaining;

@@ -510,7 +510,11 @@ impl FakeLeader {
         }
         let epoch = self.epoch.load(SeqCst);
         if 0 <= epoch && i64::from(request.current_leader_epoch) != epoch {
-            return refused(if i64::from(request.current_leader_epoch) < epoch { ErrorCode::FencedLeaderEpoch } else { ErrorCode::UnknownLeaderEpoch });
+            return refused(if i64::from(request.current_leader_epoch) < epoch {
+                ErrorCode::FencedLeaderEpoch
+            } else {
+                ErrorCode::UnknownLeaderEpoch
+            });
         }
         let (offset, start) = (request.fetch_offset, self.log.start_offset());
         let data = PartitionData::default()

@@ -4,7 +4,7 @@
 //! partitions of one leading broker are spread over `num.replica.fetchers` fetchers.
 //!
 //! Replicas that are catching up have fetchers of their own (see [`FetcherKind`]). Their responses are large and come from the leader's
-//! disk. In a shared Fetch they would delay the members of the ISR, and with them every producer with `acks=shared_state`. Partitions that wait for
+//! disk. In a shared Fetch they would delay the members of the ISR, and with them every producer with `acks=all`. Partitions that wait for
 //! a flush after each response are kept apart for the same reason.
 //!
 //! A broker that leads all of its partitions has no fetcher, and takes no lock here.

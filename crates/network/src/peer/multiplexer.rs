@@ -35,8 +35,8 @@ const LOG: &str = "sordini::broker::link";
 const BUSY_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// The same time while no call is waiting.
 const IDLE_SILENCE_MAX: Duration = Duration::from_secs(15);
-/// The connection is closed if a ping gets no response within this time.
 
+/// The connection is closed if a ping gets no response within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The handle by which callers use the connection. Dropping it closes the connection.
