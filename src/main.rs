@@ -1,12 +1,6 @@
 //! The `sordini` binary: reads the command line and runs a broker until it is told to stop.
 
-use std::{
-    mem,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    ptr,
-    time::Duration,
-};
+use std::{mem, path::PathBuf, process::ExitCode, ptr, time::Duration};
 
 use controller::error::Error;
 use nix::libc;
@@ -205,14 +199,13 @@ fn explain(dirs: &[PathBuf], err: Option<&StartError>) {
     for why in dirs.iter().filter_map(|it| paths::why_unusable(it, failed)) {
         error!("{why}");
     }
-    if let Some(err @ (StartError::Certificates(_) | StartError::Keys { .. })) = err {
-        // These errors have the file only in their text, which may come from the Kerberos library.
-        let text = err.to_string();
-        let files = text.split([' ', ':', ',', '=', '(', ')', '"', '\'']).map(Path::new);
-        let mut missing = files.filter(|it| it.is_absolute() && !it.exists());
-        if let Some(why) = missing.find_map(paths::why_hidden) {
-            error!("{why}");
-        }
+    let key_file = match err {
+        Some(StartError::Certificates(err)) => err.file(),
+        _ => None,
+    };
+    let missing = key_file.filter(|file| file.is_absolute() && !file.exists());
+    if let Some(why) = missing.and_then(paths::why_hidden) {
+        error!("{why}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::Path,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -37,6 +38,14 @@ type Servers = BTreeMap<String, Arc<tls::Server>>;
 pub struct Unusable {
     listener: String,
     cause: tls::Error,
+}
+
+impl Unusable {
+    /// Returns the key store, trust store or revocation list that caused the error, if that is a file.
+    #[doc(hidden)]
+    pub fn file(&self) -> Option<&Path> {
+        self.cause.file.as_deref()
+    }
 }
 
 impl Certificates {
