@@ -4,6 +4,7 @@ mod placement;
 mod spelling;
 
 use std::{
+    ffi::OsString,
     io::{self, Write},
     path::{Path, PathBuf},
     process::ExitCode,
@@ -119,11 +120,17 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 }
 
 fn parse() -> Result<Arguments, clap::Error> {
-    if let Some(node) = parse_start() {
-        return Ok(Arguments { command: None, node });
+    let words: Vec<OsString> = std::env::args_os().collect();
+    match parse_start(&words) {
+        Some(node) => Ok(Arguments { command: None, node }),
+        None => parse_any(words),
     }
+}
+
+/// Parses any command line. `words` begins with the program's name.
+fn parse_any(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let mut program = Arguments::command();
-    let words = placement::place_options(&program, std::env::args_os().collect());
+    let words = placement::place_options(&program, words);
     let line = spelling::respell(&program, words);
     let first = line.words.get(1).and_then(|it| it.to_str());
     if let Some(meant) = first.and_then(|word| suggestion(&program, word)) {
@@ -138,13 +145,15 @@ fn parse() -> Result<Arguments, clap::Error> {
     Arguments::from_arg_matches(&program.try_get_matches_from(line.words)?)
 }
 
-/// Parses a valid command line that starts a node. Building the options of all tools would take a tenth of that start.
-fn parse_start() -> Option<Node> {
-    let first = first_word();
+/// A fast path for a valid command line that starts a node. Building the options of all tools would take a tenth of that start.
+///
+/// Returns `None` for any other command line, and otherwise the same node as [`parse_any`].
+fn parse_start(words: &[OsString]) -> Option<Node> {
+    let first = words.get(1).map(|word| word.to_string_lossy()).unwrap_or_default();
     if first == "help" || Command::has_subcommand(&first) {
         return None;
     }
-    let matches = Node::augment_args(clap::Command::new("sordini")).try_get_matches();
+    let matches = Node::augment_args(clap::Command::new("sordini")).try_get_matches_from(words);
     let node = Node::from_arg_matches(&matches.ok()?).ok()?;
     node.file.as_deref().is_none_or(Path::is_file).then_some(node)
 }
@@ -307,4 +316,60 @@ fn print(text: &[u8]) -> Exit {
 
 fn prefixed(word: &str, text: &str) -> String {
     text.lines().map(|line| format!("{word}: {}\n", Escaped(line))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `FILE` stands for a file that exists.
+    fn words(line: &str) -> Vec<OsString> {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let words = line.split_whitespace().map(|word| if word == "FILE" { file } else { word });
+        ["sordini"].into_iter().chain(words).map(OsString::from).collect()
+    }
+
+    #[test]
+    fn the_fast_path_parses_a_start_as_the_full_parser_does() {
+        for line in [
+            "",
+            "FILE",
+            "-- FILE",
+            "--override a=1",
+            "--override=a=b=c --override a=",
+            "FILE --override a=1 --override b=2",
+            "--override a=1 FILE --override a=2",
+        ] {
+            let fast = parse_start(&words(line)).expect(line);
+            let full = parse_any(words(line)).expect(line);
+            assert!(full.command.is_none(), "{line}");
+            assert_eq!(
+                (fast.file, fast.overrides),
+                (full.node.file, full.node.overrides),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_fast_path_leaves_all_other_command_lines_to_the_full_parser() {
+        for line in [
+            "help",
+            "--help",
+            "--version",
+            "topcis",
+            "missing.properties",
+            "FILE FILE",
+            "--override a",
+            "--over a=1",
+            "--unknown",
+        ] {
+            assert!(parse_start(&words(line)).is_none(), "{line}");
+        }
+        for command in Arguments::command().get_subcommands() {
+            for name in command.get_all_aliases().chain([command.get_name()]) {
+                assert!(parse_start(&words(name)).is_none(), "{name}");
+            }
+        }
+    }
 }
