@@ -1,13 +1,14 @@
 //! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod accounts;
+mod authorization;
 pub(crate) mod budget;
 pub(crate) mod call_back;
 pub(crate) mod cleaner;
+mod dynamic_config;
 pub(crate) mod fetch_sessions;
+mod fetchers;
 mod first_topics;
-mod following;
-mod for_clients;
 pub(crate) mod handovers;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;
@@ -15,7 +16,6 @@ pub(crate) mod listeners;
 pub(crate) mod membership;
 mod parts;
 mod probes;
-mod reconfigure;
 mod refusals;
 mod rollout;
 mod subnet;
@@ -38,12 +38,12 @@ pub(crate) use self::parts::Parts;
 use self::{
     budget::Budget,
     cleaner::Cleaner,
+    dynamic_config::Overrides,
     fetch_sessions::FetchSessions,
     isr::IsrUpdates,
     listeners::{Listeners, certificates::Certificates, connections::Connections},
     membership::Membership,
     probes::Probes,
-    reconfigure::Overrides,
     refusals::Refusals,
 };
 use crate::{

@@ -1,9 +1,9 @@
 //! The bound listeners. Dynamic configuration can add and remove client listeners.
 
-mod blocked;
 pub(crate) mod certificates;
 pub(crate) mod connections;
 pub(crate) mod outgoing;
+mod watched_socket;
 
 use std::{
     collections::BTreeMap,

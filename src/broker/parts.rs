@@ -18,7 +18,7 @@ use super::{
     budget::Budget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
-    following::fetchers,
+    fetchers::fetchers,
     isr::IsrUpdates,
     listeners::{
         Listeners, certificates::Certificates, connections::Connections, outgoing::Outgoing,
@@ -76,7 +76,7 @@ impl Broker {
             fetchers(&parts.config, &epoch, parts.link.router(), &parts.outgoing.brokers),
             now,
         )?;
-        partitions.limit_relocations(super::reconfigure::relocation_rate(&config));
+        partitions.limit_relocations(super::dynamic_config::relocation_rate(&config));
         let host = Arc::new(Host::new(
             parts.config,
             epoch,

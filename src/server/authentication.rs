@@ -43,7 +43,7 @@ use tokio::io::AsyncReadExt;
 pub(super) use exchange::{Exchange, Login, Outcome};
 pub(super) use session::{Met, Session};
 
-use super::refusal;
+use super::error_response;
 use crate::request::Software;
 
 /// The room that is made before each read.
@@ -158,7 +158,7 @@ async fn converse(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entere
                             .with_error_code(ErrorCode::IllegalSaslState.code())
                             .into(),
                     ),
-                    Body::Codec(body) => refusal::of_all(body, ErrorCode::IllegalSaslState),
+                    Body::Codec(body) => error_response::of_all(body, ErrorCode::IllegalSaslState),
                     _ => None,
                 };
                 let request = format!("{:?}", header.api_key);

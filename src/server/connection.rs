@@ -8,7 +8,7 @@
 //!
 //! One task does all of this, so a response that is ready at once costs no wake-up and no lock. Requests are served one at a time, as in
 //! Apache Kafka, with one difference: a Produce that waits for its replicas reserves its place in the outbox, and the next request is
-//! served meanwhile. Another broker's frequent calls have a connection on which [all are served at once](multiplexing).
+//! served meanwhile. Another broker's frequent calls have a connection on which [all are served at once](multiplexer).
 //!
 //! If the client disconnects, its waiting Fetch, ShareFetch, JoinGroup or SyncGroup is dropped. Every other request is finished, so
 //! that no change is left half done.
@@ -16,11 +16,11 @@
 //! An idle connection has no buffer. A busy one reuses its buffer, so nothing that outlives a Produce may refer to the request's frame.
 //! All but small requests wait for their [`memory`] before they are read and before they are decoded.
 
-mod closing;
+mod close_mode;
 mod memory;
-mod multiplexing;
+mod multiplexer;
 mod nodes;
-mod sending;
+mod responses;
 
 use std::{
     future::poll_fn,
@@ -48,13 +48,12 @@ use security::{acl::Operation, principal::Principal};
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tracing::debug;
 
-use self::{closing::Ending, memory::Holdings};
+use self::{close_mode::Ending, memory::Holdings};
 use super::{
     admission::Admission,
     authentication::{self, Ended, Entrance, Met, Session},
-    dispatch,
-    door::Guest,
-    forwarding,
+    dispatch, forwarding,
+    handshake::Guest,
     outbox::{Meter, Outbox},
     reply::Dispatched,
     voters,

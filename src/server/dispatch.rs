@@ -21,7 +21,7 @@ use protocol::{
 };
 
 use super::{
-    forwarding, refusal, relay,
+    error_response, forwarding, relay,
     reply::{Call, Dispatched, Reply},
 };
 use crate::{
@@ -90,7 +90,7 @@ macro_rules! table {
                         return call.unhandled();
                     };
                     if let Err(forbidden) = $broker.admit_node($ctx) {
-                        let refusal = refusal::of_all(req, forbidden.into());
+                        let refusal = error_response::of_all(req, forbidden.into());
                         return refusal.map_or_else(|| call.unhandled(), |refusal| call.reply(NodesOnly(refusal)));
                     }
                     match body {

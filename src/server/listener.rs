@@ -14,7 +14,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::warn;
 
-use super::{Port, admission, connection::Connection, door};
+use super::{Port, admission, connection::Connection, handshake};
 use crate::{
     broker::Broker, metrics::Listener as Counts, request::Role,
     services::activity::connection::Activity,
@@ -181,10 +181,10 @@ impl Listener {
         let expiry = admission.expiry();
         let serve = async move {
             let activity = Activity::new(&server.services.events, peer, &name);
-            let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
+            let guest = match handshake::enter(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(guest) => guest,
                 Err(failure) => {
-                    return door::turn_away(&server, &activity, &open.0, &failure);
+                    return handshake::turn_away(&server, &activity, &open.0, &failure);
                 }
             };
             if role == Role::Broker {

@@ -28,7 +28,7 @@ use tracing::{debug, warn};
 use super::{
     Listener,
     authentication::{self, Entrance, Login},
-    door::{self, Guest},
+    handshake::{self, Guest},
 };
 use crate::broker::accounts::Accounts;
 
@@ -236,7 +236,7 @@ async fn accept(
         let tls = listener.tls();
         connections.spawn(async move {
             // Whoever is refused comes again, and is told of when this node is a broker.
-            let entered = door::enter(socket, tls.as_deref(), door.sasl.is_some()).await;
+            let entered = handshake::enter(socket, tls.as_deref(), door.sasl.is_some()).await;
             let Ok(mut guest) = entered else {
                 return;
             };

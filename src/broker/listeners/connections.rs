@@ -15,7 +15,7 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{sync::Notify, task::AbortHandle};
 
-use super::blocked::Socket;
+use super::watched_socket::Socket;
 use crate::{process::lock, services::activity::connection::Activity};
 
 /// The most provisional connections from one address.

@@ -11,6 +11,8 @@ use tracing::warn;
 use super::Broker;
 use crate::request::{Context, Error};
 
+const LOG: &str = "sordini::broker::for_clients";
+
 impl Broker {
     /// Another node asks. If it may not, the log says what to do: it can only try again.
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
@@ -19,6 +21,7 @@ impl Broker {
             let peer = ctx.peer;
             let principal = &ctx.principal;
             warn!(
+                target: LOG,
                 %peer, %principal,
                 "refused another node, which has no CLUSTER_ACTION on the cluster: add its principal to super.users of every node"
             );

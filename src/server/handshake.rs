@@ -9,6 +9,8 @@ use crate::{
     broker::Broker, metrics::Listener as Counts, services::activity::connection::Activity,
 };
 
+const LOG: &str = "sordini::server::door"; // A released name.
+
 /// Who has come in.
 pub(super) struct Guest {
     pub(super) stream: Stream,
@@ -45,8 +47,8 @@ pub(super) fn turn_away(broker: &Broker, activity: &Activity, counts: &Counts, f
         activity.record_failed_login("TLS", &failure.to_string());
     }
     if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {
-        info!(%peer, listener, "closing the connection: {failure}");
+        info!(target: LOG, %peer, listener, "closing the connection: {failure}");
     } else {
-        debug!(%peer, listener, "closing the connection: {failure}");
+        debug!(target: LOG, %peer, listener, "closing the connection: {failure}");
     }
 }
