@@ -1,4 +1,4 @@
-//! Sockets: who may connect, what a connection does, and which handler answers which request.
+//! The Kafka listeners. They accept connections, authenticate clients, and pass each request to its handler.
 
 mod admission;
 mod authentication;

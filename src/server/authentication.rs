@@ -1,19 +1,18 @@
-//! Logging in by SASL, before a connection is served.
+//! SASL authentication, which precedes all other requests on a listener that requires it.
 //!
 //! ```text
 //! client                                   broker
 //! ApiVersions, once            ->
-//! SaslHandshake v1: mechanism  ->          may it be used here?
-//! SaslAuthenticate: message    ->          the mechanism's answer, as often as it needs
+//! SaslHandshake v1: mechanism  ->          checks that the listener offers it
+//! SaslAuthenticate: message    ->          returns the mechanism's response; repeated as often as the mechanism needs
 //! ```
 //!
-//! - After a handshake of version 0 the mechanism's messages are sent bare, with their length in front. A failure is only a closed
-//!   connection then.
-//! - Another request in the middle of a login is answered with ILLEGAL_SASL_STATE. Before the handshake it ends the connection.
-//! - A refused client gets its answer after `connection.failed.authentication.delay.ms`, so that it does not try again at once. Only
-//!   its own connection waits.
-//! - Frames are small until a client has logged in, and take memory only for what has come.
-//! - A listener without SASL has nothing of this.
+//! - After SaslHandshake v0, the mechanism's messages are sent raw, with only a length prefix. The broker then reports a failure only by
+//!   closing the connection.
+//! - Any other request during the exchange gets ILLEGAL_SASL_STATE. Before the handshake, such a request closes the connection.
+//! - The response to a refused client is delayed by `connection.failed.authentication.delay.ms`, so that the client does not retry at once.
+//!   Other connections are not delayed.
+//! - An unauthenticated client may send only small frames, and their buffers grow only as bytes arrive.
 
 mod exchange;
 mod session;
@@ -40,192 +39,215 @@ use protocol::{
 use security::sasl::Mechanism;
 use tokio::io::AsyncReadExt;
 
-pub(super) use exchange::{Exchange, Login, Outcome};
-pub(super) use session::{Met, Session};
+pub(super) use exchange::{AuthenticatedUser, ExchangeOutcome, SaslExchange};
+pub(super) use session::{AuthenticationStep, SaslSession};
 
 use super::error_response;
 use crate::request::Software;
 
-/// The room that is made before each read.
+/// The most bytes that are reserved in a frame's buffer before each read.
 const READ_SIZE: usize = 4 << 10;
 
-/// The largest request before a login, other than its own messages. Decoded and answered, a request can take hundreds of times
-/// its size.
+/// The size limit in bytes for an unauthenticated client's requests, apart from SaslAuthenticate. A larger request closes the connection,
+/// because decoding and serving it could take hundreds of times its size in memory.
 const REQUEST_MAX: usize = 4 << 10;
 
-/// What a login needs to know of the node.
-pub(super) struct Entrance<'a> {
+/// The settings and callbacks with which a listener authenticates a client.
+pub(super) struct SaslAuthenticator<'a> {
     pub(super) sasl: &'a Sasl,
-    /// How long the whole login may take.
-    pub(super) patience: Duration,
-    /// Answers ApiVersions; `None` closes the connection.
-    pub(super) versions: &'a (dyn Fn(&Header, ApiVersionsRequest) -> Option<Bytes> + Sync),
-    /// Gives one message of a login to its exchange.
-    pub(super) take: &'a (dyn Fn(&mut Exchange, &[u8]) -> Option<Outcome> + Sync),
+    /// The connection is closed if the whole authentication takes longer than this.
+    pub(super) timeout: Duration,
+    /// Returns the encoded response to ApiVersions. `None` closes the connection.
+    pub(super) api_versions: &'a (dyn Fn(&Header, ApiVersionsRequest) -> Option<Bytes> + Sync),
+    /// Passes one of the client's SASL messages to [`SaslExchange::evaluate`], together with the node's accounts.
+    pub(super) evaluate: &'a (dyn Fn(&mut SaslExchange, &[u8]) -> Option<ExchangeOutcome> + Sync),
 }
 
-/// Why a client is not let in.
+/// The reason why a client has not authenticated.
 #[derive(Debug)]
-pub(super) enum Ended {
-    /// It has left, or its connection broke.
-    Gone(Option<io::Error>),
-    /// It has said what does not belong here.
+pub(super) enum AuthenticationError {
+    /// The client has closed the connection, or the connection broke.
+    Disconnected(Option<io::Error>),
+    /// The client has violated the protocol or timed out.
     Protocol(String),
+    /// The broker has refused the client. The mechanism is `None` if the client has not chosen one that the listener offers.
     Refused(Option<Mechanism>, String),
 }
 
-impl From<io::Error> for Ended {
+impl From<io::Error> for AuthenticationError {
     fn from(err: io::Error) -> Self {
-        Self::Gone(Some(err))
+        Self::Disconnected(Some(err))
     }
 }
 
-/// A client that may be served from now on, and what it has said before.
+/// The result of a successful authentication.
 #[derive(Debug)]
-pub(super) struct Entered {
-    pub(super) login: Login,
+pub(super) struct AuthenticatedClient {
+    pub(super) user: AuthenticatedUser,
+    /// The client's library, if the client has named it in ApiVersions.
     pub(super) software: Software,
 }
 
-/// Talks to a client until it has logged in.
-pub(super) async fn log_in(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entered, Ended> {
-    let in_time = tokio::time::timeout(entrance.patience, converse(stream, entrance)).await;
-    in_time.map_err(|_| Ended::Protocol("the client has not logged in in time".to_owned()))?
+/// Runs the SASL exchange with a client, until the client has authenticated or failed.
+pub(super) async fn authenticate(
+    stream: &mut Stream,
+    authenticator: &SaslAuthenticator<'_>,
+) -> Result<AuthenticatedClient, AuthenticationError> {
+    let in_time =
+        tokio::time::timeout(authenticator.timeout, run_exchange(stream, authenticator)).await;
+    in_time.map_err(|_| {
+        AuthenticationError::Protocol("the client has not authenticated in time".to_owned())
+    })?
 }
 
-async fn converse(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entered, Ended> {
-    let mut exchange = Exchange::Handshake;
+async fn run_exchange(
+    stream: &mut Stream,
+    authenticator: &SaslAuthenticator<'_>,
+) -> Result<AuthenticatedClient, AuthenticationError> {
+    let mut exchange = SaslExchange::Handshake;
     let mut software = Software::default();
     let mut knows_versions = false;
     loop {
-        let Request { header, body } = next_request(stream, entrance).await?;
+        let Request { header, body } = next_request(stream, authenticator).await?;
         match body {
-            Body::ApiVersions(asked) if exchange.mechanism().is_none() && !knows_versions => {
-                software = Software::of(&asked);
-                // One that is too new is answered with those that are known, and asked again.
+            Body::ApiVersions(req) if exchange.mechanism().is_none() && !knows_versions => {
+                software = Software::of(&req);
+                // A client that sends too new a version gets the supported versions, and may send ApiVersions again.
                 knows_versions = protocol::versions::served(header.api_key)
                     .is_some_and(|range| range.contains(header.version));
-                let answer = (entrance.versions)(&header, asked);
-                let answer = answer.ok_or_else(|| misplaced("ApiVersions"))?;
-                stream.send(&answer).await?;
+                let response = (authenticator.api_versions)(&header, req)
+                    .ok_or_else(|| unexpected("ApiVersions"))?;
+                stream.send(&response).await?;
             }
-            Body::Codec(RequestKind::SaslHandshake(asked)) => {
+            Body::Codec(RequestKind::SaslHandshake(req)) => {
                 if exchange.mechanism().is_some() {
-                    let why = "a second handshake came instead of a login";
-                    let answer = handshake_answer(Some(ErrorCode::IllegalSaslState), None);
-                    refuse(stream, entrance, &header, &answer.into()).await?;
-                    return Err(Ended::Refused(exchange.mechanism(), why.to_owned()));
+                    let why = "a second handshake came instead of SaslAuthenticate";
+                    let response = handshake_response(Some(ErrorCode::IllegalSaslState), None);
+                    refuse(stream, authenticator, &header, &response.into()).await?;
+                    return Err(AuthenticationError::Refused(exchange.mechanism(), why.to_owned()));
                 }
-                if exchange.choose(&asked.mechanism, entrance.sasl).is_err() {
-                    let answer = handshake_answer(
+                if exchange.choose(&req.mechanism, authenticator.sasl).is_err() {
+                    let response = handshake_response(
                         Some(ErrorCode::UnsupportedSaslMechanism),
-                        Some(entrance.sasl),
+                        Some(authenticator.sasl),
                     );
-                    refuse(stream, entrance, &header, &answer.into()).await?;
-                    let mechanism = security::sasl::shown(&asked.mechanism);
+                    refuse(stream, authenticator, &header, &response.into()).await?;
+                    let mechanism = security::sasl::shown(&req.mechanism);
                     let why = format!("the listener does not offer the SASL mechanism {mechanism}");
-                    return Err(Ended::Refused(None, why));
+                    return Err(AuthenticationError::Refused(None, why));
                 }
-                let answer = handshake_answer(None, Some(entrance.sasl));
-                stream.send(&encode(&header, &answer.into())?).await?;
+                let response = handshake_response(None, Some(authenticator.sasl));
+                stream.send(&encode(&header, &response.into())?).await?;
                 if header.version == 0 {
-                    let login = bare(stream, entrance, exchange).await?;
-                    return Ok(Entered { login, software });
+                    let user = run_raw_exchange(stream, authenticator, exchange).await?;
+                    return Ok(AuthenticatedClient { user, software });
                 }
             }
-            Body::Codec(RequestKind::SaslAuthenticate(asked)) => {
-                let outcome = (entrance.take)(&mut exchange, &asked.auth_bytes);
-                let outcome = outcome.ok_or_else(|| misplaced("SaslAuthenticate"))?;
-                let (answer, ended) = authenticate_answer(outcome, network::clock::now())
-                    .map_err(|(mechanism, reason)| Ended::Refused(Some(mechanism), reason))?;
-                match ended {
-                    None => stream.send(&encode(&header, &answer.into())?).await?,
-                    Some(Ok(login)) => {
-                        stream.send(&encode(&header, &answer.into())?).await?;
-                        return Ok(Entered { login, software });
+            Body::Codec(RequestKind::SaslAuthenticate(req)) => {
+                let outcome = (authenticator.evaluate)(&mut exchange, &req.auth_bytes)
+                    .ok_or_else(|| unexpected("SaslAuthenticate"))?;
+                let (response, result) = authenticate_response(outcome, network::clock::now())
+                    .map_err(|(mechanism, reason)| {
+                        AuthenticationError::Refused(Some(mechanism), reason)
+                    })?;
+                match result {
+                    None => stream.send(&encode(&header, &response.into())?).await?,
+                    Some(Ok(user)) => {
+                        stream.send(&encode(&header, &response.into())?).await?;
+                        return Ok(AuthenticatedClient { user, software });
                     }
                     Some(Err((mechanism, reason))) => {
-                        refuse(stream, entrance, &header, &answer.into()).await?;
-                        return Err(Ended::Refused(Some(mechanism), reason));
+                        refuse(stream, authenticator, &header, &response.into()).await?;
+                        return Err(AuthenticationError::Refused(Some(mechanism), reason));
                     }
                 }
             }
             other => {
-                let answer = match &other {
+                let response = match &other {
                     _ if exchange.mechanism().is_none() => None,
                     Body::ApiVersions(_) => Some(
                         ApiVersionsResponse::default()
                             .with_error_code(ErrorCode::IllegalSaslState.code())
                             .into(),
                     ),
-                    Body::Codec(body) => error_response::of_all(body, ErrorCode::IllegalSaslState),
+                    Body::Codec(body) => {
+                        error_response::for_request(body, ErrorCode::IllegalSaslState)
+                    }
                     _ => None,
                 };
                 let request = format!("{:?}", header.api_key);
-                let answer = answer.ok_or_else(|| misplaced(&request))?;
-                refuse(stream, entrance, &header, &answer).await?;
-                let why = format!("{request} came in the middle of a login");
-                return Err(Ended::Refused(exchange.mechanism(), why));
+                let response = response.ok_or_else(|| unexpected(&request))?;
+                refuse(stream, authenticator, &header, &response).await?;
+                let why = format!("{request} came in the middle of the authentication");
+                return Err(AuthenticationError::Refused(exchange.mechanism(), why));
             }
         }
     }
 }
 
-fn misplaced(request: &str) -> Ended {
-    Ended::Protocol(format!("{request} came before a login, on a listener that needs one"))
+fn unexpected(request: &str) -> AuthenticationError {
+    AuthenticationError::Protocol(format!(
+        "{request} came before authentication, on a listener that requires it"
+    ))
 }
 
-/// Messages after a handshake of version 0.
-async fn bare(
+/// Runs the exchange after SaslHandshake v0. Its messages have a length prefix and no Kafka header.
+async fn run_raw_exchange(
     stream: &mut Stream,
-    entrance: &Entrance<'_>,
-    mut exchange: Exchange,
-) -> Result<Login, Ended> {
+    authenticator: &SaslAuthenticator<'_>,
+    mut exchange: SaslExchange,
+) -> Result<AuthenticatedUser, AuthenticationError> {
     loop {
-        let message = frame(stream, entrance).await?;
-        let outcome = (entrance.take)(&mut exchange, &message);
-        let (answer, login) = match outcome.ok_or_else(|| misplaced("a login"))? {
-            Outcome::Continue(answer) => (answer, None),
-            Outcome::Done(login, answer) => (answer, Some(login)),
-            Outcome::Refused(mechanism, refused) => {
-                tokio::time::sleep(entrance.sasl.refusal_delay).await;
-                return Err(Ended::Refused(Some(mechanism), refused.reason));
+        let message = read_frame(stream, authenticator).await?;
+        let outcome = (authenticator.evaluate)(&mut exchange, &message);
+        let (response, user) = match outcome.ok_or_else(|| unexpected("a SASL message"))? {
+            ExchangeOutcome::Continue(response) => (response, None),
+            ExchangeOutcome::Done(user, response) => (response, Some(user)),
+            ExchangeOutcome::Refused(mechanism, refused) => {
+                tokio::time::sleep(authenticator.sasl.refusal_delay).await;
+                return Err(AuthenticationError::Refused(Some(mechanism), refused.reason));
             }
-            Outcome::Closed(mechanism, reason) => {
-                return Err(Ended::Refused(Some(mechanism), reason));
+            ExchangeOutcome::Closed(mechanism, reason) => {
+                return Err(AuthenticationError::Refused(Some(mechanism), reason));
             }
         };
-        let size = u32::try_from(answer.len()).unwrap_or(u32::MAX);
-        stream.send(&[&size.to_be_bytes()[..], &answer].concat()).await?;
-        if let Some(login) = login {
-            return Ok(login);
+        let size = u32::try_from(response.len()).unwrap_or(u32::MAX);
+        stream.send(&[&size.to_be_bytes()[..], &response].concat()).await?;
+        if let Some(user) = user {
+            return Ok(user);
         }
     }
 }
 
-async fn next_request(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Request, Ended> {
-    let frame = frame(stream, entrance).await?;
-    let is_login = frame.starts_with(&(ApiKey::SaslAuthenticate as i16).to_be_bytes());
-    if REQUEST_MAX < frame.len() && !is_login {
-        return Err(misplaced("a large request"));
+async fn next_request(
+    stream: &mut Stream,
+    authenticator: &SaslAuthenticator<'_>,
+) -> Result<Request, AuthenticationError> {
+    let frame = read_frame(stream, authenticator).await?;
+    let is_sasl_message = frame.starts_with(&(ApiKey::SaslAuthenticate as i16).to_be_bytes());
+    if REQUEST_MAX < frame.len() && !is_sasl_message {
+        return Err(unexpected("a large request"));
     }
-    request::decode(frame).map_err(|err| Ended::Protocol(err.to_string()))
+    request::decode(frame).map_err(|err| AuthenticationError::Protocol(err.to_string()))
 }
 
-/// Reads one frame and nothing after it, which belongs to whoever serves the connection later.
-async fn frame(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Bytes, Ended> {
+/// Reads exactly one frame. Later bytes stay in the socket, because the connection reads them into its own buffer after the authentication.
+async fn read_frame(
+    stream: &mut Stream,
+    authenticator: &SaslAuthenticator<'_>,
+) -> Result<Bytes, AuthenticationError> {
     let mut size = [0; 4];
     match stream.read_exact(&mut size).await {
         Err(err) if err.kind() == io::ErrorKind::UnexpectedEof => {
-            return Err(Ended::Gone(None));
+            return Err(AuthenticationError::Disconnected(None));
         }
         read => read?,
     };
     let size = u32::from_be_bytes(size) as usize;
-    let max = entrance.sasl.message_max;
+    let max = authenticator.sasl.message_max;
     if max < size {
-        return Err(Ended::Protocol(format!(
-            "a frame of {size} bytes came before a login, and {max} are allowed (sasl.server.max.receive.size)"
+        return Err(AuthenticationError::Protocol(format!(
+            "a frame of {size} bytes came before authentication, and {max} are allowed (sasl.server.max.receive.size)"
         )));
     }
     let mut frame = BytesMut::new();
@@ -234,57 +256,59 @@ async fn frame(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Bytes, En
         frame.reserve(missing.min(READ_SIZE));
         let mut part = (&mut *stream).take(missing as u64);
         if part.read_buf(&mut frame).await? == 0 {
-            return Err(Ended::Gone(None));
+            return Err(AuthenticationError::Disconnected(None));
         }
     }
     Ok(frame.freeze())
 }
 
+/// Sends an error response after `connection.failed.authentication.delay.ms`.
 async fn refuse(
     stream: &mut Stream,
-    entrance: &Entrance<'_>,
+    authenticator: &SaslAuthenticator<'_>,
     header: &Header,
-    answer: &ResponseKind,
-) -> Result<(), Ended> {
-    tokio::time::sleep(entrance.sasl.refusal_delay).await;
-    Ok(stream.send(&encode(header, answer)?).await?)
+    response: &ResponseKind,
+) -> Result<(), AuthenticationError> {
+    tokio::time::sleep(authenticator.sasl.refusal_delay).await;
+    Ok(stream.send(&encode(header, response)?).await?)
 }
 
-fn encode(header: &Header, answer: &ResponseKind) -> Result<Bytes, Ended> {
-    response::encode(header, answer)
-        .map_err(|err| Ended::Protocol(format!("cannot encode the answer: {err}")))
+fn encode(header: &Header, response: &ResponseKind) -> Result<Bytes, AuthenticationError> {
+    response::encode(header, response)
+        .map_err(|err| AuthenticationError::Protocol(format!("cannot encode the response: {err}")))
 }
 
-fn handshake_answer(code: Option<ErrorCode>, offers: Option<&Sasl>) -> SaslHandshakeResponse {
+fn handshake_response(code: Option<ErrorCode>, offers: Option<&Sasl>) -> SaslHandshakeResponse {
     let offers = offers.into_iter().flat_map(|sasl| sasl.mechanisms.keys());
     SaslHandshakeResponse::default()
         .with_error_code(code.map_or(0, |code| code.code()))
         .with_mechanisms(offers.map(|it| StrBytes::from_static_str(it.name())).collect())
 }
 
-/// How a login has ended, if it has.
-type End = Result<Login, (Mechanism, String)>;
+/// The result of a finished exchange: the user, or the mechanism and the reason for the refusal.
+type ExchangeResult = Result<AuthenticatedUser, (Mechanism, String)>;
 
-/// An error closes the connection without an answer.
-fn authenticate_answer(
-    outcome: Outcome,
+/// Builds the SaslAuthenticate response, and also returns the result if the exchange has finished. On an error, the caller closes the
+/// connection without a response.
+fn authenticate_response(
+    outcome: ExchangeOutcome,
     now_ms: i64,
-) -> Result<(SaslAuthenticateResponse, Option<End>), (Mechanism, String)> {
-    let answer = SaslAuthenticateResponse::default();
+) -> Result<(SaslAuthenticateResponse, Option<ExchangeResult>), (Mechanism, String)> {
+    let response = SaslAuthenticateResponse::default();
     Ok(match outcome {
-        Outcome::Continue(message) => (answer.with_auth_bytes(message.into()), None),
-        Outcome::Done(login, message) => {
-            let lifetime_ms = login.ends_at.map_or(0, |end| (end - now_ms).max(0));
-            let answer =
-                answer.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime_ms);
-            (answer, Some(Ok(login)))
+        ExchangeOutcome::Continue(message) => (response.with_auth_bytes(message.into()), None),
+        ExchangeOutcome::Done(user, message) => {
+            let lifetime_ms = user.ends_at.map_or(0, |end| (end - now_ms).max(0));
+            let response =
+                response.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime_ms);
+            (response, Some(Ok(user)))
         }
-        Outcome::Refused(mechanism, refused) => {
-            let answer = answer
+        ExchangeOutcome::Refused(mechanism, refused) => {
+            let response = response
                 .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
                 .with_error_message(Some(refused.message(mechanism).into()));
-            (answer, Some(Err((mechanism, refused.reason))))
+            (response, Some(Err((mechanism, refused.reason))))
         }
-        Outcome::Closed(mechanism, reason) => return Err((mechanism, reason)),
+        ExchangeOutcome::Closed(mechanism, reason) => return Err((mechanism, reason)),
     })
 }

@@ -48,14 +48,16 @@ use security::{acl::Operation, principal::Principal};
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tracing::debug;
 
-use self::{close_mode::Ending, memory::Holdings};
+use self::{close_mode::CloseMode, memory::ConnectionMemory};
 use super::{
-    admission::Admission,
-    authentication::{self, Ended, Entrance, Met, Session},
+    admission::ConnectionAdmission,
+    authentication::{
+        self, AuthenticationError, AuthenticationStep, SaslAuthenticator, SaslSession,
+    },
     dispatch, forwarding,
-    handshake::Guest,
-    outbox::{Meter, Outbox},
-    reply::Dispatched,
+    handshake::PendingConnection,
+    outbox::{Outbox, RequestMeter},
+    reply::DispatchOutcome,
     voters,
 };
 use crate::{
@@ -66,66 +68,69 @@ use crate::{
     services::activity::connection::Activity,
 };
 
-/// The limit on a connection's requests that wait for replicas at the same time. Clients keep five in flight by default, and may be
-/// configured for more.
+/// The most responses that may be pending on a connection, such as those of Produce requests that wait for replicas. At this limit the
+/// connection stops reading. Clients keep five requests in flight by default, and may be configured for more.
 const WAITING_MAX: usize = 64;
 
-/// How long an idle connection keeps its empty buffer.
+/// A connection frees its empty buffer after it has been idle for this time.
 const BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest time between two idle checks, whatever the idle timeout is.
 const IDLE_CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// How long a request may still wait after the client has closed its side. The client may have shut down only its writes, and still expect
-/// the response.
+/// A waiting request is dropped this long after the client has closed its side. The client may have shut down only its writes, and still
+/// expect the response.
 const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a connection has ended, other than by an end of stream between requests.
+/// The reason why a connection has ended, other than by an end of stream between requests.
 #[derive(Debug)]
-enum Close {
+enum CloseReason {
     /// The broker closes the connection for this reason, such as an invalid request.
     Protocol(String),
     /// No bytes were received or sent for `connections.max.idle.ms`.
     Idle,
     /// The client has disconnected while a request was waiting, or while the connection was muted.
-    Gone,
-    /// The connection is a client's, and beyond the limits.
+    Disconnected,
+    /// The peer is a client, and its connection exceeds the connection limits.
     Refused,
     Io(io::Error),
 }
 
-impl From<io::Error> for Close {
+impl From<io::Error> for CloseReason {
     fn from(err: io::Error) -> Self {
         Self::Io(err)
     }
 }
 
+/// The state of one accepted connection. Its task owns it, so nothing here needs a lock.
 pub(super) struct Connection {
     broker: Arc<Broker>,
     stream: Stream,
     peer: SocketAddr,
     listener: Arc<str>,
     role: Role,
-    admission: Admission,
+    admission: ConnectionAdmission,
     /// The first request has shown whether the connection is a node's.
     is_admitted: bool,
     principal: Principal,
     activity: Arc<Activity>,
     /// The SASL session, on a listener that requires authentication.
-    session: Option<Box<Session>>,
+    session: Option<Box<SaslSession>>,
     /// The client id of the last request.
     client_id: Option<StrBytes>,
-    /// The node's client that this client id names.
+    /// The part of another node that this client id names. The claim counts only if the principal has CLUSTER_ACTION.
     claimed_node: Option<NodeClient>,
     software: Software,
-    /// Set when the client first names its software.
+    /// Counts the connection in the metrics of its client's software. It is set when the client first names that software.
     software_token: OnceLock<SoftwareToken>,
-    /// When bytes were last read. Each complete request in the inbox arrived then, because all are served before the next read.
+    /// The time of the last read. Each complete request in the inbox arrived then, because all are served before the next read.
     read_at: Instant,
     inbox: Inbox,
     outbox: Outbox,
-    memory: Holdings,
+    memory: ConnectionMemory,
+    /// `connections.max.idle.ms`.
     idle_max: Duration,
+    /// `socket.request.max.bytes`.
     frame_max: usize,
     /// The id and the epoch of the broker that sends its heartbeats on this connection.
     heartbeat_sender: Option<(i32, i64)>,
@@ -137,32 +142,32 @@ pub(super) struct Connection {
     has_share_sessions: bool,
     /// The client is throttled, and no request is read before this time.
     muted_until: Option<Instant>,
-    ending: Ending,
+    close_mode: CloseMode,
 }
 
 impl Connection {
-    /// On the heap, because each future that took it by value would keep room for copies of it.
+    /// Returns a boxed connection, because each future that took it by value would keep room for copies of it.
     pub(super) fn new(
         broker: Arc<Broker>,
-        guest: Guest,
-        admission: Admission,
+        pending: PendingConnection,
+        admission: ConnectionAdmission,
         activity: Arc<Activity>,
         role: Role,
     ) -> Box<Self> {
-        activity.set_principal(&guest.principal);
+        activity.set_principal(&pending.principal);
         let config = broker.config();
         Box::new(Self {
             idle_max: config.connections_max_idle,
             frame_max: config.socket_request_max_bytes,
             broker,
-            stream: guest.stream,
+            stream: pending.stream,
             peer: activity.address,
             listener: Arc::clone(&activity.listener),
             activity,
             role,
             admission,
             is_admitted: false,
-            principal: guest.principal,
+            principal: pending.principal,
             session: None,
             client_id: None,
             claimed_node: None,
@@ -171,17 +176,17 @@ impl Connection {
             read_at: Instant::now(),
             inbox: Inbox::default(),
             outbox: Outbox::default(),
-            memory: Holdings::default(),
+            memory: ConnectionMemory::default(),
             heartbeat_sender: None,
             is_witness: false,
             is_multiplexed: false,
             has_share_sessions: false,
             muted_until: None,
-            ending: Ending::Close,
+            close_mode: CloseMode::Graceful,
         })
     }
 
-    /// Is the peer another controller? The caller then uses [`Self::serve_voter`] in place of [`Self::serve`].
+    /// Whether the peer is another controller. The caller then uses [`Self::serve_voter`] in place of [`Self::serve`].
     pub(super) async fn is_voter(&mut self) -> bool {
         voters::is_voter(&mut self.stream, &mut self.inbox).await
     }
@@ -197,11 +202,11 @@ impl Connection {
         if is_authorized() {
             self.admission.accept_node(broker, self.peer);
         }
-        let admission = voters::Admission {
-            ends_at: self.session.as_ref().and_then(|it| it.ends_at()),
+        let authorization = voters::VoterAuthorization {
+            ends_at: self.session.as_ref().and_then(|session| session.ends_at()),
             is_authorized: &is_authorized,
         };
-        voters::serve(self.stream, self.inbox, voters, admission).await;
+        voters::serve(self.stream, self.inbox, voters, authorization).await;
     }
 
     /// Runs the SASL exchange. Returns whether the client has authenticated.
@@ -209,48 +214,54 @@ impl Connection {
         let broker = Arc::clone(&self.broker);
         let peer = self.peer;
         let context = self.context(ApiKey::ApiVersions, 0, None);
-        let entrance = Entrance {
+        let authenticator = SaslAuthenticator {
             sasl: &sasl,
-            patience: self.idle_max,
-            versions: &|header, body| {
+            timeout: self.idle_max,
+            api_versions: &|header, body| {
                 self.activity.set_client_id(header.client_id.as_deref());
                 count_software(&broker, &self.activity, &body, &self.software_token);
-                dispatch::versions(&broker, &context, header, body, &self.activity)
+                dispatch::api_versions_before_authentication(
+                    &broker,
+                    &context,
+                    header,
+                    body,
+                    &self.activity,
+                )
             },
-            take: &|exchange, message| {
+            evaluate: &|exchange, message| {
                 let image = broker.image();
                 let config = broker.config();
-                let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
+                let tokens = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
                 let accounts = Accounts::Metadata(&image, tokens);
-                exchange.take(message, &sasl, accounts, clock::now())
+                exchange.evaluate(message, &sasl, accounts, clock::now())
             },
         };
         let counts = self.broker.metrics().listener(&self.listener);
-        match authentication::log_in(&mut self.stream, &entrance).await {
-            Ok(entered) => {
-                counts.logged_in(entered.login.mechanism);
-                self.software = entered.software;
-                self.principal = entered.login.principal.clone();
+        match authentication::authenticate(&mut self.stream, &authenticator).await {
+            Ok(client) => {
+                counts.logged_in(client.user.mechanism);
+                self.software = client.software;
+                self.principal = client.user.principal.clone();
                 self.activity.set_principal(&self.principal);
-                let session = Session::new(Arc::clone(&sasl), entered.login);
+                let session = SaslSession::new(Arc::clone(&sasl), client.user);
                 self.session = Some(Box::new(session));
                 true
             }
-            Err(ended) => {
-                match ended {
-                    Ended::Gone(err) => {
-                        debug!(%peer, ?err, "the client left before it had logged in");
+            Err(err) => {
+                match err {
+                    AuthenticationError::Disconnected(err) => {
+                        debug!(%peer, ?err, "the client left before it had authenticated");
                     }
-                    Ended::Protocol(reason) => {
+                    AuthenticationError::Protocol(reason) => {
                         self.activity.record_failed_login("SASL", &reason);
                         self.log_close(&reason);
                     }
-                    Ended::Refused(mechanism, reason) => {
+                    AuthenticationError::Refused(mechanism, reason) => {
                         counts.refused_login(mechanism);
                         let mechanism = mechanism.map_or("SASL", |it| it.name());
                         self.activity.record_failed_login(mechanism, &reason);
                         self.log_close(&format!(
-                            "the login at {} is refused: {reason}",
+                            "the authentication at {} is refused: {reason}",
                             self.listener
                         ));
                     }
@@ -262,53 +273,61 @@ impl Connection {
     }
 
     /// Checks a request against the SASL session, which may have expired or be re-authenticating. `None` lets the request be served.
-    fn check_session(&mut self, request: &Request) -> Option<Met> {
+    fn check_session(&mut self, request: &Request) -> Option<AuthenticationStep> {
         let session = self.session.as_mut()?;
         let image = self.broker.image();
         let config = self.broker.config();
-        let tokens = config.delegation_tokens.as_ref().map(|it| &it.key);
+        let tokens = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
         let accounts = Accounts::Metadata(&image, tokens);
-        match session.meet(&request.body, accounts, Instant::now(), clock::now()) {
-            Met::Request => None,
+        match session.authenticate(&request.body, accounts, Instant::now(), clock::now()) {
+            AuthenticationStep::Serve => None,
             other => Some(other),
         }
     }
 
     /// Handles a step of a re-authentication, after the responses to all earlier requests.
-    async fn reauthenticate(&mut self, header: &Header, met: Met) -> Result<(), Close> {
+    async fn reauthenticate(
+        &mut self,
+        header: &Header,
+        step: AuthenticationStep,
+    ) -> Result<(), CloseReason> {
         self.drain_outbox().await?;
-        let (response, refused) = match met {
-            Met::Request => return Ok(()),
-            Met::Login(response) => (response, None),
-            Met::Refused(response, reason) => (response, Some(reason)),
-            Met::Closed(reason) => {
+        let (response, refused) = match step {
+            AuthenticationStep::Serve => return Ok(()),
+            AuthenticationStep::Respond(response) => (response, None),
+            AuthenticationStep::Refused(response, reason) => (response, Some(reason)),
+            AuthenticationStep::Close(reason) => {
                 self.activity.record_failed_login("SASL", &reason);
-                return Err(Close::Protocol(format!("a new login fails: {reason}")));
+                return Err(CloseReason::Protocol(format!(
+                    "the re-authentication fails: {reason}"
+                )));
             }
-            Met::Ended => {
+            AuthenticationStep::Expired => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
-                let reason = "its login has ended, and it has not logged in again";
-                return Err(Close::Protocol(reason.to_owned()));
+                let reason = "its SASL session has expired, and it has not re-authenticated";
+                return Err(CloseReason::Protocol(reason.to_owned()));
             }
         };
         if let (Some(reason), Some(session)) = (&refused, &self.session) {
             self.activity.record_failed_login("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
-        let encoded = response::encode(header, &response);
-        let encoded = encoded.map_err(|err| Close::Protocol(err.to_string()))?;
+        let encoded = response::encode(header, &response)
+            .map_err(|err| CloseReason::Protocol(err.to_string()))?;
         let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
-        sent.await.map_err(|_| Close::Idle)??;
+        sent.await.map_err(|_| CloseReason::Idle)??;
         match refused {
             None => Ok(()),
-            Some(reason) => Err(Close::Protocol(format!("a new login is refused: {reason}"))),
+            Some(reason) => {
+                Err(CloseReason::Protocol(format!("the re-authentication is refused: {reason}")))
+            }
         }
     }
 
     /// Serves the client until it disconnects, breaks the protocol or times out. The reason is logged once, with the peer's address.
     pub(super) async fn serve(mut self: Box<Self>) {
-        self.set_ending(Ending::Reset);
+        self.set_close_mode(CloseMode::Reset);
         let ended = self.run().await;
         match ended {
             Ok(()) if self.is_witness => {
@@ -319,6 +338,7 @@ impl Connection {
         }
     }
 
+    /// Continues a witness's connection on the thread for probes.
     async fn serve_witness(mut self: Box<Self>) {
         let ended = match self.stream.move_to_current_runtime() {
             Ok(()) => self.run().await,
@@ -327,7 +347,8 @@ impl Connection {
         self.close(ended).await;
     }
 
-    async fn run(&mut self) -> Result<(), Close> {
+    /// Reads requests and writes responses, until the client disconnects, the broker stops or the peer turns out to be a witness.
+    async fn run(&mut self) -> Result<(), CloseReason> {
         let idle = tokio::time::sleep(self.idle_max.min(BUFFER_TIMEOUT));
         let stopping = self.broker.stopping();
         tokio::pin!(idle, stopping);
@@ -347,15 +368,16 @@ impl Connection {
                     (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
                     () = &mut stopping => is_stopping = true,
                     () = tokio::time::sleep_until(until.into()) => self.muted_until = None,
-                    () = hung_up(self.stream.socket()) => return Err(Close::Gone),
+                    () = half_closed(self.stream.socket()) => return Err(CloseReason::Disconnected),
                     () = self.memory.tick_while_muted(&mut self.inbox) => (),
                 }
                 active_at = Instant::now();
                 continue;
             }
-            // The pace of a client is measured by what has been read, so nothing is left to gather while others wait.
-            let gathers = 0 < self.inbox.missing() && !self.memory.is_contended();
-            self.stream.anticipate(if gathers { self.inbox.missing() } else { 0 })?;
+            // The kernel may hold back the rest of a frame until it is complete, but not while other requests wait for this connection's
+            // memory: the client's pace is then measured by the bytes that have been read.
+            let may_gather = 0 < self.inbox.missing() && !self.memory.is_contended();
+            self.stream.anticipate(if may_gather { self.inbox.missing() } else { 0 })?;
             let is_reading = !is_stopping && self.outbox.len() < WAITING_MAX;
             active_at = tokio::select! {
                 biased;
@@ -387,7 +409,7 @@ impl Connection {
                 () = &mut idle => {
                     let idle_for = active_at.elapsed();
                     if self.idle_max <= idle_for {
-                        return Err(Close::Idle);
+                        return Err(CloseReason::Idle);
                     }
                     if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.memory.free_buffer(&mut self.inbox);
@@ -414,7 +436,7 @@ impl Connection {
     }
 
     /// Reads the available bytes, as far as the buffer has room. Returns `false` when the client has closed the connection.
-    async fn read(&mut self) -> Result<bool, Close> {
+    async fn read(&mut self) -> Result<bool, CloseReason> {
         let mut room = self.inbox.frugal_room();
         // The read is polled only once, because no response is sent while this waits. Unlike `try_read_buf`, it infers from a short read
         // that the socket is drained, which saves a system call for each request.
@@ -427,11 +449,11 @@ impl Connection {
     }
 
     /// Serves every whole request in the buffer.
-    async fn serve_buffered(&mut self) -> Result<(), Close> {
+    async fn serve_buffered(&mut self) -> Result<(), CloseReason> {
         while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
             let next = self.inbox.next(self.frame_max).map_err(|err| {
                 self.activity.record_oversized(err, self.inbox.arrived());
-                Close::Protocol(err.to_string())
+                CloseReason::Protocol(err.to_string())
             })?;
             let Some(frame) = next else { break };
             yield_if_due().await;
@@ -440,7 +462,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The handler's context for a request that has just arrived.
+    /// Builds the handler's context for a request that has just arrived.
     fn context(&self, api_key: ApiKey, version: i16, client_id: Option<StrBytes>) -> Context {
         let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
         Context {
@@ -451,7 +473,7 @@ impl Connection {
             software: self.software,
             node: None,
             principal: self.principal.clone(),
-            by_token: self.session.as_ref().is_some_and(|it| it.is_by_token()),
+            by_token: self.session.as_ref().is_some_and(|session| session.is_by_token()),
             access: access.observed_by(&self.activity),
             peer: self.peer.ip(),
             port: self.peer.port(),
@@ -473,14 +495,15 @@ impl Connection {
         header.client_id.clone_from(&self.client_id);
     }
 
-    fn invalid(&self, err: &DecodeError) -> Close {
+    fn invalid(&self, err: &DecodeError) -> CloseReason {
         self.activity.record_invalid_request(err);
-        Close::Protocol(err.to_string())
+        CloseReason::Protocol(err.to_string())
     }
 
-    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Close> {
+    /// Decodes one request, dispatches it, and sends or queues its response.
+    async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), CloseReason> {
         let size = frame.len();
-        // A call outlives the reads that follow it, and must not keep their buffer alive.
+        // A multiplexed call outlives the reads that follow it, and must not keep their buffer alive.
         let frame = if self.is_multiplexed { bytes::Bytes::copy_from_slice(&frame) } else { frame };
         // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
@@ -489,11 +512,11 @@ impl Connection {
         self.memory.begin(api_key);
         let grant = self.reserve_decoded(&checked, size).await?;
         let mut request = checked.decode().map_err(|err| self.invalid(&err))?;
-        if let Some(met) = self.check_session(&request) {
+        if let Some(step) = self.check_session(&request) {
             let header = Header { client_id: None, ..request.header };
             drop((request, forwardable, grant));
             self.memory.finish(&mut self.inbox);
-            return Box::pin(self.reauthenticate(&header, met)).await;
+            return Box::pin(self.reauthenticate(&header, step)).await;
         }
         self.note_client_id(&mut request.header);
         if let Body::ApiVersions(body) = &request.body {
@@ -506,7 +529,7 @@ impl Connection {
                  its bootstrap servers, the published ports and advertised.listeners"
             );
             self.activity.record_invalid_request(&reason);
-            return Err(Close::Protocol(reason));
+            return Err(CloseReason::Protocol(reason));
         }
         let ctx = self.request_context(api_key, request.header.version, size);
         if !self.is_admitted {
@@ -514,7 +537,7 @@ impl Connection {
         }
         let usage = ctx.usage.clone();
         self.activity.count_request(size, ctx.now);
-        let mut meter = Meter {
+        let mut meter = RequestMeter {
             api_key: request.header.api_key,
             version: ctx.version,
             size,
@@ -539,7 +562,7 @@ impl Connection {
             self.is_witness |= ctx.node == Some(NodeClient::Witness);
             self.is_multiplexed |= ctx.node == Some(NodeClient::Multiplexer);
         } else if self.is_witness {
-            return Err(Close::Protocol(format!("a witness has sent {api_key:?}")));
+            return Err(CloseReason::Protocol(format!("a witness has sent {api_key:?}")));
         } else if self.is_multiplexed {
             return self.spawn_call(ctx, request, meter);
         }
@@ -552,16 +575,18 @@ impl Connection {
                 Some(frame) => forwarding::forward(broker, ctx, request, activity, frame),
                 None => dispatch::dispatch(broker, ctx, request, activity, self.memory.held()),
             };
-        if !matches!(dispatched, Dispatched::InOrder(_)) {
+        if !matches!(dispatched, DispatchOutcome::InOrder(_)) {
             self.memory.finish(&mut self.inbox);
         }
         match dispatched.charged(usage) {
-            Dispatched::Ready(reply) if self.outbox.is_empty() => self.write(meter, reply).await?,
-            Dispatched::Ready(reply) => {
+            DispatchOutcome::Ready(reply) if self.outbox.is_empty() => {
+                self.write(meter, reply).await?
+            }
+            DispatchOutcome::Ready(reply) => {
                 meter.queued_at = Some(Instant::now());
                 self.outbox.push(meter, reply);
             }
-            Dispatched::InOrder(pending) => {
+            DispatchOutcome::InOrder(pending) => {
                 // The next request must wait until this one is done, but earlier responses may be sent meanwhile.
                 if meter.api_key == ApiKey::Fetch {
                     meter.parked_at = Some(Instant::now());
@@ -575,7 +600,7 @@ impl Connection {
                     _ => self.drain_outbox().await?,
                 }
             }
-            Dispatched::Later(pending) => {
+            DispatchOutcome::Later(pending) => {
                 meter.parked_at = Some(Instant::now());
                 self.outbox.push_pending(meter, pending);
             }
@@ -584,7 +609,7 @@ impl Connection {
     }
 }
 
-/// Counts a connection under its client's software, unless `token` shows that it is counted.
+/// Counts a connection in the metrics of its client's software, unless `token` shows that it is already counted.
 fn count_software(
     broker: &Broker,
     activity: &Activity,
@@ -602,8 +627,8 @@ fn count_software(
     }
 }
 
-/// The time of the next idle check, for a connection that has been idle for `idle_for` since `active_at`. The first check frees the buffer,
-/// and later ones enforce `idle_max`.
+/// Returns the time of the next idle check, for a connection that has been idle for `idle_for` since `active_at`.
+/// The first check frees the buffer, and later ones enforce `idle_max`.
 fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -> Instant {
     let next = if idle_for < BUFFER_TIMEOUT {
         BUFFER_TIMEOUT
@@ -614,7 +639,7 @@ fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -
 }
 
 /// Completes [`HALF_CLOSED_TIMEOUT`] after the client has closed its side of the connection.
-async fn hung_up(socket: &TcpStream) {
+async fn half_closed(socket: &TcpStream) {
     platform::socket::closed(socket).await;
     tokio::time::sleep(HALF_CLOSED_TIMEOUT).await;
 }

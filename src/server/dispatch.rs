@@ -22,7 +22,7 @@ use protocol::{
 
 use super::{
     error_response, forwarding, relay,
-    reply::{Call, Dispatched, Reply},
+    reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
     api::{
@@ -39,28 +39,28 @@ use crate::{
     services::activity::{connection::Activity, refusals::Inputs},
 };
 
-/// Starts to serve a request. Produce and Fetch bypass the table: they allocate no future unless they have to wait.
+/// Starts to serve a request. Produce and Fetch bypass the table, so that they allocate no future unless they have to wait.
 ///
-/// `activity` is that of the connection that carried the request, if one did, and `held` is that connection's memory.
+/// `activity` belongs to the connection that carried the request, if one did, and `held` is that connection's memory.
 pub(super) fn dispatch(
     broker: &Arc<Broker>,
     ctx: Context,
     request: Request,
     activity: Option<&Arc<Activity>>,
     held: Held,
-) -> Dispatched {
+) -> DispatchOutcome {
     let Request { header, body } = request;
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
             fetch(broker, &ctx, header, req, activity, held)
         }
-        // Clients ask another broker after a disconnect, but may ask the same one again after an error.
+        // Clients turn to another broker after a disconnect, but may retry at the same one after an error.
         Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.disks().is_metadata_stale() => {
             let reason = "this broker's metadata is out of date, because a directory hangs";
-            Dispatched::Ready(Reply::Close(reason.to_owned()))
+            DispatchOutcome::Ready(Reply::Close(reason.to_owned()))
         }
-        body => handle(Call::new(broker, ctx, (header, &body), activity), body),
+        body => handle(HandlerCall::new(broker, ctx, (header, &body), activity), body),
     }
 }
 
@@ -74,23 +74,23 @@ macro_rules! table {
     ) => {
         /// Runs the handler that the table has for `body`.
         #[allow(unused_variables, reason = "some handlers need neither the broker nor the context")]
-        pub(super) fn handle(call: Call, body: Body) -> Dispatched {
+        pub(super) fn handle(call: HandlerCall, body: Body) -> DispatchOutcome {
             match body {
                 $($ready => {
                     let ($broker, $ctx) = (&call.broker, &call.ctx);
-                    Dispatched::Ready(call.reply($ready_response))
+                    DispatchOutcome::Ready(call.reply($ready_response))
                 })*
-                $($in_order => Dispatched::InOrder(Box::pin(async move {
+                $($in_order => DispatchOutcome::InOrder(Box::pin(async move {
                     let ($broker, $ctx, $activity) = (&call.broker, &call.ctx, call.activity.as_deref());
                     call.reply($in_order_response)
                 })),)*
-                body => Dispatched::InOrder(Box::pin(async move {
+                body => DispatchOutcome::InOrder(Box::pin(async move {
                     let ($broker, $ctx) = (&call.broker, &call.ctx);
                     let (Some($controller), Codec(req)) = ($broker.link().own(), &body) else {
                         return call.unhandled();
                     };
                     if let Err(forbidden) = $broker.admit_node($ctx) {
-                        let refusal = error_response::of_all(req, forbidden.into());
+                        let refusal = error_response::for_request(req, forbidden.into());
                         return refusal.map_or_else(|| call.unhandled(), |refusal| call.reply(NodesOnly(refusal)));
                     }
                     match body {
@@ -190,7 +190,7 @@ table! {
         Body::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
         Body::Console(req) => relay::serve_remote(broker, ctx, req).await,
     }
-    // Requests from other nodes to this node's controller, authorized here for all rows. An inactive controller says so.
+    // Requests from other nodes to this node's controller. The macro authorizes them for all rows, and an inactive controller refuses them.
     controller {
         Codec(Req::Fetch(req)) => fetch::metadata_log::handle(controller, ctx, req).await,
         Codec(Req::Vote(req)) => vote::handle(controller, ctx, req),
@@ -208,8 +208,8 @@ table! {
     }
 }
 
-/// The response to ApiVersions before authentication. The cluster id and the node id in the request are not checked yet.
-pub(super) fn versions(
+/// Returns the encoded response to an ApiVersions that precedes authentication. The request's cluster id and node id are not checked yet.
+pub(super) fn api_versions_before_authentication(
     broker: &Broker,
     ctx: &Context,
     header: &Header,
@@ -227,39 +227,45 @@ pub(super) fn versions(
     Reply::new(broker, (header, &Inputs::default()), Some(activity), None, response).into_bytes()
 }
 
+/// Appends the batches of a Produce, and decides whether the connection may serve the next request before the response is ready.
 fn produce(
     broker: &Arc<Broker>,
     ctx: &Context,
     header: Header,
     req: ProduceRequest,
     activity: Option<&Arc<Activity>>,
-) -> Dispatched {
+) -> DispatchOutcome {
     let usage = ctx.usage.clone();
     match produce::start(broker, ctx, req, activity.map(Arc::as_ref)) {
-        Produced::Done(outcome) => {
-            Dispatched::Ready(produced(broker, &header, activity, usage.as_ref(), outcome))
-        }
+        Produced::Done(outcome) => DispatchOutcome::Ready(produce_reply(
+            broker,
+            &header,
+            activity,
+            usage.as_ref(),
+            outcome,
+        )),
         Produced::Preparing(preparing) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
-            Dispatched::InOrder(Box::pin(async move {
+            DispatchOutcome::InOrder(Box::pin(async move {
                 let outcome = preparing.respond(&broker, activity.as_deref()).await;
-                produced(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
+                produce_reply(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
             }))
         }
         Produced::Flushing(waiting) => {
             let broker = Arc::clone(broker);
-            Dispatched::InOrder(Box::pin(async move {
-                produced(&broker, &header, None, usage.as_ref(), waiting.flush().await)
+            DispatchOutcome::InOrder(Box::pin(async move {
+                produce_reply(&broker, &header, None, usage.as_ref(), waiting.flush().await)
             }))
         }
         Produced::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
-            // Charged now: the records are in the log, whether or not the client waits for the response.
+            // The quota is charged now, because the records are in the log whether or not the client waits for the response.
             let throttling = usage.map(|usage| usage.produced(true));
-            let throttle_time_ms =
-                throttling.as_ref().map_or(0, |it| throttle_time::in_ms(it.throttle_time));
+            let throttle_time_ms = throttling
+                .as_ref()
+                .map_or(0, |charged| throttle_time::in_ms(charged.throttle_time));
             let pending = Box::pin(async move {
                 let mut response = waiting.respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
@@ -267,15 +273,16 @@ fn produce(
                 Reply::new(&broker, request, activity.as_deref(), None, response)
                     .charged(throttling)
             });
-            match throttle_time_ms {
-                0 => Dispatched::Later(pending),
-                _ => Dispatched::InOrder(pending),
+            if throttle_time_ms == 0 {
+                DispatchOutcome::Later(pending)
+            } else {
+                DispatchOutcome::InOrder(pending)
             }
         }
     }
 }
 
-fn produced(
+fn produce_reply(
     broker: &Broker,
     header: &Header,
     activity: Option<&Arc<Activity>>,
@@ -292,6 +299,7 @@ fn produced(
     }
 }
 
+/// Serves a Fetch at once if its response is ready, and otherwise returns a future that waits for it.
 fn fetch(
     broker: &Arc<Broker>,
     ctx: &Context,
@@ -299,7 +307,7 @@ fn fetch(
     req: FetchRequest,
     activity: Option<&Arc<Activity>>,
     held: Held,
-) -> Dispatched {
+) -> DispatchOutcome {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
     let reply =
         move |broker: &Broker, activity: Option<&Arc<Activity>>, fetched: fetch::Response| {
@@ -319,14 +327,14 @@ fn fetch(
                 });
             }
             let encoded = protocol::response::encode_fetch(&header, response);
-            Reply::encoded(encoded.map(|it| (it, fetched.slices)), fetched.throttling)
+            Reply::encoded(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
         };
     match fetch::start(broker, ctx, req) {
-        Fetched::Ready(fetched) => Dispatched::Ready(reply(broker, activity, fetched)),
+        Fetched::Ready(fetched) => DispatchOutcome::Ready(reply(broker, activity, fetched)),
         Fetched::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
-            Dispatched::InOrder(Box::pin(async move {
+            DispatchOutcome::InOrder(Box::pin(async move {
                 let fetched = waiting.wait(held).await;
                 reply(&broker, activity.as_ref(), fetched)
             }))

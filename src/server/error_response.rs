@@ -11,13 +11,13 @@ use kafka_protocol::messages::{
 };
 use protocol::error::{ErrorCode, sentence};
 
-/// `None` for a request whose response is not listed here.
-pub(super) fn of_all(body: &Req, code: ErrorCode) -> Option<Res> {
+/// Builds the response that refuses the whole request with `code`. Returns `None` for an API that is not listed here.
+pub(super) fn for_request(body: &Req, code: ErrorCode) -> Option<Res> {
     macro_rules! refused {
         ($($api:ident)+) => {
             match body {
                 $(Req::$api(req) => Some(Res::$api(empty_response(req).with_error_code(code.code()))),)+
-                _ => of_each(body, code),
+                _ => for_each_item(body, code),
             }
         };
     }
@@ -35,8 +35,8 @@ fn empty_response<R: kafka_protocol::protocol::Request<Response: Default>>(_: &R
     R::Response::default()
 }
 
-/// Responses that have an error code for each item of the request.
-fn of_each(body: &Req, code: ErrorCode) -> Option<Res> {
+/// Builds the responses that have an error code for each item of the request.
+fn for_each_item(body: &Req, code: ErrorCode) -> Option<Res> {
     let error_code = code.code();
     let message = || sentence(code).map(Into::into);
     Some(match body {
@@ -74,7 +74,7 @@ fn of_each(body: &Req, code: ErrorCode) -> Option<Res> {
             let response = messages::FetchResponse::default().with_error_code(error_code);
             Res::Fetch(response.with_responses(topics.collect()))
         }
-        // Before version 4 a client asks for one coordinator, and the code is at the top level.
+        // Before version 4 a client requests one coordinator, and the code is at the top level.
         Req::FindCoordinator(req) if req.coordinator_keys.is_empty() => Res::FindCoordinator(
             messages::FindCoordinatorResponse::default()
                 .with_error_code(error_code)

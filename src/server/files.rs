@@ -1,4 +1,4 @@
-//! Answers whose records are in files.
+//! Writing a response to its socket. A Fetch response has holes, which are filled with ranges of segment files.
 //!
 //! A plaintext connection sends the ranges by `sendfile`. A TLS connection reads and encrypts them, a block at a time.
 
@@ -19,11 +19,11 @@ use tokio::{
     net::TcpStream,
 };
 
-/// The bytes of a response that the socket has taken. It is read while the send is pending, by the same task.
+/// The number of bytes of a response that the socket has accepted. The sending task reads it while the send is pending.
 #[derive(Debug, Default)]
-pub(super) struct Progress(AtomicUsize);
+pub(super) struct SendProgress(AtomicUsize);
 
-impl Progress {
+impl SendProgress {
     pub(super) fn sent(&self) -> usize {
         self.0.load(Relaxed)
     }
@@ -37,7 +37,7 @@ impl Progress {
 pub(super) async fn send_bytes(
     stream: &mut Stream,
     mut bytes: &[u8],
-    progress: &Progress,
+    progress: &SendProgress,
 ) -> io::Result<()> {
     while !bytes.is_empty() {
         let size = stream.write(bytes).await?;
@@ -50,16 +50,16 @@ pub(super) async fn send_bytes(
     stream.flush().await
 }
 
-/// Writes an answer whose holes are filled from files. What is not encrypted goes from the page cache to the socket.
+/// Writes a response whose holes are filled from files. Without TLS, the records go from the page cache to the socket without a copy.
 pub(super) async fn send(
     stream: &mut Stream,
     encoded: &Encoded,
     slices: &[Slice],
-    progress: &Progress,
+    progress: &SendProgress,
 ) -> io::Result<()> {
     match stream {
         Stream::Plain(socket) => send_files(socket, encoded, slices, progress).await,
-        // A state of its own would make every connection larger.
+        // The future is boxed, because its state would otherwise enlarge every connection.
         Stream::Tls(_) => Box::pin(copy_files(stream, encoded, slices, progress)).await,
     }
 }
@@ -68,10 +68,10 @@ async fn copy_files(
     stream: &mut Stream,
     encoded: &Encoded,
     slices: &[Slice],
-    progress: &Progress,
+    progress: &SendProgress,
 ) -> io::Result<()> {
     let mut block =
-        Block { bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)], filled: 0, progress };
+        TlsBlock { bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)], filled: 0, progress };
     let mut written = 0;
     for hole in &encoded.holes {
         block.push(stream, &encoded.head[written..hole.at]).await?;
@@ -91,21 +91,21 @@ async fn copy_files(
     stream.send(&block.bytes[..block.filled]).await
 }
 
-/// What is encrypted and sent next.
-struct Block<'a> {
+/// A buffer that gathers the bytes of a response, so that they are encrypted and sent in large writes.
+struct TlsBlock<'a> {
     bytes: Vec<u8>,
     filled: usize,
-    progress: &'a Progress,
+    progress: &'a SendProgress,
 }
 
-impl Block<'_> {
-    /// Where the next bytes go, at most `size` of them.
+impl TlsBlock<'_> {
+    /// Returns the free part of the block, up to `size` bytes.
     fn room(&mut self, size: usize) -> &mut [u8] {
         let end = self.bytes.len().min(self.filled + size);
         &mut self.bytes[self.filled..end]
     }
 
-    /// Notes that `count` bytes were put into the room, and sends the block if it is full.
+    /// Notes that the caller has written `count` bytes into [`Self::room`], and sends the block if it is full.
     async fn advance(&mut self, stream: &mut Stream, count: usize) -> io::Result<()> {
         self.filled += count;
         if self.filled == self.bytes.len() {
@@ -125,7 +125,8 @@ impl Block<'_> {
     }
 }
 
-/// The file is shorter than it was when the answer was made: it was truncated. The client has a frame it can only give up on.
+/// Returns the error for a file that was truncated after the response was built. The frame cannot be completed, so the client must discard
+/// it.
 fn truncated() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
 }
@@ -134,24 +135,24 @@ async fn send_files(
     socket: &mut TcpStream,
     encoded: &Encoded,
     slices: &[Slice],
-    progress: &Progress,
+    progress: &SendProgress,
 ) -> io::Result<()> {
     let mut written = 0;
     for hole in &encoded.holes {
-        // The records follow at once: they shall leave in the same segment, and wake the client once.
+        // MSG_MORE puts the head into the same TCP segment as the records that follow it, so that the client wakes once.
         let head = &encoded.head[written..hole.at];
         write_all(socket, head, MSG_MORE, progress).await?;
         written = hole.at;
         let slice = &slices[hole.index];
         let mut sent = 0;
         while sent < hole.size {
-            let n =
+            let count =
                 socket.async_io(Interest::WRITABLE, || slice.send(socket.as_fd(), sent)).await?;
-            if n == 0 {
+            if count == 0 {
                 return Err(truncated());
             }
-            sent += n;
-            progress.add(n);
+            sent += count;
+            progress.add(count);
         }
     }
     write_all(socket, &encoded.head[written..], 0, progress).await
@@ -161,7 +162,7 @@ async fn write_all(
     socket: &mut TcpStream,
     bytes: &[u8],
     flags: i32,
-    progress: &Progress,
+    progress: &SendProgress,
 ) -> io::Result<()> {
     let mut written = 0;
     while written < bytes.len() {

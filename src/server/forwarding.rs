@@ -14,7 +14,7 @@ use protocol::{
 
 use super::{
     dispatch::{self, dispatch},
-    reply::{Call, Dispatched, Reply},
+    reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
     api::{
@@ -31,14 +31,14 @@ use crate::{
     },
 };
 
-/// How long to wait for a remote controller beyond the request's timeout, which that controller enforces itself.
-const GRACE: Duration = Duration::from_secs(1);
+/// The time that a broker waits for a remote controller beyond the request's timeout, which that controller enforces itself.
+const REMOTE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Whether a node with other controllers has to [`forward`] this request.
 pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &Request) -> bool {
     match (ctx.role, &request.body) {
         (Role::Broker, _) => is_for_controllers(request) && !is_refused_here(broker, ctx, request),
-        // The active controller hands over before it is removed. Its client expects the outcome, and does not ask the successor.
+        // The active controller hands over before it is removed. Its client expects the outcome, and does not retry at the successor.
         (Role::Controller, Body::Codec(Req::RemoveRaftVoter(req))) => {
             req.voter_id == broker.node_id() && broker.link().active().is_some()
         }
@@ -73,19 +73,21 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
     }
 }
 
-/// Has the active controller serve a client's request: this node's own while it is active, else a remote one, which gets `frame`
-/// unchanged. If none is active within the request's timeout, the local handler refuses every part of the request. It also serves
-/// a request that would start a check of payloads that cannot work, because a controller would accept that.
+/// Has the active controller serve a client's request. If that controller is remote, it gets `frame` unchanged.
+///
+/// The local handler serves the request in two cases. If no controller is active within the request's timeout, the handler refuses every
+/// part of the request. If the request would turn on a payload check that cannot work, the handler refuses that, because a controller would
+/// accept it.
 pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
     request: Request,
     activity: Option<&Arc<Activity>>,
     frame: Bytes,
-) -> Dispatched {
+) -> DispatchOutcome {
     let broker = Arc::clone(broker);
     let activity = activity.cloned();
-    Dispatched::InOrder(Box::pin(async move {
+    DispatchOutcome::InOrder(Box::pin(async move {
         let activity = activity.as_ref();
         let started = match &request.body {
             Body::Codec(body) => Started::by_request(&broker, body),
@@ -102,8 +104,9 @@ pub(super) fn forward(
                     serve_if_active(&broker, ctx.clone(), request.clone(), activity).await
                 }
                 Ok(remote) => {
-                    let response = link.forward(&remote, frame.clone(), &ctx);
-                    let response = tokio::time::timeout_at((deadline + GRACE).into(), response);
+                    let forwarded = link.forward(&remote, frame.clone(), &ctx);
+                    let response =
+                        tokio::time::timeout_at((deadline + REMOTE_GRACE_PERIOD).into(), forwarded);
                     response.await.unwrap_or_default().map(|response| match response {
                         Ok(response) => relay(&broker, &ctx, &request.header, activity, response),
                         Err(why) => Reply::Close(why),
@@ -128,7 +131,7 @@ async fn serve_here(
     dispatch(broker, ctx, request, activity, Held::default()).reply().await
 }
 
-/// How long the client gives the controllers.
+/// Returns the time that the client allows the controllers for this request.
 fn timeout(request: &Request) -> Duration {
     let Body::Codec(body) = &request.body else {
         return CONTROLLER_TIMEOUT;
@@ -189,14 +192,14 @@ pub(super) async fn serve_envelope(
     envelope::pack(frame.await)
 }
 
-/// The reply of this node's controller to a request that [`is_for_controllers`]. `None` if another controller is active.
+/// Has this node's controller serve a request that [`is_for_controllers`]. Returns `None` if another controller is active.
 async fn serve_if_active(
     broker: &Arc<Broker>,
     ctx: Context,
     request: Request,
     activity: Option<&Arc<Activity>>,
 ) -> Option<Reply> {
-    let mut call = Call::new(broker, ctx, (request.header, &request.body), activity);
+    let mut call = HandlerCall::new(broker, ctx, (request.header, &request.body), activity);
     call.withholds = is_from_inactive_controller;
     match dispatch::handle(call, request.body).reply().await {
         Reply::None => None,
@@ -204,7 +207,7 @@ async fn serve_if_active(
     }
 }
 
-fn is_from_inactive_controller(call: &Call, response: &dyn Response) -> bool {
+fn is_from_inactive_controller(call: &HandlerCall, response: &dyn Response) -> bool {
     let inactive = match call.header.api_key {
         ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
             ErrorCode::NotLeaderOrFollower

@@ -1,4 +1,4 @@
-//! From a new connection to its first request: encryption, and who is there.
+//! The TLS handshake of a new connection, which yields the principal of the client's certificate.
 
 use network::stream::{Failure, Stream};
 use security::{principal::Principal, tls};
@@ -6,41 +6,49 @@ use tokio::net::TcpStream;
 use tracing::{debug, info};
 
 use crate::{
-    broker::Broker, metrics::Listener as Counts, services::activity::connection::Activity,
+    broker::Broker, metrics::Listener as ListenerMetrics, services::activity::connection::Activity,
 };
 
 const LOG: &str = "sordini::server::door"; // A released name.
 
-/// Who has come in.
-pub(super) struct Guest {
+/// A connection that has completed its TLS handshake, if it needs one, and has not been served yet.
+pub(super) struct PendingConnection {
     pub(super) stream: Stream,
-    /// Whoever shows no certificate is anonymous.
+    /// The principal of the client's certificate. A client without a certificate is anonymous.
     pub(super) principal: Principal,
 }
 
-/// Agrees with a client on encryption, if its listener has any. Where it logs in afterwards, its certificate says nothing about
-/// who it is.
-pub(super) async fn enter(
+/// Performs the TLS handshake, if the listener is encrypted. On a listener with SASL, the client's certificate does not determine its
+/// principal.
+pub(super) async fn accept(
     socket: TcpStream,
     tls: Option<&tls::Server>,
-    asks_for_login: bool,
-) -> Result<Guest, Failure> {
+    uses_sasl: bool,
+) -> Result<PendingConnection, Failure> {
     let Some(tls) = tls else {
-        return Ok(Guest { stream: Stream::Plain(socket), principal: Principal::anonymous() });
+        return Ok(PendingConnection {
+            stream: Stream::Plain(socket),
+            principal: Principal::anonymous(),
+        });
     };
     let stream = Stream::accept(socket, tls).await?;
-    let shown = stream.certificates().filter(|_| !asks_for_login);
-    match tls.principal(shown) {
-        Ok(principal) => Ok(Guest { stream, principal }),
+    let certificates = stream.certificates().filter(|_| !uses_sasl);
+    match tls.principal(certificates) {
+        Ok(principal) => Ok(PendingConnection { stream, principal }),
         Err(reason) => Err(Failure::Handshake(reason)),
     }
 }
 
-/// Counts a client that has not come in, and tells of it, unless the same was said of it a short while ago.
-pub(super) fn turn_away(broker: &Broker, activity: &Activity, counts: &Counts, failure: &Failure) {
+/// Counts and logs a failed handshake. A recent repetition for the same address is logged at debug level.
+pub(super) fn record_failure(
+    broker: &Broker,
+    activity: &Activity,
+    counts: &ListenerMetrics,
+    failure: &Failure,
+) {
     let peer = activity.address;
     let listener = &*activity.listener;
-    // A client that leaves in the middle says nothing about TLS: load balancers look so whether somebody listens.
+    // A disconnect during the handshake is no TLS failure: load balancers check in this way whether the port is open.
     let is_refusal = matches!(failure, Failure::Handshake(_));
     if is_refusal {
         counts.refused_login(None);

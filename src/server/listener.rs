@@ -16,22 +16,23 @@ use tracing::warn;
 
 use super::{Port, admission, connection::Connection, handshake};
 use crate::{
-    broker::Broker, metrics::Listener as Counts, request::Role,
+    broker::Broker, metrics::Listener as ListenerMetrics, request::Role,
     services::activity::connection::Activity,
 };
 
-/// How long to wait after the system had no descriptor or memory for a connection.
+/// The backoff after `accept` has failed, usually because the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// The socket of one named listener: a [`Port`] that refuses connections, until [`Listener::listen`] opens it.
+/// The socket of one named listener. It begins as a [`ReservedPort`] that refuses connections, until [`Listener::listen`] opens it.
 #[derive(Debug)]
 pub(crate) struct Listener<S = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) role: Role,
     socket: S,
-    /// `None`: what is said there is not encrypted.
+    /// `None` if the listener is not encrypted.
     tls: Option<Arc<tls::Server>>,
-    /// `None`: nobody logs in. It is kept here because the configuration forgets a removed listener before that is closed.
+    /// `None` if the listener does not require SASL. The listener keeps these settings, because the configuration forgets a removed
+    /// listener before its socket is closed.
     sasl: Option<Arc<Sasl>>,
 }
 
@@ -65,7 +66,7 @@ impl Listener<Port> {
         self.socket.address()
     }
 
-    /// From now on the kernel accepts connections, so the listener must be served at once.
+    /// Starts to listen. The kernel accepts connections from now on, so the caller must serve the listener at once.
     pub(crate) fn listen(self) -> io::Result<Listener> {
         Ok(Listener {
             name: self.name,
@@ -82,9 +83,9 @@ impl Listener {
         self.tls.clone()
     }
 
-    /// Accepts until the broker stops, or until the listener is removed. Its connections end with it then.
+    /// Accepts connections until the broker stops or the listener is removed. A removal also closes the listener's connections.
     pub(crate) async fn serve(self, broker: Arc<Broker>) {
-        let Some(mut is_over) = broker.listeners.is_over(&self.name) else {
+        let Some(mut closed_signal) = broker.listeners.is_over(&self.name) else {
             return;
         };
         let counts = broker.metrics().listener(&self.name);
@@ -93,59 +94,59 @@ impl Listener {
         let mut rate = Rate::default();
         loop {
             let (socket, peer) = tokio::select! {
-                accepted = self.accepted() => accepted,
+                accepted = self.accept() => accepted,
                 () = &mut stopping => return,
-                _ = is_over.wait_for(|is_over| *is_over) => break,
+                _ = closed_signal.wait_for(|is_removed| *is_removed) => break,
             };
-            // A socket that takes both kinds of address shows IPv4 ones as IPv6 ones, which nobody
-            // writes into a configuration or recognises in a list of members.
+            // A dual-stack socket reports IPv4 peers as IPv4-mapped IPv6 addresses. Operators do not write those into a configuration, or
+            // recognise them in a list of group members.
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            let pause = self.pause(&broker, &mut rate);
+            let pause = self.throttle_time(&broker, &mut rate);
             if !pause.is_zero() {
                 tokio::select! {
                     () = tokio::time::sleep(pause) => counts.blocked(pause),
                     () = &mut stopping => return,
                 }
             }
-            self.accept(&broker, &counts, socket, peer);
+            self.spawn_connection(&broker, &counts, socket, peer);
         }
         let name = Arc::clone(&self.name);
-        // Whoever removes the listener waits until nothing is left of it.
+        // The thread that removes the listener waits for `closed_signal` to be dropped, so the socket and the connections go first.
         drop(self);
         broker.connections.cut_off_those_of(&name);
-        drop(is_over);
+        drop(closed_signal);
     }
 
-    /// For how long the newest connection and all others have to wait (`max.connection.creation.rate`). `rate` counts those of
-    /// this listener.
-    fn pause(&self, broker: &Broker, rate: &mut Rate) -> Duration {
+    /// Counts a new connection against `max.connection.creation.rate`, and returns how long the listener must pause before it serves this
+    /// connection and accepts others. `rate` counts the connections of this listener.
+    fn throttle_time(&self, broker: &Broker, rate: &mut Rate) -> Duration {
         let config = broker.config();
         let quotas = &broker.quotas;
-        let of_all = config.max_connection_creation_rate;
-        let of_all = of_all.filter(|_| !admission::is_for_nodes(&config, &self.name, self.role));
-        let own = config.limits_of(&self.name).max_connection_creation_rate;
-        let for_all = of_all.map(|limit| quotas.accept(limit.into()));
-        let for_own = own.map(|limit| quotas.accept_at(rate, limit.into()));
-        for_all.max(for_own).unwrap_or_default()
+        let is_exempt = admission::is_for_nodes(&config, &self.name, self.role);
+        let broker_limit = config.max_connection_creation_rate.filter(|_| !is_exempt);
+        let listener_limit = config.limits_of(&self.name).max_connection_creation_rate;
+        let broker_wait = broker_limit.map(|limit| quotas.accept(limit.into()));
+        let listener_wait = listener_limit.map(|limit| quotas.accept_at(rate, limit.into()));
+        broker_wait.max(listener_wait).unwrap_or_default()
     }
 
-    /// The next connection.
-    pub(super) async fn accepted(&self) -> (TcpStream, SocketAddr) {
+    /// Accepts the next connection, and retries after errors.
+    pub(super) async fn accept(&self) -> (TcpStream, SocketAddr) {
         loop {
             match self.socket.accept().await {
                 Ok((socket, peer)) => {
-                    // Answers are written whole; waiting for more to send would only delay them.
+                    // Responses are written whole, so Nagle's algorithm would only delay them.
                     if let Err(err) = socket.set_nodelay(true) {
                         warn!(%peer, %err, "cannot set TCP_NODELAY");
                     }
-                    // Whose machine is gone never says so, and a connection may have nothing to send for long.
+                    // A peer whose machine has crashed sends no FIN, and the broker may have nothing to send to it for a long time.
                     if let Err(err) = SockRef::from(&socket).set_keepalive(true) {
                         warn!(%peer, %err, "cannot set SO_KEEPALIVE");
                     }
                     return (socket, peer);
                 }
                 Err(err) => {
-                    // Out of descriptors, usually: there is nothing to do but to wait for some.
+                    // The usual cause is a lack of file descriptors, so the listener waits for some to be freed.
                     warn!(listener = &*self.name, %err, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_RETRY).await;
                 }
@@ -153,10 +154,11 @@ impl Listener {
         }
     }
 
-    fn accept(
+    /// Admits an accepted connection, and spawns the task that serves it.
+    fn spawn_connection(
         &self,
         broker: &Arc<Broker>,
-        counts: &Arc<Counts>,
+        counts: &Arc<ListenerMetrics>,
         socket: TcpStream,
         peer: SocketAddr,
     ) {
@@ -166,7 +168,7 @@ impl Listener {
             return;
         };
         counts.created.fetch_add(1, Relaxed);
-        let open = Open(Arc::clone(counts));
+        let open = OpenConnection(Arc::clone(counts));
         let id = admission.permit.id;
         let voters = match self.role {
             Role::Broker => None,
@@ -181,17 +183,17 @@ impl Listener {
         let expiry = admission.expiry();
         let serve = async move {
             let activity = Activity::new(&server.services.events, peer, &name);
-            let guest = match handshake::enter(socket, tls.as_deref(), sasl.is_some()).await {
-                Ok(guest) => guest,
+            let pending = match handshake::accept(socket, tls.as_deref(), sasl.is_some()).await {
+                Ok(pending) => pending,
                 Err(failure) => {
-                    return handshake::turn_away(&server, &activity, &open.0, &failure);
+                    return handshake::record_failure(&server, &activity, &open.0, &failure);
                 }
             };
             if role == Role::Broker {
                 admission.permit.list(&activity);
             }
-            let mut connection = Connection::new(server, guest, admission, activity, role);
-            // On the heap, because it is over soon and the task stays.
+            let mut connection = Connection::new(server, pending, admission, activity, role);
+            // The future is boxed, because authentication ends soon and its state would enlarge the task for as long as that lives.
             if let Some(sasl) = sasl
                 && !Box::pin(connection.authenticate(sasl)).await
             {
@@ -207,7 +209,7 @@ impl Listener {
         };
         let task = match role {
             Role::Broker => run_queue::spawn(watched.serve(Box::pin(serve))),
-            // Votes and heartbeats do not wait behind appends.
+            // Controllers' connections stay out of the run queue, so that votes and heartbeats do not wait behind appends.
             Role::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
@@ -223,10 +225,10 @@ impl Listener {
     }
 }
 
-/// A connection that has been counted as created; counted as closed when dropped.
-struct Open(Arc<Counts>);
+/// A guard that counts a connection as closed when it is dropped.
+struct OpenConnection(Arc<ListenerMetrics>);
 
-impl Drop for Open {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         self.0.closed.fetch_add(1, Relaxed);
     }

@@ -15,38 +15,39 @@ use network::run_queue;
 use protocol::ApiKey;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::reply::{Pending, Reply};
+use super::reply::{PendingReply, Reply};
 use crate::metrics::{Metrics, Served, Stages};
 
-enum Slot {
+enum OutboxSlot {
     Ready(Reply),
-    Waiting(Pending),
+    Waiting(PendingReply),
 }
 
-/// Tells a grant from the others of its connection.
+/// Identifies a memory grant among those of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GrantId(pub(super) u32);
 
-/// The data of a request for the metrics, kept until its response is sent.
+/// The measurements of a request for the metrics, which are kept until its response is sent.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Meter {
+pub(super) struct RequestMeter {
     pub(super) api_key: ApiKey,
     pub(super) version: i16,
+    /// The size of the request's frame, in bytes.
     pub(super) size: usize,
     pub(super) is_follower_fetch: bool,
     /// The grant for the request's decoded size, if it has one.
     pub(super) grant: Option<GrantId>,
-    /// When its last byte was read.
+    /// The time at which the request's last byte was read.
     pub(super) read_at: Instant,
-    /// When its handler began.
+    /// The time at which the handler began.
     pub(super) handled_at: Instant,
-    /// When the request began to wait for records, replicas or the disk, if it did.
+    /// The time at which the request began to wait for records, replicas or the disk, if it did.
     pub(super) parked_at: Option<Instant>,
-    /// When the response was finished, if it had to wait behind others then.
+    /// The time at which the response was finished, if it then had to wait behind other responses.
     pub(super) queued_at: Option<Instant>,
 }
 
-impl Meter {
+impl RequestMeter {
     /// Records a request whose response was written during `sending`.
     pub(super) fn record(&self, metrics: &Metrics, sending: Range<Instant>, response_size: usize) {
         let api = if self.is_follower_fetch {
@@ -75,26 +76,26 @@ impl Meter {
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    slots: VecDeque<(Meter, Slot)>,
-    unordered: Option<Box<Unordered>>,
+    slots: VecDeque<(RequestMeter, OutboxSlot)>,
+    unordered: Option<Box<UnorderedResponses>>,
 }
 
-/// The responses that other tasks make. Dropping it cancels those tasks.
-struct Unordered {
-    sender: UnboundedSender<(Meter, Reply)>,
-    finished: UnboundedReceiver<(Meter, Reply)>,
-    /// Of those that are running or finished.
+/// The responses of multiplexed calls, each of which runs in a task of its own. Dropping this cancels those tasks.
+struct UnorderedResponses {
+    sender: UnboundedSender<(RequestMeter, Reply)>,
+    finished: UnboundedReceiver<(RequestMeter, Reply)>,
+    /// The number of calls whose responses have not been taken yet, running or finished.
     count: usize,
 }
 
 /// Sends a task's reply when it is dropped, so that the connection also learns of a panic.
-struct Completion {
-    sender: UnboundedSender<(Meter, Reply)>,
-    meter: Meter,
+struct TaskCompletion {
+    sender: UnboundedSender<(RequestMeter, Reply)>,
+    meter: RequestMeter,
     reply: Option<Reply>,
 }
 
-impl Drop for Completion {
+impl Drop for TaskCompletion {
     fn drop(&mut self) {
         let panicked = || Reply::Close(format!("serving {:?} has panicked", self.meter.api_key));
         let reply = self.reply.take().unwrap_or_else(panicked);
@@ -104,26 +105,26 @@ impl Drop for Completion {
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, meter: Meter, reply: Reply) {
-        self.slots.push_back((meter, Slot::Ready(reply)));
+    pub(super) fn push(&mut self, meter: RequestMeter, reply: Reply) {
+        self.slots.push_back((meter, OutboxSlot::Ready(reply)));
     }
 
-    pub(super) fn push_pending(&mut self, meter: Meter, pending: Pending) {
-        self.slots.push_back((meter, Slot::Waiting(pending)));
+    pub(super) fn push_pending(&mut self, meter: RequestMeter, pending: PendingReply) {
+        self.slots.push_back((meter, OutboxSlot::Waiting(pending)));
     }
 
     /// Runs `reply` as a task of its own. Its result may overtake any other response.
     pub(super) fn spawn(
         &mut self,
-        meter: Meter,
+        meter: RequestMeter,
         reply: impl Future<Output = Reply> + Send + 'static,
     ) {
         let unordered = self.unordered.get_or_insert_with(|| {
             let (sender, finished) = unbounded_channel();
-            Box::new(Unordered { sender, finished, count: 0 })
+            Box::new(UnorderedResponses { sender, finished, count: 0 })
         });
         unordered.count += 1;
-        let completion = Completion { sender: unordered.sender.clone(), meter, reply: None };
+        let completion = TaskCompletion { sender: unordered.sender.clone(), meter, reply: None };
         run_queue::spawn_detached(async move {
             let mut completion = completion;
             tokio::select! {
@@ -134,13 +135,13 @@ impl Outbox {
         });
     }
 
-    /// The number of responses that keep their order.
+    /// Returns the number of responses that keep their order.
     pub(super) fn len(&self) -> usize {
         self.slots.len()
     }
 
     pub(super) fn unordered_count(&self) -> usize {
-        self.unordered.as_ref().map_or(0, |it| it.count)
+        self.unordered.as_ref().map_or(0, |unordered| unordered.count)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -148,7 +149,7 @@ impl Outbox {
     }
 
     /// Takes the response of a task that has finished, if there is one.
-    pub(super) fn take_finished(&mut self) -> Option<(Meter, Reply)> {
+    pub(super) fn take_finished(&mut self) -> Option<(RequestMeter, Reply)> {
         let unordered = self.unordered.as_mut()?;
         let finished = unordered.finished.try_recv().ok()?;
         unordered.count -= 1;
@@ -163,7 +164,7 @@ impl Outbox {
     /// Takes the oldest response once it is ready, or that of a task. It is cancel safe: a response that is not returned stays queued.
     ///
     /// Never completes while the outbox is empty.
-    pub(super) async fn next(&mut self) -> (Meter, Reply) {
+    pub(super) async fn next(&mut self) -> (RequestMeter, Reply) {
         poll_fn(|cx| {
             if let Some(unordered) = &mut self.unordered
                 && let Poll::Ready(Some(finished)) = unordered.finished.poll_recv(cx)
@@ -173,16 +174,15 @@ impl Outbox {
             }
             let reply = match self.slots.front_mut() {
                 None => return Poll::Pending,
-                Some((_, Slot::Ready(_))) => None,
-                Some((_, Slot::Waiting(pending))) => match pending.as_mut().poll(cx) {
+                Some((_, OutboxSlot::Ready(_))) => None,
+                Some((_, OutboxSlot::Waiting(pending))) => match pending.as_mut().poll(cx) {
                     Poll::Ready(reply) => Some(reply),
                     Poll::Pending => return Poll::Pending,
                 },
             };
             match (reply, self.slots.pop_front()) {
-                (Some(reply), Some((meter, _))) | (None, Some((meter, Slot::Ready(reply)))) => {
-                    Poll::Ready((meter, reply))
-                }
+                (Some(reply), Some((meter, _)))
+                | (None, Some((meter, OutboxSlot::Ready(reply)))) => Poll::Ready((meter, reply)),
                 _ => Poll::Pending,
             }
         })
@@ -200,8 +200,8 @@ mod tests {
         Reply::Bytes(Bytes::from_static(text.as_bytes()))
     }
 
-    fn meter() -> Meter {
-        Meter {
+    fn meter() -> RequestMeter {
+        RequestMeter {
             api_key: ApiKey::Produce,
             version: 13,
             size: 0,
@@ -214,7 +214,7 @@ mod tests {
         }
     }
 
-    fn text((_, reply): (Meter, Reply)) -> Bytes {
+    fn text((_, reply): (RequestMeter, Reply)) -> Bytes {
         match reply {
             Reply::Bytes(bytes) => bytes,
             _ => panic!("only bytes were put in"),
@@ -229,7 +229,7 @@ mod tests {
         outbox.push(meter(), reply("second"));
         tokio::select! {
             biased;
-            _ = outbox.next() => panic!("the first answer is not there yet"),
+            _ = outbox.next() => panic!("the first response is not there yet"),
             () = std::future::ready(()) => (),
         }
         assert!(send.send(reply("first")).is_ok());

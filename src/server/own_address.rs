@@ -2,26 +2,26 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// Does `host:port` lead only to sockets that are bound to these addresses? False for a name without addresses, and for one that
-/// stands for several nodes.
+/// Whether `host:port` resolves only to sockets that are bound to these addresses. It is false for a name without addresses, and for one
+/// that stands for several nodes.
 pub(crate) async fn is_own_address(host: &str, port: u16, bound: &[SocketAddr]) -> bool {
-    let Ok(found) = tokio::net::lookup_host((host, port)).await else {
+    let Ok(addresses) = tokio::net::lookup_host((host, port)).await else {
         return false;
     };
-    let mut found = found.peekable();
-    found.peek().is_some() && found.all(|to| bound.iter().any(|own| means(to, *own)))
+    let mut addresses = addresses.peekable();
+    addresses.peek().is_some() && addresses.all(|to| bound.iter().any(|own| reaches(to, *own)))
 }
 
-fn means(to: SocketAddr, own: SocketAddr) -> bool {
+fn reaches(to: SocketAddr, own: SocketAddr) -> bool {
     // Apache Kafka's sample files say `localhost`, and operators keep that when they bind another address of the machine.
     let is_same_kind =
         (to.is_ipv4(), to.ip().is_loopback()) == (own.is_ipv4(), own.ip().is_loopback());
     let is_other_socket = is_same_kind && !own.ip().is_unspecified() && to.ip() != own.ip();
-    to.port() == own.port() && !is_other_socket && is_of_this_machine(to)
+    to.port() == own.port() && !is_other_socket && is_local(to)
 }
 
 /// The kernel routes to a local address from that same address. Connecting a UDP socket sends nothing.
-fn is_of_this_machine(to: SocketAddr) -> bool {
+fn is_local(to: SocketAddr) -> bool {
     let any: IpAddr = match to {
         SocketAddr::V4(_) => [0_u8; 4].into(),
         SocketAddr::V6(_) => [0_u16; 8].into(),

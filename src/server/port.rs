@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 
 /// A socket that is bound and does not listen yet.
 #[derive(Debug)]
+// RENAME: ReservedPort
 pub(crate) struct Port {
     socket: Socket,
     address: SocketAddr,
@@ -18,7 +19,7 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Binds to the first address that `host:port` stands for. An empty host is every address, IPv6 ones included where the system
+    /// Binds to the first address of `host:port` that can be bound. An empty host means all addresses, including IPv6 ones if the system
     /// has them.
     pub(crate) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
         let addresses: Vec<SocketAddr> = match host {
@@ -35,7 +36,7 @@ impl Port {
         Err(failed)
     }
 
-    /// The address with the port that the system has chosen for port 0.
+    /// Returns the bound address. For port 0, it has the port that the system has chosen.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
@@ -54,14 +55,14 @@ impl Port {
             socket.set_only_v6(false)?;
         }
         socket.set_nonblocking(true)?;
-        // A restarted broker must get its port back while old connections are still being closed. Only then is the option used, and
-        // it does not stay set: Linux lets sockets share a port if they were bound with it and none listens.
+        // A restarted broker must get its port back while old connections are still being closed. `SO_REUSEADDR` is used only then, and
+        // does not stay set: Linux lets sockets share a port if they were bound with it and none listens.
         if socket.bind(&address.into()).is_err() {
             socket.set_reuse_address(true)?;
             socket.bind(&address.into())?;
             socket.set_reuse_address(false)?;
         }
-        // Accepted connections inherit both, and the window that is offered to them is fixed when they connect.
+        // Accepted connections inherit both sizes. Their TCP window is negotiated when they connect, so the sizes must be set before.
         if let Some(size) = sockets.send_buffer_bytes {
             socket.set_send_buffer_size(size)?;
         }
@@ -111,9 +112,9 @@ mod tests {
         port.listen().unwrap();
     }
 
-    /// The system doubles what it is asked for, to have room for its own accounts.
+    /// Linux doubles the requested sizes, to have room for its own bookkeeping.
     #[tokio::test]
-    async fn buffers_are_as_large_as_was_asked_for() {
+    async fn buffers_have_the_configured_sizes() {
         let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
         let client = TcpStream::connect(port.address());
         let listener = port.listen().unwrap();

@@ -1,4 +1,4 @@
-//! The requests of a console's user, which no connection carries. They are served as that user's own.
+//! The requests that the web console sends for its users. No connection carries them, and they are served with the user's own permissions.
 
 use std::{
     io,
@@ -28,10 +28,10 @@ use crate::{
     services::activity::last_states,
 };
 
-/// Bytes of the size that precedes a response on a connection.
+/// The length in bytes of the size field that precedes a response on a connection.
 const SIZE_PREFIX: usize = 4;
 
-/// For a broker of Apache Kafka. The console has its own, shorter timeouts.
+/// The timeout of a request to a broker that runs Apache Kafka. The console has its own, shorter timeouts.
 const KAFKA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves a request at this broker. `listener` is the Kafka listener whose addresses the responses advertise.
@@ -79,8 +79,8 @@ pub(super) async fn serve_remote(
     }
 }
 
-/// Serves a request in place of the broker `id`, which runs Apache Kafka. That broker cannot be told who the user is, so a query is
-/// authorized here. A request of Kafka's goes on in this broker's name only if the user may do everything anyway.
+/// Serves a request in place of the broker `id`, which runs Apache Kafka. That broker cannot learn who the user is, so a query is
+/// authorized here. A Kafka request is passed on in this broker's name, and only if the user may do everything anyway.
 pub(crate) async fn serve_for_kafka(
     broker: &Arc<Broker>,
     user: &User,
@@ -138,7 +138,7 @@ async fn serve_frame(
     } else {
         dispatch(broker, ctx, request, None, Held::default())
     };
-    // A request that has begun to change something is finished, also if the browser has gone.
+    // The request runs in a task of its own, so that a change is finished even if the browser disconnects.
     let reply = task::spawn(dispatched.charged(usage).reply()).await;
     let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {
         Reply::Charged(reply, throttling) => {

@@ -1,4 +1,4 @@
-//! Replies: what a connection sends for a request, and when.
+//! Replies, which tell a connection what to send for a request, and when.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -21,41 +21,41 @@ use crate::{
     services::activity::{connection::Activity, refusals::Inputs},
 };
 
-/// The outcome of a request on the socket.
+/// The bytes that a connection sends for a request, or the action that it takes instead.
 pub(super) enum Reply {
-    /// Nothing: the request is a Produce with `acks=0`, or the response is [withheld](Call::withholds).
+    /// No response is sent, because the request is a Produce with `acks=0`, or the response is [withheld](HandlerCall::withholds).
     None,
     Bytes(Bytes),
     /// A response with holes, each filled from one of the slices.
     Files(Encoded, Vec<Slice>),
-    /// No response: the connection is closed for this reason.
+    /// No response is sent, and the connection is closed for this reason.
     Close(String),
     /// A reply whose request was charged to the client's quotas.
     Charged(Box<Reply>, Throttling),
 }
 
 /// A reply that is not ready yet.
-pub(super) type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
+pub(super) type PendingReply = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
-/// When the reply to a request is ready.
-pub(super) enum Dispatched {
+/// The result of dispatching a request: its reply, or a future of the reply with the ordering that it needs.
+pub(super) enum DispatchOutcome {
     Ready(Reply),
     /// The connection serves no other request until the reply is ready.
-    InOrder(Pending),
+    InOrder(PendingReply),
     /// The ordered part of the request is done, so the connection may serve the next request meanwhile.
-    Later(Pending),
+    Later(PendingReply),
 }
 
 /// A request without its body: the arguments of its handler, and all that is needed to reply.
-pub(super) struct Call {
+pub(super) struct HandlerCall {
     pub(super) broker: Arc<Broker>,
     pub(super) ctx: Context,
     pub(super) header: Header,
     /// The activity of the connection that carried the request, if one did.
     pub(super) activity: Option<Arc<Activity>>,
     inputs: Inputs,
-    /// If this holds for the response, it is neither counted nor charged, and the reply is [`Reply::None`].
-    pub(super) withholds: fn(&Call, &dyn Response) -> bool,
+    /// If this returns true for the response, the response is neither counted nor charged, and the reply is [`Reply::None`].
+    pub(super) withholds: fn(&HandlerCall, &dyn Response) -> bool,
 }
 
 impl Reply {
@@ -70,11 +70,11 @@ impl Reply {
         if let Some(activity) = activity {
             activity.record_response(broker, header.api_key, inputs, &response);
         }
-        let throttling = account(broker, header, usage, &mut response);
+        let throttling = count_and_charge(broker, header, usage, &mut response);
         Reply::encoded(response.into_frame(header), throttling)
     }
 
-    /// Closes the connection if the response could not be encoded.
+    /// Wraps an encoded response. If the encoding has failed, the reply closes the connection.
     pub(super) fn encoded(
         frame: Result<Frame, EncodeError>,
         throttling: Option<Throttling>,
@@ -84,7 +84,7 @@ impl Reply {
                 Reply::Bytes(encoded.head).charged(throttling)
             }
             Ok((encoded, slices)) => Reply::Files(encoded, slices).charged(throttling),
-            Err(err) => Reply::Close(format!("cannot encode the answer: {err}")),
+            Err(err) => Reply::Close(format!("cannot encode the response: {err}")),
         }
     }
 
@@ -95,7 +95,7 @@ impl Reply {
         }
     }
 
-    /// The number of bytes to send.
+    /// Returns the number of bytes to send.
     pub(super) fn size(&self) -> usize {
         match self {
             Reply::None | Reply::Close(_) => 0,
@@ -105,7 +105,7 @@ impl Reply {
         }
     }
 
-    /// The number of those bytes that are in memory, and not in files.
+    /// Returns the number of bytes to send that are in memory, and not in files.
     pub(super) fn size_in_memory(&self) -> usize {
         match self {
             Reply::Files(encoded, _) => encoded.head.len(),
@@ -123,7 +123,7 @@ impl Reply {
     }
 }
 
-impl Dispatched {
+impl DispatchOutcome {
     /// Charges the work that is still to be done to the client's quotas.
     pub(super) fn charged(self, usage: Option<Arc<QuotaUsage>>) -> Self {
         let Some(usage) = usage else {
@@ -141,20 +141,20 @@ impl Dispatched {
 
     pub(super) async fn reply(self) -> Reply {
         match self {
-            Dispatched::Ready(reply) => reply,
-            Dispatched::InOrder(pending) | Dispatched::Later(pending) => pending.await,
+            DispatchOutcome::Ready(reply) => reply,
+            DispatchOutcome::InOrder(pending) | DispatchOutcome::Later(pending) => pending.await,
         }
     }
 }
 
-impl Call {
+impl HandlerCall {
     pub(super) fn new(
         broker: &Arc<Broker>,
         ctx: Context,
         (header, body): (Header, &Body),
         activity: Option<&Arc<Activity>>,
-    ) -> Call {
-        Call {
+    ) -> HandlerCall {
+        HandlerCall {
             broker: Arc::clone(broker),
             ctx,
             inputs: Inputs::of(&header, body),
@@ -183,15 +183,16 @@ impl Call {
     }
 }
 
-/// Takes a trait object, so that it is compiled once and not for each type of response.
-fn account(
+/// Counts the response's error codes, and charges the request to the client's quotas. It takes a trait object, so that it is compiled once
+/// and not for each type of response.
+fn count_and_charge(
     broker: &Broker,
     header: &Header,
     usage: Option<&Arc<QuotaUsage>>,
     response: &mut dyn Response,
 ) -> Option<Throttling> {
     let api = match header.api_key {
-        // A fetch of the metadata log, which only nodes read.
+        // Only a fetch of the metadata log gets here, and only nodes read that log.
         ApiKey::Fetch => Some(broker.metrics().follower_fetches()),
         key => broker.metrics().api(key),
     };

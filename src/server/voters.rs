@@ -1,8 +1,8 @@
-//! Connections of other controllers, which vote and copy the metadata log among themselves: Kafka's frames, under keys of
-//! their own.
+//! The connections of other controllers, which carry votes and the replication of the metadata log. They use Kafka's frames, with API keys
+//! of their own.
 //!
-//! They come in by the listener of controllers. It answers them before this node is anything else, because a controller
-//! without metadata asks the others what they have before it does anything.
+//! These connections arrive at the controller listener. It serves them before the rest of the node has started, because a controller
+//! without metadata first has to learn what the other controllers have.
 
 use std::{
     io,
@@ -27,24 +27,26 @@ use tracing::{debug, warn};
 
 use super::{
     Listener,
-    authentication::{self, Entrance, Login},
-    handshake::{self, Guest},
+    authentication::{self, AuthenticatedUser, SaslAuthenticator},
+    handshake::{self, PendingConnection},
 };
 use crate::broker::accounts::Accounts;
 
-/// The size and the key of a request.
+/// The bytes at the start of a request that hold its size and its API key.
 const HEAD_SIZE: usize = 6;
 
-/// How long a connection may be silent before it is taken for another kind.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A connection that has sent no request within this time does not count as a controller's. It is also the timeout of an authentication
+/// before the node has started.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The largest request of another controller: a decision of 8 MiB can join an entry of almost 4 MiB.
+/// The size limit in bytes for a request of another controller: a decision of 8 MiB can join an entry of almost 4 MiB. A larger request
+/// closes the connection.
 const FRAME_MAX: usize = 16 << 20;
 
-/// How many connections there can be before this node is a broker.
-const EARLY_MAX: usize = 1000;
+/// The most connections that a listener holds before the node has started. At this limit it stops accepting.
+const EARLY_CONNECTIONS_MAX: usize = 1000;
 
-/// Is it another controller that has connected? Its first request says so, which is left in `inbox`.
+/// Whether the peer is another controller, judged by the API key of its first request. The bytes that are read stay in `inbox`.
 pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut Inbox) -> bool {
     let reading = async {
         while inbox.arrived().len() < HEAD_SIZE {
@@ -54,23 +56,23 @@ pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut Inbox) -> bool {
         }
         io::Result::Ok(())
     };
-    let _ = tokio::time::timeout(SILENCE_MAX, reading).await;
+    let _ = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, reading).await;
     match *inbox.arrived() {
         [_, _, _, _, high, low, ..] => KEYS.contains(&i16::from_be_bytes([high, low])),
         _ => false,
     }
 }
 
-/// What another controller needs for each of its requests, as a client does.
+/// The conditions that another controller must meet for each of its requests, as a client must.
 #[derive(Clone, Copy)]
-pub(super) struct Admission<'a> {
-    /// When its SASL session ends, in milliseconds since the epoch. Controllers do not re-authenticate: they reconnect.
+pub(super) struct VoterAuthorization<'a> {
+    /// The end of the peer's SASL session, in milliseconds since the epoch. Controllers do not re-authenticate: they reconnect.
     pub(super) ends_at: Option<i64>,
-    /// Does its principal have CLUSTER_ACTION now?
+    /// Returns whether the peer's principal has CLUSTER_ACTION now.
     pub(super) is_authorized: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl Admission<'_> {
+impl VoterAuthorization<'_> {
     fn check(self) -> io::Result<()> {
         let refusal = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         if self.ends_at.is_some_and(|end| end <= clock::now()) {
@@ -83,18 +85,18 @@ impl Admission<'_> {
     }
 }
 
-/// Serves another controller until it has gone or lost its admission, or this one has left the quorum.
+/// Serves another controller until it disconnects or loses its authorization, or until this controller leaves the quorum.
 pub(super) async fn serve(
     mut stream: Stream,
     inbox: Inbox,
     voters: &Voters,
-    admission: Admission<'_>,
+    authorization: VoterAuthorization<'_>,
 ) {
-    let answered = tokio::select! {
-        answered = answer(&mut stream, inbox, voters, admission) => answered,
+    let served = tokio::select! {
+        served = serve_requests(&mut stream, inbox, voters, authorization) => served,
         () = voters.left() => return,
     };
-    match answered {
+    match served {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
             warn!(%err, "closing the connection of another controller");
         }
@@ -103,19 +105,18 @@ pub(super) async fn serve(
     }
 }
 
-async fn answer(
+async fn serve_requests(
     stream: &mut Stream,
     mut inbox: Inbox,
     voters: &Voters,
-    admission: Admission<'_>,
+    authorization: VoterAuthorization<'_>,
 ) -> io::Result<()> {
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
     loop {
-        admission.check()?;
+        authorization.check()?;
         while let Some(request) = inbox.next(FRAME_MAX).map_err(|err| invalid(err.to_string()))? {
-            let answer = voters.handle(request).await;
-            let answer = answer.map_err(|err| invalid(err.to_string()))?;
-            stream.send(&answer).await?;
+            let response = voters.handle(request).await.map_err(|err| invalid(err.to_string()))?;
+            stream.send(&response).await?;
         }
         if !inbox.is_empty() {
             voters.receive_part(inbox.arrived());
@@ -126,80 +127,84 @@ async fn answer(
     }
 }
 
-/// Lets another controller in by the account that this one would log in with: accounts in the metadata are not known yet.
-async fn log_in(stream: &mut Stream, sasl: &Sasl) -> Option<Login> {
+/// Authenticates another controller against this node's own SASL account, because the accounts in the metadata are not known yet.
+async fn authenticate(stream: &mut Stream, sasl: &Sasl) -> Option<AuthenticatedUser> {
     let own = |mechanism| sasl.mechanisms.get(&mechanism)?.own.as_ref();
-    let entrance = Entrance {
+    let authenticator = SaslAuthenticator {
         sasl,
-        patience: SILENCE_MAX,
-        versions: &|_, _| None,
-        take: &|exchange, message| {
+        timeout: FIRST_REQUEST_TIMEOUT,
+        api_versions: &|_, _| None,
+        evaluate: &|exchange, message| {
             let accounts = Accounts::Own(exchange.mechanism().and_then(own));
-            exchange.take(message, sasl, accounts, clock::now())
+            exchange.evaluate(message, sasl, accounts, clock::now())
         },
     };
-    match authentication::log_in(stream, &entrance).await {
-        Ok(entered) => Some(entered.login),
-        Err(ended) => {
-            debug!(?ended, "a login came before this controller had metadata, and has failed");
+    match authentication::authenticate(stream, &authenticator).await {
+        Ok(client) => Some(client.user),
+        Err(err) => {
+            debug!(
+                ?err,
+                "an authentication came before this controller had metadata, and has failed"
+            );
             None
         }
     }
 }
 
-/// Who is let in before there is metadata.
-struct Door {
-    /// How those who connect log in.
+/// Authenticates and authorizes other controllers before this node has metadata.
+struct EarlyAuthenticator {
+    /// `None` if the listener does not require SASL.
     sasl: Option<Arc<Sasl>>,
     authorizer: Option<Authorizer>,
-    has_told: AtomicBool,
+    has_warned: AtomicBool,
 }
 
-impl Door {
-    /// Access control lists are not known yet: with an authorizer, only super users are let in.
-    async fn admit(&self, guest: &mut Guest) -> Option<Admission<'static>> {
+impl EarlyAuthenticator {
+    /// The ACLs are not known yet, so with an authorizer only super users are admitted.
+    async fn admit(&self, pending: &mut PendingConnection) -> Option<VoterAuthorization<'static>> {
         let (principal, ends_at) = match &self.sasl {
             Some(sasl) => {
-                let login = Box::pin(log_in(&mut guest.stream, sasl)).await?;
-                (login.principal, login.ends_at)
+                let user = Box::pin(authenticate(&mut pending.stream, sasl)).await?;
+                (user.principal, user.ends_at)
             }
-            None => (guest.principal.clone(), None),
+            None => (pending.principal.clone(), None),
         };
         let authorizer = self.authorizer.as_ref();
         let is_allowed = authorizer.is_none_or(|it| it.is_super_user(&principal));
-        if !is_allowed && !self.has_told.swap(true, Relaxed) {
+        if !is_allowed && !self.has_warned.swap(true, Relaxed) {
             warn!(
                 "refused another controller: its principal {principal} is no super user. Add it to super.users of every node"
             );
         }
         // Super users do not change while the node runs.
-        is_allowed.then_some(Admission { ends_at, is_authorized: &|| true })
+        is_allowed.then_some(VoterAuthorization { ends_at, is_authorized: &|| true })
     }
 }
 
-/// Listeners on which only other controllers are answered so far.
+/// The controller listeners during startup, when they serve only other controllers.
+// RENAME: EarlyListeners
 pub(crate) struct Early {
-    is_over: watch::Sender<bool>,
+    should_stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<Listener>>,
 }
 
 impl Early {
     pub(crate) fn serve(listeners: Vec<Listener>, voters: &Voters, config: &Config) -> Self {
-        let is_over = watch::Sender::new(false);
+        let should_stop = watch::Sender::new(false);
         let tasks = listeners.into_iter().map(|listener| {
-            let door = Arc::new(Door {
+            let authenticator = Arc::new(EarlyAuthenticator {
                 sasl: config.sasl.get(&*listener.name).cloned(),
                 authorizer: config.authorizer.clone(),
-                has_told: AtomicBool::new(false),
+                has_warned: AtomicBool::new(false),
             });
-            task::spawn(accept(listener, voters.clone(), door, is_over.subscribe()))
+            task::spawn(accept(listener, voters.clone(), authenticator, should_stop.subscribe()))
         });
-        Self { tasks: tasks.collect(), is_over }
+        Self { tasks: tasks.collect(), should_stop }
     }
 
-    /// Gives the listeners back. The connections of other controllers stay.
+    /// Stops accepting, and returns the listeners. The connections of other controllers stay open.
     pub(crate) async fn end(mut self) -> Vec<Listener> {
-        self.is_over.send_replace(true);
+        self.should_stop.send_replace(true);
         let mut listeners = Vec::new();
         for task in &mut self.tasks {
             match task.await {
@@ -212,7 +217,7 @@ impl Early {
 }
 
 impl Drop for Early {
-    /// This node does not start: nobody is connected any more.
+    /// Closes the listeners and all their connections, if the node's start has failed.
     fn drop(&mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
     }
@@ -221,30 +226,31 @@ impl Drop for Early {
 async fn accept(
     listener: Listener,
     voters: Voters,
-    door: Arc<Door>,
-    mut is_over: watch::Receiver<bool>,
+    authenticator: Arc<EarlyAuthenticator>,
+    mut should_stop: watch::Receiver<bool>,
 ) -> Listener {
     let mut connections = JoinSet::new();
     loop {
         let (socket, _) = tokio::select! {
-            Ok(_) = is_over.wait_for(|is_over| *is_over) => break,
+            Ok(_) = should_stop.wait_for(|should_stop| *should_stop) => break,
             Some(_) = connections.join_next() => continue,
-            accepted = listener.accepted(), if connections.len() < EARLY_MAX => accepted,
+            accepted = listener.accept(), if connections.len() < EARLY_CONNECTIONS_MAX => accepted,
         };
         let voters = voters.clone();
-        let door = Arc::clone(&door);
+        let authenticator = Arc::clone(&authenticator);
         let tls = listener.tls();
         connections.spawn(async move {
-            // Whoever is refused comes again, and is told of when this node is a broker.
-            let entered = handshake::enter(socket, tls.as_deref(), door.sasl.is_some()).await;
-            let Ok(mut guest) = entered else {
+            // A refused peer reconnects, and its failure is logged once the node has started.
+            let accepted =
+                handshake::accept(socket, tls.as_deref(), authenticator.sasl.is_some()).await;
+            let Ok(mut pending) = accepted else {
                 return;
             };
             let mut inbox = Inbox::default();
-            if let Some(admission) = door.admit(&mut guest).await
-                && is_voter(&mut guest.stream, &mut inbox).await
+            if let Some(authorization) = authenticator.admit(&mut pending).await
+                && is_voter(&mut pending.stream, &mut inbox).await
             {
-                serve(guest.stream, inbox, &voters, admission).await;
+                serve(pending.stream, inbox, &voters, authorization).await;
             }
         });
     }

@@ -1,4 +1,4 @@
-//! One login, from the choice of a mechanism to its end: messages in, messages out.
+//! The server's side of one SASL exchange, from the choice of a mechanism to the result. The caller reads and writes the messages.
 
 use std::{mem, time::Duration};
 
@@ -19,19 +19,20 @@ use crate::{
     process::workers::block_in_place,
 };
 
-/// Who has logged in, and for how long.
+/// The identity that a SASL exchange has proved, and the end of its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::server) struct Login {
+pub(in crate::server) struct AuthenticatedUser {
     pub(in crate::server) principal: Principal,
     pub(in crate::server) mechanism: Mechanism,
+    /// The client has authenticated with a delegation token.
     pub(in crate::server) by_token: bool,
-    /// In milliseconds since the epoch; `None`: as long as the connection lasts.
+    /// The end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
     pub(in crate::server) ends_at: Option<i64>,
 }
 
-/// What is expected next.
+/// The state of a SASL exchange. Each variant names the message that the broker expects next.
 #[derive(Debug, Default)]
-pub(in crate::server) enum Exchange {
+pub(in crate::server) enum SaslExchange {
     /// A handshake, which chooses the mechanism.
     #[default]
     Handshake,
@@ -42,36 +43,37 @@ pub(in crate::server) enum Exchange {
         server: scram::Server,
         hash: scram::Hash,
         user: String,
-        /// `None`: there is nobody of this name.
+        /// `None` if the user does not exist.
         identity: Option<Identity>,
     },
-    /// The client's word that it has read why its token is refused.
+    /// The client's acknowledgement that it has read why its OAuth token is refused.
     Acknowledgement(Refused),
-    /// More of a login by Kerberos.
+    /// A further message of a Kerberos exchange.
     Kerberos(Box<gssapi::Server>),
 }
 
-/// What a message leads to.
+/// The result of evaluating one SASL message.
 #[derive(Debug)]
-pub(in crate::server) enum Outcome {
-    /// An answer, and more messages.
+pub(in crate::server) enum ExchangeOutcome {
+    /// The broker sends this challenge, and expects another message.
     Continue(Vec<u8>),
-    Done(Login, Vec<u8>),
+    /// The client has authenticated. The broker sends this last message.
+    Done(AuthenticatedUser, Vec<u8>),
     Refused(Mechanism, Refused),
-    /// The connection is to be closed without an answer, for this reason. Clients then try again, and are not told that their
+    /// The broker closes the connection without a response, and logs this reason. The client then retries, and does not conclude that its
     /// credentials are wrong.
     Closed(Mechanism, String),
 }
 
-impl Exchange {
-    /// The client chooses. An error is that of a mechanism that is not offered.
+impl SaslExchange {
+    /// Starts the exchange with the mechanism that the client has named. Fails if the listener does not offer that mechanism.
     pub(in crate::server) fn choose(&mut self, name: &str, sasl: &Sasl) -> Result<(), ()> {
         let offered = Mechanism::parse(name).filter(|it| sasl.mechanisms.contains_key(it));
         *self = Self::First(offered.ok_or(())?);
         Ok(())
     }
 
-    /// The mechanism, once it is chosen.
+    /// Returns the mechanism, once the client has chosen it.
     pub(in crate::server) fn mechanism(&self) -> Option<Mechanism> {
         match self {
             Self::Handshake => None,
@@ -82,23 +84,23 @@ impl Exchange {
         }
     }
 
-    /// Takes the client's next message. `None` if no mechanism is chosen.
-    pub(in crate::server) fn take(
+    /// Evaluates the client's next message. Returns `None` if no mechanism is chosen.
+    pub(in crate::server) fn evaluate(
         &mut self,
         message: &[u8],
         sasl: &Sasl,
         accounts: Accounts<'_>,
         now_ms: i64,
-    ) -> Option<Outcome> {
+    ) -> Option<ExchangeOutcome> {
         let mechanism = self.mechanism()?;
         let offer = sasl.mechanisms.get(&mechanism)?;
         let step = match mem::take(self) {
             Self::Handshake => return None,
-            Self::First(_) => self.first(message, mechanism, offer, accounts, now_ms),
+            Self::First(_) => self.evaluate_first(message, mechanism, offer, accounts, now_ms),
             Self::Proof { server, user, identity, .. } => {
                 let user = shown(&user);
                 match (server.finish(message), identity) {
-                    (Ok(answer), Some(identity)) => Ok(Step::Done(identity, answer)),
+                    (Ok(response), Some(identity)) => Ok(MechanismStep::Done(identity, response)),
                     (Err(refused), Some(_)) => {
                         Err(Refused::silently(format!("user {user}: {refused}")))
                     }
@@ -107,67 +109,67 @@ impl Exchange {
             }
             Self::Acknowledgement(refused) => Err(refused),
             Self::Kerberos(server) => match &offer.users {
-                Users::Kerberos(service) => self.kerberos(Some(server), message, service),
+                Users::Kerberos(service) => self.evaluate_kerberos(Some(server), message, service),
                 _ => return None,
             },
         };
         Some(match step {
-            Ok(Step::Continue(answer)) => Outcome::Continue(answer),
-            Ok(Step::Done(identity, answer)) => {
-                let login = Login {
+            Ok(MechanismStep::Continue(response)) => ExchangeOutcome::Continue(response),
+            Ok(MechanismStep::Done(identity, response)) => {
+                let authenticated = AuthenticatedUser {
                     principal: identity.principal,
                     mechanism,
                     by_token: identity.by_token,
                     ends_at: ends_at(now_ms, offer.session_max, identity.expires_at),
                 };
-                Outcome::Done(login, answer)
+                ExchangeOutcome::Done(authenticated, response)
             }
-            Ok(Step::Closed(reason)) => Outcome::Closed(mechanism, reason),
-            Err(refused) => Outcome::Refused(mechanism, refused),
+            Ok(MechanismStep::Closed(reason)) => ExchangeOutcome::Closed(mechanism, reason),
+            Err(refused) => ExchangeOutcome::Refused(mechanism, refused),
         })
     }
 
-    /// Takes the next message of a login by Kerberos. The library may read files, so others are served by another thread
+    /// Evaluates the next message of a Kerberos exchange. The library may read files, so another thread takes over this worker's tasks
     /// meanwhile.
-    fn kerberos(
+    fn evaluate_kerberos(
         &mut self,
         begun: Option<Box<gssapi::Server>>,
         message: &[u8],
         service: &gssapi::Service,
-    ) -> Result<Step, Refused> {
+    ) -> Result<MechanismStep, Refused> {
         let taken = block_in_place(|| {
             let mut server = match begun {
                 Some(server) => server,
                 None => Box::new(service.begin()?),
             };
-            let answer = server.take(message, service)?;
-            Ok((server, answer))
+            let response = server.take(message, service)?;
+            Ok((server, response))
         });
         match taken {
-            Ok((server, gssapi::Answer::Continue(answer))) => {
+            Ok((server, gssapi::Answer::Continue(response))) => {
                 *self = Self::Kerberos(server);
-                Ok(Step::Continue(answer))
+                Ok(MechanismStep::Continue(response))
             }
             Ok((_, gssapi::Answer::Done(user))) => {
-                Ok(Step::Done(Identity::user(&user), Vec::new()))
+                Ok(MechanismStep::Done(Identity::user(&user), Vec::new()))
             }
-            Err(gssapi::Failure::Temporary(reason)) => Ok(Step::Closed(reason)),
+            Err(gssapi::Failure::Temporary(reason)) => Ok(MechanismStep::Closed(reason)),
             Err(gssapi::Failure::Refused(refused)) => Err(refused),
         }
     }
 
-    fn first(
+    fn evaluate_first(
         &mut self,
         message: &[u8],
         mechanism: Mechanism,
         offer: &Offer,
         accounts: Accounts<'_>,
         now_ms: i64,
-    ) -> Result<Step, Refused> {
+    ) -> Result<MechanismStep, Refused> {
         match (&offer.users, mechanism) {
             (Users::Listed(accounts), _) => {
                 let user = accounts.check(message)?;
-                Ok(Step::Done(Identity::user(&user), Vec::new()))
+                Ok(MechanismStep::Done(Identity::user(&user), Vec::new()))
             }
             (Users::InMetadata, Mechanism::Scram(hash)) => {
                 let first = scram::ClientFirst::parse(message)?;
@@ -180,35 +182,35 @@ impl Exchange {
                 };
                 let (identity, credential) = match known {
                     Some((identity, credential)) => (Some(identity), credential),
-                    // Salted as tokens are. The salt of a user who does not exist would tell that there is none.
+                    // An unknown token is salted as real tokens are. A decoy user's salt would reveal that the token does not exist.
                     None if first.by_token => {
                         (None, Credential::salted_by_name(hash, &first.user, None))
                     }
                     None => (None, accounts.decoy(hash, &first.user)),
                 };
                 let nonce = scram::new_nonce();
-                let (server, answer) = scram::Server::begin(hash, &first, credential, &nonce);
+                let (server, response) = scram::Server::begin(hash, &first, credential, &nonce);
                 *self = Self::Proof { server, hash, user: first.user, identity };
-                Ok(Step::Continue(answer))
+                Ok(MechanismStep::Continue(response))
             }
             (Users::Unsecured(tokens), _) => {
-                self.token(message, |token| tokens.validate(token, now_ms))
+                self.evaluate_oauth(message, |token| tokens.validate(token, now_ms))
             }
             (Users::Signed(issuer), _) => {
-                self.token(message, |token| issuer.validate(token, now_ms))
+                self.evaluate_oauth(message, |token| issuer.validate(token, now_ms))
             }
-            (Users::Kerberos(service), _) => self.kerberos(None, message, service),
+            (Users::Kerberos(service), _) => self.evaluate_kerberos(None, message, service),
             (Users::InMetadata, _) => {
                 Err(Refused::silently("only SCRAM has accounts in the metadata"))
             }
         }
     }
 
-    fn token(
+    fn evaluate_oauth(
         &mut self,
         message: &[u8],
         validate: impl FnOnce(&str) -> Result<Claims, Invalid>,
-    ) -> Result<Step, Refused> {
+    ) -> Result<MechanismStep, Refused> {
         let message = oauthbearer::Message::parse(message)?;
         match validate(&message.token) {
             Ok(claims) => {
@@ -217,7 +219,7 @@ impl Exchange {
                     expires_at: Some(claims.expires_at),
                     ..Identity::user(&claims.user)
                 };
-                Ok(Step::Done(identity, Vec::new()))
+                Ok(MechanismStep::Done(identity, Vec::new()))
             }
             Err(invalid) => {
                 let told = invalid.json();
@@ -225,19 +227,20 @@ impl Exchange {
                     told: Some(told.clone()),
                     reason: invalid.reason,
                 });
-                Ok(Step::Continue(told.into_bytes()))
+                Ok(MechanismStep::Continue(told.into_bytes()))
             }
         }
     }
 }
 
-enum Step {
+/// The result of one mechanism's step, before the session's lifetime is known.
+enum MechanismStep {
     Continue(Vec<u8>),
     Done(Identity, Vec<u8>),
     Closed(String),
 }
 
-/// The earlier end of a session's longest time and of the credentials themselves.
+/// Returns the end of a session: the earlier of `connections.max.reauth.ms` from now and the expiry of the credentials.
 fn ends_at(now_ms: i64, session_max: Option<Duration>, expires_at: Option<i64>) -> Option<i64> {
     let session = session_max.map(|max| now_ms.saturating_add(clock::millis(max)));
     session.into_iter().chain(expires_at).min()

@@ -1,8 +1,9 @@
-//! A login that may end, and be made again on the same connection (KIP-368).
+//! A SASL session, which can expire, and which a client can renew by re-authenticating on the same connection (KIP-368).
 //!
-//! - A client that is told of an end repeats handshake and login between its other requests. It must stay who it is.
-//! - After the end, the first request that is no part of a new login closes the connection without an answer. Nothing happens to
-//!   a silent connection.
+//! - A client that was given a session lifetime repeats SaslHandshake and SaslAuthenticate between its other requests. Its principal and
+//!   its mechanism must not change.
+//! - After the session has expired, the first request that is no part of a re-authentication closes the connection without a response. The
+//!   expiry does not close an idle connection.
 
 use std::{
     sync::Arc,
@@ -14,121 +15,127 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::Body};
 use security::sasl::Refused;
 
-use super::{Exchange, Login, Outcome, authenticate_answer, handshake_answer};
+use super::{
+    AuthenticatedUser, ExchangeOutcome, SaslExchange, authenticate_response, handshake_response,
+};
 use crate::broker::accounts::Accounts;
 
-/// Sooner than this after the last one, a new login does not begin, as in Apache Kafka. The first may begin at once.
-const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
+/// The shortest time between the starts of two re-authentications, as in Apache Kafka. An earlier SaslHandshake gets ILLEGAL_SASL_STATE.
+/// The first re-authentication may start at any time.
+const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(in crate::server) struct Session {
+pub(in crate::server) struct SaslSession {
     sasl: Arc<Sasl>,
-    login: Login,
-    /// When the last new login began.
-    renewed: Option<Instant>,
-    exchange: Exchange,
+    user: AuthenticatedUser,
+    /// The time at which the last re-authentication began.
+    reauthenticated_at: Option<Instant>,
+    exchange: SaslExchange,
 }
 
-/// What a request on a connection with a login is.
+/// The action that a connection with a SASL session takes for a request.
 #[derive(Debug)]
-pub(in crate::server) enum Met {
-    /// To be served.
-    Request,
-    /// Part of a new login, with its answer.
-    Login(ResponseKind),
-    /// The answer, after which the connection is to be closed for this reason.
+pub(in crate::server) enum AuthenticationStep {
+    /// The request is served as usual.
+    Serve,
+    /// The request is a step of a re-authentication, and gets this response.
+    Respond(ResponseKind),
+    /// The re-authentication has failed. The connection sends this response, and is then closed for this reason.
     Refused(ResponseKind, String),
-    /// The connection is to be closed without an answer, for this reason.
-    Closed(String),
-    /// The login has ended.
-    Ended,
+    /// The connection is closed without a response, for this reason.
+    Close(String),
+    /// The session has expired, so the connection is closed.
+    Expired,
 }
 
-impl Session {
-    pub(in crate::server) fn new(sasl: Arc<Sasl>, login: Login) -> Self {
-        Self { sasl, login, renewed: None, exchange: Exchange::Handshake }
+impl SaslSession {
+    pub(in crate::server) fn new(sasl: Arc<Sasl>, user: AuthenticatedUser) -> Self {
+        Self { sasl, user, reauthenticated_at: None, exchange: SaslExchange::Handshake }
     }
 
     pub(in crate::server) fn is_by_token(&self) -> bool {
-        self.login.by_token
+        self.user.by_token
     }
 
-    /// When the session ends, in milliseconds since the epoch. `None`: with the connection.
+    /// Returns the end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
     pub(in crate::server) fn ends_at(&self) -> Option<i64> {
-        self.login.ends_at
+        self.user.ends_at
     }
 
-    /// How long a refused client waits for its answer.
+    /// Returns the delay of the response to a refused client (`connection.failed.authentication.delay.ms`).
     pub(in crate::server) fn refusal_delay(&self) -> Duration {
         self.sasl.refusal_delay
     }
 
-    pub(in crate::server) fn meet(
+    /// Checks a request against the session, and advances a re-authentication if the request belongs to one.
+    pub(in crate::server) fn authenticate(
         &mut self,
         request: &Body,
         accounts: Accounts<'_>,
         now: Instant,
         now_ms: i64,
-    ) -> Met {
-        let Some(ends_at) = self.login.ends_at else {
-            return Met::Request;
+    ) -> AuthenticationStep {
+        let Some(ends_at) = self.user.ends_at else {
+            return AuthenticationStep::Serve;
         };
         match request {
-            Body::Codec(RequestKind::SaslHandshake(asked))
-                if self.renewed.is_none_or(|began| BETWEEN_LOGINS <= now.duration_since(began)) =>
+            Body::Codec(RequestKind::SaslHandshake(req))
+                if self.reauthenticated_at.is_none_or(|began| {
+                    REAUTHENTICATION_INTERVAL_MIN <= now.duration_since(began)
+                }) =>
             {
-                self.renewed = Some(now);
-                if self.exchange.choose(&asked.mechanism, &self.sasl).is_err() {
+                self.reauthenticated_at = Some(now);
+                if self.exchange.choose(&req.mechanism, &self.sasl).is_err() {
                     let code = Some(ErrorCode::UnsupportedSaslMechanism);
-                    let answer = handshake_answer(code, Some(&self.sasl));
-                    let why = "the listener does not offer the mechanism of a new login";
-                    return Met::Refused(answer.into(), why.to_owned());
+                    let response = handshake_response(code, Some(&self.sasl));
+                    let why = "the listener does not offer the mechanism of the re-authentication";
+                    return AuthenticationStep::Refused(response.into(), why.to_owned());
                 }
-                Met::Login(handshake_answer(None, Some(&self.sasl)).into())
+                AuthenticationStep::Respond(handshake_response(None, Some(&self.sasl)).into())
             }
-            Body::Codec(RequestKind::SaslAuthenticate(asked)) => {
-                let taken = self.exchange.take(&asked.auth_bytes, &self.sasl, accounts, now_ms);
-                // It is answered as on a connection without an end.
+            Body::Codec(RequestKind::SaslAuthenticate(req)) => {
+                let taken = self.exchange.evaluate(&req.auth_bytes, &self.sasl, accounts, now_ms);
+                // No handshake came first. The ordinary handler responds, as it does in a session that never expires.
                 let Some(outcome) = taken else {
-                    return Met::Request;
+                    return AuthenticationStep::Serve;
                 };
-                let answered = authenticate_answer(self.repeated(outcome), now_ms);
-                let (answer, ended) = match answered {
-                    Ok(answered) => answered,
-                    Err((_, reason)) => return Met::Closed(reason),
-                };
-                match ended {
-                    None => Met::Login(answer.into()),
-                    Some(Ok(login)) => {
-                        self.login = login;
-                        Met::Login(answer.into())
+                let (response, result) =
+                    match authenticate_response(self.check_reauthentication(outcome), now_ms) {
+                        Ok(built) => built,
+                        Err((_, reason)) => return AuthenticationStep::Close(reason),
+                    };
+                match result {
+                    None => AuthenticationStep::Respond(response.into()),
+                    Some(Ok(user)) => {
+                        self.user = user;
+                        AuthenticationStep::Respond(response.into())
                     }
-                    Some(Err((_, reason))) => Met::Refused(answer.into(), reason),
+                    Some(Err((_, reason))) => AuthenticationStep::Refused(response.into(), reason),
                 }
             }
-            _ if ends_at <= now_ms => Met::Ended,
-            _ => Met::Request,
+            _ if ends_at <= now_ms => AuthenticationStep::Expired,
+            _ => AuthenticationStep::Serve,
         }
     }
 
-    /// What is different if the login is not the first.
-    fn repeated(&self, outcome: Outcome) -> Outcome {
+    /// Applies the rules of a re-authentication: the principal and the mechanism must not change, and a refusal has a text of its own.
+    fn check_reauthentication(&self, outcome: ExchangeOutcome) -> ExchangeOutcome {
         match outcome {
-            Outcome::Done(login, _)
-                if (&login.principal, login.mechanism)
-                    != (&self.login.principal, self.login.mechanism) =>
+            ExchangeOutcome::Done(user, _)
+                if (&user.principal, user.mechanism)
+                    != (&self.user.principal, self.user.mechanism) =>
             {
                 let told = format!(
                     "Cannot change principals during re-authentication from {} to {}",
-                    self.login.principal, login.principal
+                    self.user.principal, user.principal
                 );
-                Outcome::Refused(login.mechanism, Refused::telling(&told))
+                ExchangeOutcome::Refused(user.mechanism, Refused::telling(&told))
             }
-            Outcome::Refused(mechanism, Refused { told: None, reason }) => {
+            ExchangeOutcome::Refused(mechanism, Refused { told: None, reason }) => {
                 let told = Some(format!(
                     "Authentication failed during re-authentication due to invalid credentials with SASL mechanism {mechanism}"
                 ));
-                Outcome::Refused(mechanism, Refused { told, reason })
+                ExchangeOutcome::Refused(mechanism, Refused { told, reason })
             }
             other => other,
         }
@@ -147,9 +154,9 @@ mod tests {
 
     const NOW: i64 = 1_700_000_000_000;
 
-    /// Alice's login by PLAIN, which ends after ten seconds.
+    /// Alice's session by PLAIN, which expires after ten seconds.
     struct Case {
-        session: Session,
+        session: SaslSession,
         began: Instant,
     }
 
@@ -165,32 +172,32 @@ mod tests {
                 ),
             ]);
             let sasl = Arc::clone(&config.expect("a configuration").sasl["SASL_PLAINTEXT"]);
-            let mut exchange = Exchange::Handshake;
+            let mut exchange = SaslExchange::Handshake;
             exchange.choose("PLAIN", &sasl).expect("it is offered");
-            let outcome = exchange.take(b"\0alice\0a", &sasl, Accounts::Own(None), NOW);
-            let Some(Outcome::Done(login, _)) = outcome else {
+            let outcome = exchange.evaluate(b"\0alice\0a", &sasl, Accounts::Own(None), NOW);
+            let Some(ExchangeOutcome::Done(user, _)) = outcome else {
                 panic!("{outcome:?}");
             };
-            assert_eq!((login.mechanism, login.ends_at), (Mechanism::Plain, Some(NOW + 10_000)));
+            assert_eq!((user.mechanism, user.ends_at), (Mechanism::Plain, Some(NOW + 10_000)));
             let began = Instant::now();
-            Self { session: Session::new(sasl, login), began }
+            Self { session: SaslSession::new(sasl, user), began }
         }
 
-        fn meet(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
+        fn authenticate(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
             let now = self.began + Duration::from_millis(after_ms);
             let now_ms = NOW + i64::try_from(after_ms).expect("soon");
             let body = Body::Codec(request.into());
-            match self.session.meet(&body, Accounts::Own(None), now, now_ms) {
-                Met::Request => "served".to_owned(),
-                Met::Ended => "ended".to_owned(),
-                Met::Login(ResponseKind::SaslAuthenticate(it)) => {
+            match self.session.authenticate(&body, Accounts::Own(None), now, now_ms) {
+                AuthenticationStep::Serve => "served".to_owned(),
+                AuthenticationStep::Expired => "ended".to_owned(),
+                AuthenticationStep::Respond(ResponseKind::SaslAuthenticate(it)) => {
                     format!("lasts {}", it.session_lifetime_ms)
                 }
-                Met::Login(_) => "go on".to_owned(),
-                Met::Refused(ResponseKind::SaslAuthenticate(it), _) => {
+                AuthenticationStep::Respond(_) => "go on".to_owned(),
+                AuthenticationStep::Refused(ResponseKind::SaslAuthenticate(it), _) => {
                     format!("refused {}", it.error_code)
                 }
-                Met::Refused(ResponseKind::SaslHandshake(it), _) => {
+                AuthenticationStep::Refused(ResponseKind::SaslHandshake(it), _) => {
                     format!("refused {}", it.error_code)
                 }
                 other => panic!("{other:?}"),
@@ -207,34 +214,38 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_logs_in_again_goes_on_and_another_one_is_closed_at_the_end() {
+    fn an_expired_session_serves_again_only_after_a_reauthentication() {
         let mut case = Case::new();
-        assert_eq!(case.meet(9_999, MetadataRequest::default()), "served");
-        assert_eq!(case.meet(10_000, MetadataRequest::default()), "ended");
-        assert_eq!(case.meet(10_000, handshake()), "go on");
-        assert_eq!(case.meet(10_001, password(b"\0alice\0a")), "lasts 10000");
-        assert_eq!(case.meet(20_000, MetadataRequest::default()), "served");
-        assert_eq!(case.meet(20_001, MetadataRequest::default()), "ended");
+        assert_eq!(case.authenticate(9_999, MetadataRequest::default()), "served");
+        assert_eq!(case.authenticate(10_000, MetadataRequest::default()), "ended");
+        assert_eq!(case.authenticate(10_000, handshake()), "go on");
+        assert_eq!(case.authenticate(10_001, password(b"\0alice\0a")), "lasts 10000");
+        assert_eq!(case.authenticate(20_000, MetadataRequest::default()), "served");
+        assert_eq!(case.authenticate(20_001, MetadataRequest::default()), "ended");
     }
 
     /// A token can be close to its end when a client connects with it.
     #[test]
-    fn the_first_new_login_may_come_at_once_and_the_next_a_second_later() {
+    fn the_first_reauthentication_may_come_at_once_and_the_next_a_second_later() {
         let mut case = Case::new();
-        assert_eq!(case.meet(1, handshake()), "go on");
-        assert_eq!(case.meet(900, password(b"\0alice\0a")), "lasts 10000");
-        // The broker answers it as on a connection without an end: ILLEGAL_SASL_STATE.
-        assert_eq!(case.meet(1000, handshake()), "served");
-        assert_eq!(case.meet(1000, MetadataRequest::default()), "served");
-        assert_eq!(case.meet(1001, handshake()), "go on");
+        assert_eq!(case.authenticate(1, handshake()), "go on");
+        assert_eq!(case.authenticate(900, password(b"\0alice\0a")), "lasts 10000");
+        // The ordinary handler responds with ILLEGAL_SASL_STATE, as in a session that never expires.
+        assert_eq!(case.authenticate(1000, handshake()), "served");
+        assert_eq!(case.authenticate(1000, MetadataRequest::default()), "served");
+        assert_eq!(case.authenticate(1001, handshake()), "go on");
     }
 
     #[test]
-    fn a_client_is_told_that_its_new_login_was_refused() {
+    fn a_client_is_told_that_its_reauthentication_was_refused() {
         let refused = Refused::silently("a wrong password");
-        let outcome =
-            Outcome::Refused(Mechanism::Scram(security::sasl::scram::Hash::Sha256), refused);
-        let Outcome::Refused(mechanism, refused) = Case::new().session.repeated(outcome) else {
+        let outcome = ExchangeOutcome::Refused(
+            Mechanism::Scram(security::sasl::scram::Hash::Sha256),
+            refused,
+        );
+        let ExchangeOutcome::Refused(mechanism, refused) =
+            Case::new().session.check_reauthentication(outcome)
+        else {
             panic!("not refused");
         };
         assert_eq!(
@@ -245,12 +256,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_login_is_neither_somebody_elses_nor_wrong() {
+    fn a_reauthentication_needs_the_same_user_and_the_right_password() {
         for message in [b"\0bob\0b", b"\0alice\0b" as &[u8]] {
             let mut case = Case::new();
-            assert_eq!(case.meet(1000, handshake()), "go on");
-            assert_eq!(case.meet(1000, password(message)), "refused 58");
+            assert_eq!(case.authenticate(1000, handshake()), "go on");
+            assert_eq!(case.authenticate(1000, password(message)), "refused 58");
         }
-        assert_eq!(Case::new().meet(1000, password(b"\0alice\0a")), "served");
+        assert_eq!(Case::new().authenticate(1000, password(b"\0alice\0a")), "served");
     }
 }

@@ -1,9 +1,9 @@
-//! The end of a connection. A client goes on after a restart of the node only if it sees the right kind of end:
+//! Closing a connection. Clients survive a restart of the node only if their connections end in the right way:
 //!
-//! - A producer must read all responses that it was sent. Closing a socket resets it as soon as another request arrives, and the client then
-//!   drops the responses that it has not read. A node that stops therefore ends only its own side, and discards requests for a moment.
-//! - A client that still waits for its first response must see a reset. franz-go takes an end of stream there for missing TLS or SASL, and
-//!   fails its records. The kernel is told in advance, so that this holds after a kill too.
+//! - A producer must read all responses that it was sent. A closed socket is reset as soon as another request arrives, and the client then
+//!   drops the responses that it has not read. A stopping node therefore shuts down only its writes, and discards requests for a moment.
+//! - A client that still waits for its first response must see a reset. franz-go interprets an end of stream there as missing TLS or SASL,
+//!   and fails its records. `SO_LINGER` is set to zero in advance, so that the kernel also sends a reset after a kill.
 
 use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -12,69 +12,74 @@ use socket2::SockRef;
 use tokio::{io::AsyncReadExt, time::timeout};
 use tracing::{debug, info};
 
-use super::{Close, Connection, memory::Holdings};
+use super::{CloseReason, Connection, memory::ConnectionMemory};
 
 const LOG: &str = "sordini::server::connection";
 
-/// A node that stops waits until a producer closes the connection or is silent for this long, but at most for [`LINGER_MAX`].
+/// A stopping node discards a producer's requests until the producer closes the connection or is silent for this long.
 const LINGER_SILENCE: Duration = Duration::from_millis(250);
+/// A stopping node closes a producer's connection after this time, even if requests still arrive.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
-/// How a connection ends when the node stops.
+/// The way in which a connection ends when the node stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum CloseMode {
+    /// The client has had no response yet, apart from ApiVersions, and gets a TCP reset.
     Reset,
-    Close,
+    /// The client gets an ordinary end of stream.
+    Graceful,
+    /// The client is a producer, and gets time to read its responses.
     Linger,
 }
 
 impl Connection {
-    pub(super) fn set_ending(&mut self, ending: Ending) {
-        let resets = ending == Ending::Reset;
-        if resets != (self.ending == Ending::Reset) {
+    pub(super) fn set_close_mode(&mut self, close_mode: CloseMode) {
+        let resets = close_mode == CloseMode::Reset;
+        if resets != (self.close_mode == CloseMode::Reset) {
             // This fails only on a broken socket, which the next read or write reports.
             let _ =
                 SockRef::from(self.stream.socket()).set_linger(resets.then_some(Duration::ZERO));
         }
-        self.ending = ending;
+        self.close_mode = close_mode;
     }
 
-    /// Call it before a response is sent, because a reset would discard that.
+    /// Updates the close mode. This must happen before the response is sent, because a reset would discard the response.
     pub(super) fn note_response(&mut self, api_key: ApiKey) {
         match api_key {
             ApiKey::ApiVersions => (),
-            ApiKey::Produce => self.set_ending(Ending::Linger),
-            _ if self.ending == Ending::Reset => self.set_ending(Ending::Close),
+            ApiKey::Produce => self.set_close_mode(CloseMode::Linger),
+            _ if self.close_mode == CloseMode::Reset => self.set_close_mode(CloseMode::Graceful),
             _ => (),
         }
     }
 
-    pub(super) async fn close(mut self: Box<Self>, ended: Result<(), Close>) {
+    /// Logs why the connection has ended, closes the socket, and notifies the share sessions and the controller that have used it.
+    pub(super) async fn close(mut self: Box<Self>, ended: Result<(), CloseReason>) {
         match ended {
-            Ok(()) | Err(Close::Gone) => {
+            Ok(()) | Err(CloseReason::Disconnected) => {
                 debug!(target: LOG, peer = %self.peer, "the client closed the connection")
             }
-            Err(Close::Io(err)) => {
+            Err(CloseReason::Io(err)) => {
                 debug!(target: LOG, peer = %self.peer, %err, "the connection broke")
             }
-            Err(Close::Idle) => {
+            Err(CloseReason::Idle) => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let silent_ms = self.idle_max.as_millis();
                 self.log_close(&format!("silent for {silent_ms} ms (connections.max.idle.ms)"));
             }
-            Err(Close::Refused) => (),
-            Err(Close::Protocol(reason)) => self.log_close(&reason),
+            Err(CloseReason::Refused) => (),
+            Err(CloseReason::Protocol(reason)) => self.log_close(&reason),
         }
         self.inbox = Inbox::default();
-        self.memory = Holdings::default();
+        self.memory = ConnectionMemory::default();
         if !self.broker.is_stopping() {
-            self.set_ending(Ending::Close);
+            self.set_close_mode(CloseMode::Graceful);
         }
-        match self.ending {
-            Ending::Reset => (),
-            Ending::Close => self.stream.close(),
-            Ending::Linger => drop(timeout(LINGER_MAX, self.linger()).await),
+        match self.close_mode {
+            CloseMode::Reset => (),
+            CloseMode::Graceful => self.stream.close(),
+            CloseMode::Linger => drop(timeout(LINGER_MAX, self.linger()).await),
         }
         if self.has_share_sessions {
             self.broker.shares().disconnected(self.peer);

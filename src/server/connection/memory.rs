@@ -1,16 +1,16 @@
-//! The memory that one connection holds of the [budget](crate::broker::budget).
+//! The part of the [memory budget](crate::broker::budget) that one connection holds.
 //!
-//! A frame is charged when its beginning has arrived and more is there to read, so a size prefix alone holds nothing. The connection keeps
-//! the buffer and its grant for the next request while memory is plentiful, so a steady producer is charged once. A decoded request is
-//! charged until its response is sent.
+//! A frame is charged when its beginning has arrived and more bytes are readable, so a size prefix alone holds no memory. While memory is
+//! plentiful, the connection keeps the buffer and its grant for the next request, so a steady producer is charged once. A decoded request
+//! is charged until its response is sent.
 //!
-//! A holder is left alone until another request waits for its memory. Then it must make way:
+//! A connection keeps its memory until another request waits for it. The connection then gives it up as follows:
 //!
-//! | the holder waits for | what happens |
+//! | the connection waits for | consequence |
 //! |---|---|
 //! | the next request | The buffer is freed. |
 //! | the rest of a frame, or the client to read a response | The connection is closed if the client does not keep the [`Pace`]. |
-//! | records (Fetch) | The response is sent with what there is. |
+//! | records (Fetch) | The response is sent with the records that are available. |
 //! | records (ShareFetch) | Such a request waits for 2 s at most, whether or not others wait. |
 //! | other members (JoinGroup, SyncGroup) | An ordinary request counts as the group's state. A large one closes the connection. |
 //! | replicas, a disk or another node | After [`HOLD_TICKS_MAX`] the request goes on without a charge. |
@@ -31,7 +31,7 @@ use protocol::{
 use security::acl::Operation;
 use tracing::warn;
 
-use super::{Close, Connection, WAITING_MAX};
+use super::{CloseReason, Connection, WAITING_MAX};
 use crate::{
     broker::budget::{
         Budget, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Grant, Held, Pace, Sender, Stage,
@@ -44,43 +44,45 @@ use crate::{
 /// A frame is charged once this many bytes of it have arrived.
 const ARRIVED_MIN: usize = 16 << 10;
 
-/// Buffers have multiples of this size, so that slightly larger frames need no new one.
+/// The sizes of buffers are multiples of this many bytes, so that a slightly larger frame needs no new buffer.
 const BUFFER_STEP: usize = 64 << 10;
 
-/// How long a request that waits for the broker keeps memory from others. Such a request cannot be dropped, and its timeout is the client's
-/// choice. A Produce that waits for replicas has freed most of its memory.
+/// After this many ticks with contended memory, a request that waits for the broker releases its grants and continues uncharged. Such a
+/// request cannot be dropped, and its timeout is the client's choice. A Produce that waits for replicas has already freed most of its
+/// memory.
 const HOLD_TICKS_MAX: usize = Pace::TRANSFER_TICKS;
 
 /// The longest wait of a ShareFetch that holds memory.
 const SHARE_FETCH_WAIT_MAX_MS: i32 = 2000;
 
-/// The memory of a multiplexed call's task.
+/// The bytes that are charged for the task of a multiplexed call, once [`WAITING_MAX`] calls are running.
 const CALL_SIZE: usize = 4 << 10;
 
-/// A longer wait for memory is logged.
-const WAIT_QUIET_MAX: Duration = Duration::from_secs(5);
+/// A request that has waited longer than this for memory causes a warning.
+const WAIT_WARNING_THRESHOLD: Duration = Duration::from_secs(5);
 
-const WAITED: &str = "requests wait for memory: the budget of queued.max.request.bytes is used up";
+const MEMORY_WAIT_WARNING: &str =
+    "requests wait for memory: the budget of queued.max.request.bytes is used up";
 
 /// The grants of one connection.
 #[derive(Default)]
-pub(super) struct Holdings {
-    /// For the inbox's reserved buffer.
+pub(super) struct ConnectionMemory {
+    /// The grant for the inbox's reserved buffer.
     buffer: Option<Grant>,
-    /// For the charged requests whose responses are not sent yet.
+    /// The grants of the decoded requests whose responses are not sent yet.
     decoded: BTreeMap<GrantId, Grant>,
     last_id: u32,
-    /// The API of the request that is being served. It may refer to the buffer, which is therefore not freed.
+    /// The API of the request that is being served. That request may refer to the buffer, so the buffer is not freed meanwhile.
     serving: Option<ApiKey>,
-    /// The connection has a place in a queue, so a grant may arrive at any time.
+    /// The connection waits in a queue of the budget, so a grant may arrive at any time.
     is_queued: bool,
-    /// Of the frame that is being read.
+    /// The rate at which the client sends the frame that is being read.
     pace: Pace,
-    /// The ticks in a row at which the connection has waited for the broker with contended memory.
+    /// The number of consecutive ticks at which the connection has held contended memory while it waited for the broker.
     contended_ticks: usize,
 }
 
-impl Holdings {
+impl ConnectionMemory {
     pub(super) fn is_empty(&self) -> bool {
         !self.is_queued && self.grants().next().is_none()
     }
@@ -99,7 +101,7 @@ impl Holdings {
         self.pace = Pace::default();
     }
 
-    /// Notes that no request refers to the buffer any more. Only Produce and Fetch repeat often enough to keep it.
+    /// Notes that no request refers to the buffer any more. Only Produce and Fetch repeat often enough to be worth keeping it for.
     pub(super) fn finish(&mut self, inbox: &mut Inbox) {
         let (Some(api_key), Some(buffer)) = (self.serving.take(), &self.buffer) else {
             return;
@@ -121,7 +123,7 @@ impl Holdings {
     /// Frees the buffer if no request uses it, and memory is short.
     pub(super) fn free_spare_buffer(&mut self, inbox: &mut Inbox) {
         let is_spare = self.serving.is_none() && !self.is_receiving(inbox);
-        if is_spare && self.buffer.as_ref().is_some_and(|it| !it.may_be_kept()) {
+        if is_spare && self.buffer.as_ref().is_some_and(|grant| !grant.may_be_kept()) {
             self.free_buffer(inbox);
         }
     }
@@ -133,7 +135,8 @@ impl Holdings {
         GrantId(self.last_id)
     }
 
-    /// Shortens the wait of a request, if it would keep memory meanwhile and cannot make way.
+    /// Shortens the wait of a ShareFetch if the connection holds memory. Unlike a Fetch, it does not end early when that memory is
+    /// contended.
     pub(super) fn limit_wait(&self, request: &mut Request) {
         if let Body::ShareFetch(fetch) = &mut request.body
             && !self.is_empty()
@@ -162,15 +165,15 @@ impl Holdings {
         self.decoded.clear();
     }
 
-    /// Releases the grants of a request that now waits in its group, unless it is large.
-    pub(super) fn hand_to_group(&mut self, inbox: &mut Inbox) {
+    /// Releases the grants of a JoinGroup or SyncGroup that now waits for other members. A large request keeps its grants.
+    pub(super) fn release_to_group(&mut self, inbox: &mut Inbox) {
         if self.grants().all(Grant::is_ordinary) {
             self.release(inbox);
         }
     }
 
-    /// A tick while the connection waits for its client's bytes. Returns whether the client is too slow. It is not to blame unless the
-    /// connection `is_reading`.
+    /// Handles a tick while the connection waits for its client's bytes. Returns whether the client is too slow, which it can be only while
+    /// the connection `is_reading`.
     pub(super) fn tick_reading(&mut self, inbox: &mut Inbox, is_reading: bool) -> bool {
         self.tick_between_requests(inbox);
         if !is_reading {
@@ -183,7 +186,7 @@ impl Holdings {
         self.pace.is_too_slow(arrived, arrived + inbox.missing(), is_contended)
     }
 
-    /// Ticks while the connection is muted. It never completes.
+    /// Handles the ticks while the connection is muted. The future never completes.
     pub(super) async fn tick_while_muted(&mut self, inbox: &mut Inbox) {
         while !self.is_empty() {
             tokio::time::sleep(TICK).await;
@@ -192,7 +195,7 @@ impl Holdings {
         std::future::pending().await
     }
 
-    /// A tick while earlier requests may wait for replicas.
+    /// Handles a tick while no request is being served. Earlier requests may still wait for replicas.
     fn tick_between_requests(&mut self, inbox: &mut Inbox) {
         self.free_spare_buffer(inbox);
         let is_contended = self.decoded.values().any(Grant::is_contended);
@@ -201,7 +204,7 @@ impl Holdings {
         }
     }
 
-    /// A tick while the connection waits for the handler of its last request.
+    /// Handles a tick while the connection waits for the handler of its last request.
     pub(super) fn tick_serving(&mut self, inbox: &mut Inbox) {
         if self.has_held_too_long(self.is_contended()) {
             self.release(inbox);
@@ -213,7 +216,7 @@ impl Holdings {
         HOLD_TICKS_MAX < self.contended_ticks
     }
 
-    /// Is a frame arriving that needs the buffer?
+    /// Whether a frame is arriving that needs the buffer.
     fn is_receiving(&self, inbox: &Inbox) -> bool {
         self.buffer.is_some() && chargeable_size(inbox).is_some_and(|size| size <= inbox.reserved())
     }
@@ -224,14 +227,14 @@ impl Holdings {
 }
 
 impl Connection {
-    /// The size of the buffer that must be granted before more is read.
+    /// Returns the size of the buffer that the budget must grant before more is read. `None` if no grant is needed.
     pub(super) fn buffer_needed(&self) -> Option<usize> {
         let size = chargeable_size(&self.inbox).filter(|size| self.inbox.reserved() < *size)?;
         Some(size.next_multiple_of(BUFFER_STEP))
     }
 
     /// Waits for a buffer of `size` bytes. Returns without one if the broker begins to stop.
-    pub(super) async fn reserve_buffer(&mut self, size: usize) -> Result<(), Close> {
+    pub(super) async fn reserve_buffer(&mut self, size: usize) -> Result<(), CloseReason> {
         // No connection waits for a frame's memory while it holds another's.
         self.memory.free_buffer(&mut self.inbox);
         let sender = match request::peek(self.inbox.frame_so_far()) {
@@ -240,7 +243,7 @@ impl Connection {
         };
         self.memory.buffer = match self.broker.budget.charge(sender, Stage::Frame, size) {
             Ok(grant) => Some(grant),
-            Err(turn) => Box::pin(self.wait_for(turn, Stage::Frame)).await?,
+            Err(pending) => Box::pin(self.wait_for_grant(pending, Stage::Frame)).await?,
         };
         if self.memory.buffer.is_some() {
             self.inbox.reserve(size);
@@ -249,14 +252,15 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for the memory that a request takes beside its frame of `frame_size` bytes. `None` if that is too little to be charged.
+    /// Waits for the memory that a decoded request takes in addition to its frame of `frame_size` bytes. Returns `None` if the request is
+    /// too small to be charged.
     pub(super) async fn reserve_decoded(
         &mut self,
         request: &Checked,
         frame_size: usize,
-    ) -> Result<Option<Grant>, Close> {
+    ) -> Result<Option<Grant>, CloseReason> {
         let header = request.header();
-        // Only records go from the frame to their place without a copy.
+        // Only the records of a Produce go from the frame to the log without a copy.
         let is_copied = header.api_key != ApiKey::Produce || request.copies_frame();
         let size = request.elements() * ELEMENT_SIZE + if is_copied { frame_size } else { 0 };
         // Only the budget limits the number of a multiplexer's calls.
@@ -268,7 +272,7 @@ impl Connection {
         // A request that exceeds the budget is served alone, so it must fit into the process.
         let elements_max = memory::scaled(request::ELEMENTS_MAX);
         if elements_max < request::ELEMENTS_MAX && elements_max < request.elements() {
-            return Err(Close::Protocol(format!(
+            return Err(CloseReason::Protocol(format!(
                 "the request has more than {elements_max} elements, for which this process has too little memory"
             )));
         }
@@ -276,22 +280,26 @@ impl Connection {
         let sender = self.sender(header.api_key, client_id.as_bytes());
         match self.broker.budget.charge(sender, Stage::Decoded, size) {
             Ok(grant) => Ok(Some(grant)),
-            Err(turn) => Box::pin(self.wait_for(turn, Stage::Decoded)).await,
+            Err(pending) => Box::pin(self.wait_for_grant(pending, Stage::Decoded)).await,
         }
     }
 
-    /// Waits for a grant. `None` if the broker stops before a frame has one: a request that is read already is still served.
-    async fn wait_for(&mut self, mut turn: Turn, stage: Stage) -> Result<Option<Grant>, Close> {
+    /// Waits for a grant. Returns `None` if the broker stops while a frame waits. A request that is already read is still served.
+    async fn wait_for_grant(
+        &mut self,
+        mut pending: Turn,
+        stage: Stage,
+    ) -> Result<Option<Grant>, CloseReason> {
         let stopping = self.broker.stopping();
         let since = Instant::now();
         tokio::pin!(stopping);
         self.memory.is_queued = true;
         let grant = loop {
             // Earlier responses are sent meanwhile, because their requests may hold the memory that this one waits for. A client that has
-            // closed its side keeps its turn, because a Produce with `acks=0` is still appended.
+            // closed its side stays in the queue, because its Produce with `acks=0` must still be appended.
             tokio::select! {
                 biased;
-                grant = &mut turn => break Some(grant),
+                grant = &mut pending => break Some(grant),
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
                 () = &mut stopping, if stage == Stage::Frame => break None,
                 () = tokio::time::sleep(TICK), if !self.outbox.is_empty() => {
@@ -301,12 +309,13 @@ impl Connection {
         };
         self.memory.is_queued = false;
         let waited = since.elapsed();
-        if WAIT_QUIET_MAX < waited && self.broker.is_new_fault(WAITED) {
-            warn!(peer = %self.peer, waited_ms = waited.as_millis(), "{WAITED}");
+        if WAIT_WARNING_THRESHOLD < waited && self.broker.is_new_fault(MEMORY_WAIT_WARNING) {
+            warn!(peer = %self.peer, waited_ms = waited.as_millis(), "{MEMORY_WAIT_WARNING}");
         }
         Ok(grant)
     }
 
+    /// Classifies the sender of a request for the budget. A peer without CLUSTER_ACTION is a client, whatever it claims to be.
     fn sender(&self, api_key: ApiKey, client_id: &[u8]) -> Sender {
         let at_controller = self.role == Role::Controller;
         let is_named_node = NodeClient::claimed_by(client_id).is_some();
@@ -326,15 +335,15 @@ impl Connection {
     }
 }
 
-/// Counts a connection that is closed for its memory.
-pub(super) fn evict(budget: &Budget, reason: &str) -> Close {
+/// Counts a connection that is closed because it keeps memory from other requests, and returns the reason for closing it.
+pub(super) fn evict(budget: &Budget, reason: &str) -> CloseReason {
     budget.evictions.fetch_add(1, Relaxed);
-    Close::Protocol(format!(
+    CloseReason::Protocol(format!(
         "{reason}, while other requests wait for its memory (queued.max.request.bytes)"
     ))
 }
 
-/// The size of the frame that is arriving, if it has to be charged.
+/// Returns the size of the frame that is arriving, if that frame has to be charged.
 fn chargeable_size(inbox: &Inbox) -> Option<usize> {
     let arrived = inbox.frame_so_far().len();
     let missing = inbox.missing();
@@ -353,36 +362,36 @@ mod tests {
         let budget = Budget::new(32 * SIZE);
         let mut inbox = Inbox::default();
         let charge = || budget.charge(Sender::Client, Stage::Frame, SIZE);
-        let mut holdings = Holdings { buffer: charge().ok(), ..Holdings::default() };
+        let mut memory = ConnectionMemory { buffer: charge().ok(), ..ConnectionMemory::default() };
         inbox.reserve(SIZE);
-        holdings.begin(ApiKey::Produce);
-        holdings.finish(&mut inbox);
-        assert!(!holdings.tick_reading(&mut inbox, true));
+        memory.begin(ApiKey::Produce);
+        memory.finish(&mut inbox);
+        assert!(!memory.tick_reading(&mut inbox, true));
         assert_eq!(inbox.reserved(), SIZE);
 
         let _others: Vec<_> = (0..20).map(|_| charge()).collect();
         assert_eq!(budget.usage().waiting, 1);
-        holdings.begin(ApiKey::Produce);
-        holdings.tick_between_requests(&mut inbox);
+        memory.begin(ApiKey::Produce);
+        memory.tick_between_requests(&mut inbox);
         assert_eq!(inbox.reserved(), SIZE, "a request refers to it");
-        holdings.serving = None;
-        assert!(!holdings.tick_reading(&mut inbox, true));
+        memory.serving = None;
+        assert!(!memory.tick_reading(&mut inbox, true));
         assert_eq!((inbox.reserved(), budget.usage().waiting), (0, 0));
     }
 
     #[test]
     fn a_request_that_waits_for_the_broker_does_not_hold_contended_memory_for_ever() {
-        for tick in [Holdings::tick_serving, Holdings::tick_between_requests] {
+        for tick in [ConnectionMemory::tick_serving, ConnectionMemory::tick_between_requests] {
             let budget = Budget::new(1);
             let mut inbox = Inbox::default();
             let charge = || budget.charge(Sender::Client, Stage::Decoded, SIZE);
-            let mut holdings = Holdings::default();
-            holdings.hold(charge().expect("the first charge is granted"));
-            (0..1000).for_each(|_| tick(&mut holdings, &mut inbox));
-            let _turn = charge();
-            (0..HOLD_TICKS_MAX).for_each(|_| tick(&mut holdings, &mut inbox));
+            let mut memory = ConnectionMemory::default();
+            memory.hold(charge().expect("the first charge is granted"));
+            (0..1000).for_each(|_| tick(&mut memory, &mut inbox));
+            let _pending = charge();
+            (0..HOLD_TICKS_MAX).for_each(|_| tick(&mut memory, &mut inbox));
             assert_eq!(budget.usage().waiting, 1);
-            tick(&mut holdings, &mut inbox);
+            tick(&mut memory, &mut inbox);
             assert_eq!(budget.usage().waiting, 0);
         }
     }

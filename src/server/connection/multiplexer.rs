@@ -9,26 +9,27 @@ use std::{sync::Arc, time::Instant};
 use bytes::BytesMut;
 use protocol::{request::Request, versions};
 
-use super::{Close, Connection};
+use super::{CloseReason, Connection};
 use crate::{
     broker::budget::Held,
     request::Context,
-    server::{dispatch::dispatch, outbox::Meter, reply::Reply},
+    server::{dispatch::dispatch, outbox::RequestMeter, reply::Reply},
 };
 
-/// No further response joins a write of this size.
+/// Responses are gathered into one write until it has this many bytes.
 const WRITE_SIZE_MAX: usize = 64 << 10;
 
 impl Connection {
+    /// Serves a multiplexed call in a task of its own. Fails if the API is not one that a multiplexer may send.
     pub(super) fn spawn_call(
         &mut self,
         ctx: Context,
         request: Request,
-        meter: Meter,
-    ) -> Result<(), Close> {
+        meter: RequestMeter,
+    ) -> Result<(), CloseReason> {
         let api_key = meter.api_key;
         if !versions::MULTIPLEXED.contains(&api_key) {
-            return Err(Close::Protocol(format!("a multiplexer has sent {api_key:?}")));
+            return Err(CloseReason::Protocol(format!("a multiplexer has sent {api_key:?}")));
         }
         self.memory.finish(&mut self.inbox);
         let broker = Arc::clone(&self.broker);
@@ -44,9 +45,9 @@ impl Connection {
     /// Writes a response, together with those of the other calls that have finished.
     pub(super) async fn write_finished(
         &mut self,
-        meter: Meter,
+        meter: RequestMeter,
         response: &[u8],
-    ) -> Result<(), Close> {
+    ) -> Result<(), CloseReason> {
         let mut frames = BytesMut::from(response);
         let mut sizes = vec![(meter, response.len())];
         while frames.len() < WRITE_SIZE_MAX {

@@ -8,12 +8,12 @@ use protocol::ApiKey;
 use security::acl::{Operation, access::Access};
 use socket2::SockRef;
 
-use super::{Close, Connection};
+use super::{CloseReason, Connection};
 use crate::request::{Context, NodeClient, Role};
 
-/// The requests of clients by which nodes read and write partitions. They also create topics and pass on leaves, for clients that they
-/// have authorized.
-const OWN_WORK: [ApiKey; 8] = [
+/// The client APIs that nodes also use, to read and write partitions. A node also creates topics and passes on a member's leave, on behalf
+/// of clients that it has authorized.
+const APIS_USED_BY_NODES: [ApiKey; 8] = [
     ApiKey::CreateTopics,
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -25,12 +25,12 @@ const OWN_WORK: [ApiKey; 8] = [
 ];
 
 impl Connection {
-    /// The context of a request of `size` bytes, with the permissions and the quotas of its sender.
+    /// Builds the context of a request of `size` bytes, with the permissions and the quotas of its sender.
     pub(super) fn request_context(&self, api_key: ApiKey, version: i16, size: usize) -> Context {
         let mut ctx = self.context(api_key, version, self.client_id.clone());
         ctx.node = self.claimed_node.filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
         match ctx.node {
-            Some(_) if OWN_WORK.contains(&api_key) => ctx.access = Access::default(),
+            Some(_) if APIS_USED_BY_NODES.contains(&api_key) => ctx.access = Access::default(),
             None if self.role == Role::Broker => {
                 let client_id = self.client_id.as_ref();
                 ctx.usage = self.broker.quotas.usage(&self.principal, client_id, size);
@@ -41,7 +41,7 @@ impl Connection {
     }
 
     /// Decides by the first request whether the connection is a node's or a client's.
-    pub(super) fn admit(&mut self, node: Option<NodeClient>) -> Result<(), Close> {
+    pub(super) fn admit(&mut self, node: Option<NodeClient>) -> Result<(), CloseReason> {
         self.is_admitted = true;
         let broker = &self.broker;
         if node.is_some() {
@@ -50,7 +50,7 @@ impl Connection {
             return Ok(());
         }
         if !self.admission.accept_client(broker, &self.listener, self.peer) {
-            return Err(Close::Refused);
+            return Err(CloseReason::Refused);
         }
         if let Some(size) = broker.fixed_config().sockets.send_buffer_bytes {
             SockRef::from(self.stream.socket()).set_send_buffer_size(size)?;

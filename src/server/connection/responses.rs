@@ -9,23 +9,23 @@ use std::{
 use protocol::ApiKey;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use super::{Close, Connection, hung_up, memory};
+use super::{CloseReason, Connection, half_closed, memory};
 use crate::{
     broker::budget::{Pace, TICK},
     request::quotas::Throttling,
     server::{
-        files::{self, Progress},
-        outbox::Meter,
+        files::{self, SendProgress},
+        outbox::RequestMeter,
         reply::Reply,
     },
 };
 
-/// Stands for no timeout, where a deadline is needed.
+/// The timeout that stands in for `connections.max.idle.ms=-1`, because a send needs a finite deadline.
 const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 impl Connection {
-    /// Sends all responses.
-    pub(super) async fn drain_outbox(&mut self) -> Result<(), Close> {
+    /// Waits for all pending responses, and sends them.
+    pub(super) async fn drain_outbox(&mut self) -> Result<(), CloseReason> {
         while !self.outbox.is_empty() {
             let next = if self.memory.is_empty() {
                 Ok(self.outbox.next().await)
@@ -40,16 +40,16 @@ impl Connection {
         Ok(())
     }
 
-    /// As [`Self::drain_outbox`], for a request that may wait as long as the client chooses. The wait ends if the client disconnects, or at
-    /// the idle timeout.
+    /// Drains the outbox like [`Self::drain_outbox`], for a request that may wait as long as the client chooses. The wait ends if the
+    /// client disconnects, or at the idle timeout.
     pub(super) async fn drain_outbox_unless_closed(
         &mut self,
         api_key: ApiKey,
-    ) -> Result<(), Close> {
-        // The other members need memory for their own requests, so these must not keep it.
+    ) -> Result<(), CloseReason> {
+        // The other members need memory for their own requests, so a request that waits for them must not keep it.
         let awaits_members = matches!(api_key, ApiKey::JoinGroup | ApiKey::SyncGroup);
         if awaits_members {
-            self.memory.hand_to_group(&mut self.inbox);
+            self.memory.release_to_group(&mut self.inbox);
         }
         let mut pace = Pace::default();
         while !self.outbox.is_empty() {
@@ -68,12 +68,12 @@ impl Connection {
                     }
                 }
                 sleep(left).await;
-                Close::Idle
+                CloseReason::Idle
             };
             let (meter, reply) = tokio::select! {
                 biased;
                 next = self.outbox.next() => next,
-                () = hung_up(self.stream.socket()) => return Err(Close::Gone),
+                () = half_closed(self.stream.socket()) => return Err(CloseReason::Disconnected),
                 close = silence => return Err(close),
             };
             self.write_in_order(meter, reply).await?;
@@ -81,17 +81,27 @@ impl Connection {
         Ok(())
     }
 
-    /// As [`Self::write`], while the request that is being served is the last in the outbox.
-    async fn write_in_order(&mut self, meter: Meter, reply: Reply) -> Result<(), Close> {
+    /// Writes a response while the outbox is being drained. The last response is that of the request being served, which then no longer
+    /// needs the buffer.
+    async fn write_in_order(
+        &mut self,
+        meter: RequestMeter,
+        reply: Reply,
+    ) -> Result<(), CloseReason> {
         if self.outbox.is_empty() {
             self.memory.finish(&mut self.inbox);
         }
         self.write(meter, reply).await
     }
 
-    pub(super) async fn write(&mut self, meter: Meter, reply: Reply) -> Result<(), Close> {
+    /// Sends a reply, releases its memory, and records it in the metrics.
+    pub(super) async fn write(
+        &mut self,
+        meter: RequestMeter,
+        reply: Reply,
+    ) -> Result<(), CloseReason> {
         let reply = match reply {
-            Reply::Close(reason) => return Err(Close::Protocol(reason)),
+            Reply::Close(reason) => return Err(CloseReason::Protocol(reason)),
             Reply::Charged(reply, throttling) => {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
@@ -112,16 +122,21 @@ impl Connection {
         Ok(())
     }
 
-    /// Call it before a response is sent.
-    pub(super) fn prepare_response(&mut self, meter: &Meter, size_in_memory: usize) {
+    /// Shrinks the request's grant to the size of its response, and updates the close mode. This must precede the send.
+    pub(super) fn prepare_response(&mut self, meter: &RequestMeter, size_in_memory: usize) {
         if let Some(grant) = meter.grant {
             self.memory.shrink_to_response(grant, size_in_memory);
         }
         self.note_response(meter.api_key);
     }
 
-    /// Call it after a response has been sent and dropped.
-    pub(super) fn count_response(&mut self, meter: &Meter, sending: Range<Instant>, size: usize) {
+    /// Releases the request's grant, and records the request in the metrics. The response must have been sent and dropped.
+    pub(super) fn count_response(
+        &mut self,
+        meter: &RequestMeter,
+        sending: Range<Instant>,
+        size: usize,
+    ) {
         if let Some(grant) = meter.grant {
             self.memory.release_response(grant);
         }
@@ -129,16 +144,18 @@ impl Connection {
         meter.record(self.broker.metrics(), sending, size);
     }
 
-    pub(super) async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), Close> {
+    /// Writes the bytes of a reply to the socket. Fails if the client reads too slowly.
+    pub(super) async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), CloseReason> {
         // The idle timeout also applies to a client that does not read its responses.
         let deadline = began + self.idle_max.min(NEVER);
         let stream = &mut self.stream;
-        let progress = &Progress::default();
+        let progress = &SendProgress::default();
         let mut sending = pin!(async move {
             match reply {
                 Reply::Bytes(bytes) => files::send_bytes(stream, bytes, progress).await,
                 Reply::Files(encoded, slices) => {
-                    // Such a response is large, so an allocation costs it less than this future would cost each idle connection.
+                    // A response with file ranges is large, so the allocation is cheap for it. Unboxed, this future would enlarge every
+                    // idle connection.
                     Box::pin(files::send(stream, encoded, slices, progress)).await
                 }
                 Reply::None | Reply::Close(_) | Reply::Charged(..) => Ok(()),
@@ -150,7 +167,7 @@ impl Connection {
             let until = if self.memory.is_empty() { deadline } else { deadline.min(now + TICK) };
             match timeout_at(until.into(), &mut sending).await {
                 Ok(sent) => return Ok(sent?),
-                Err(_) if until == deadline => return Err(Close::Idle),
+                Err(_) if until == deadline => return Err(CloseReason::Idle),
                 Err(_) => now = Instant::now(),
             }
             self.memory.free_spare_buffer(&mut self.inbox);
@@ -163,12 +180,13 @@ impl Connection {
         }
     }
 
+    /// Sends a reply that is charged to the client's quotas, and mutes the connection for the throttle time.
     async fn write_charged(
         &mut self,
-        meter: Meter,
+        meter: RequestMeter,
         reply: Reply,
         Throttling { usage, throttle_time }: Throttling,
-    ) -> Result<(), Close> {
+    ) -> Result<(), CloseReason> {
         // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
         let until = Instant::now().checked_add(throttle_time);
         usage.work(self.write(meter, reply)).await?;
