@@ -1,4 +1,4 @@
-//! The state of a running broker, which handlers work with: its partitions, its coordinators and its link to the controllers.
+//! The state of a running broker that request handlers use: its partitions, its coordinators and its link to the controllers.
 
 pub(crate) mod accounts;
 mod authorization;
@@ -44,7 +44,7 @@ use self::{
     listeners::{Listeners, certificates::Certificates, connections::Connections},
     membership::Membership,
     probes::Probes,
-    refusals::Refusals,
+    refusals::RefusalLog,
 };
 use crate::{
     host::Host,
@@ -60,10 +60,10 @@ use crate::{
     },
 };
 
-/// Why a node that stops is not ready.
+/// The reason that the readiness check gives while the node stops.
 pub(crate) const STOPPING: &str = "the node is shutting down";
 
-/// What handlers work with. It has the methods of its [`Host`] too.
+/// The state that request handlers share. It dereferences to its [`Host`].
 pub struct Broker {
     pub(crate) host: Arc<Host>,
     pub(crate) services: Arc<Services>,
@@ -77,18 +77,18 @@ pub struct Broker {
     pub(crate) connections: Arc<Connections>,
     pub(crate) probes: Probes,
     pub(crate) quotas: Arc<Quotas>,
-    /// The memory for requests.
+    /// The memory budget for requests.
     pub(crate) budget: Arc<Budget>,
     pub(crate) fetch_sessions: FetchSessions,
     /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) isr_updates: IsrUpdates,
-    /// The bytes that this broker has sent of throttled partitions.
+    /// Meters the bytes of throttled partitions that this broker sends to followers.
     leader_throttle: Mutex<Throttle>,
     pub(crate) cleaner: Cleaner,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
-    clients_faults: LogThrottle,
-    refusals: Mutex<Refusals>,
-    /// A sentence for each advertised address that does not lead to this broker.
+    client_faults: LogThrottle,
+    refusals: Mutex<RefusalLog>,
+    /// A warning for each advertised address that does not lead to this broker.
     pub(crate) address_warnings: Mutex<Vec<String>>,
 }
 
@@ -101,28 +101,29 @@ impl Deref for Broker {
 }
 
 impl Broker {
-    /// What decides about the cluster, if that is in this process. Else clients' requests are passed on before a handler
-    /// sees them.
+    /// Returns the controller of this process, or an error if there is none. Requests for a remote controller are forwarded before a
+    /// handler sees them.
     pub(crate) fn controller(&self) -> Result<&Controller, controller::error::Error> {
         self.link().decisions()
     }
 
-    /// Whether other brokers may lead this one's partitions by now, without its knowing. See [`replication::lease`].
+    /// Whether this broker's lease has run out, so that other brokers may lead its partitions without its knowledge. See
+    /// [`replication::lease`].
     pub(crate) fn may_be_replaced(&self) -> bool {
         !self.link().is_alone() && self.contact().lease_end() <= clock::steady_now()
     }
 
-    /// Groups, their members and their offsets.
+    /// Returns the group coordinator, which has the groups, their members and their offsets.
     pub(crate) fn groups(&self) -> &Arc<Runtime<GroupCoordinator>> {
         &self.services.groups
     }
 
-    /// Transactional ids and what becomes of their transactions.
+    /// Returns the transaction coordinator.
     pub(crate) fn transactions(&self) -> &Transactions {
         &self.services.transactions
     }
 
-    /// What share groups have of the partitions that are led here.
+    /// Returns the state of share groups for the partitions that this broker leads.
     pub(crate) fn shares(&self) -> &Arc<Shares> {
         &self.services.shares
     }
@@ -131,7 +132,7 @@ impl Broker {
         &self.services.disks
     }
 
-    /// `None` without `remote.log.storage.system.enable`.
+    /// Returns `None` without `remote.log.storage.system.enable`.
     pub(crate) fn tiering(&self) -> Option<&Tiering> {
         self.services.tiering.as_ref()
     }
@@ -144,12 +145,12 @@ impl Broker {
         self.host.metrics()
     }
 
-    /// Follows the cluster image.
+    /// Applies a new cluster image to all parts of the broker.
     ///
-    /// These are calls in an order, and not subscriptions. A request that changes the metadata gets its response when the partitions have
-    /// applied the image, and by then the change must hold everywhere on this broker.
+    /// The parts are called in a fixed order, and do not subscribe to images. A request that changes the metadata gets its response when
+    /// the partitions have applied the image, and by then the change must hold everywhere on this broker.
     pub(crate) fn apply(&self, image: &Arc<ClusterImage>) {
-        // First, because logs are opened with the configuration.
+        // The configuration comes first, because logs are opened with it.
         self.reconfigure(image);
         self.quotas.follow(image);
         self.services.telemetry.follow(image);
@@ -161,7 +162,7 @@ impl Broker {
         }
         self.partitions().keep_deleted_for(self.config().deleted_topic_retention_ms());
         self.partitions().apply(image, clock::now());
-        // Last, because these work with the partitions.
+        // These come last, because they work with the partitions.
         if before.is_some_and(|it| it.brokers != image.brokers) {
             self.isr_updates.note_broker_change();
         }
@@ -188,15 +189,15 @@ impl Broker {
         self.spawn(task(Arc::clone(self)))
     }
 
-    /// Returns when this broker has applied all that the cluster knows by now, or when the time of the
-    /// request is over. Being late is no failure: what was decided stands.
+    /// Waits until this broker's partitions have applied the current image, or until the request times out. A timeout is no error, because
+    /// the controller's decision stands.
     pub(crate) async fn catch_up(&self, ctx: &Context, timeout_ms: i32) {
         let applied = self.partitions().applied(self.image().offset);
         let _ = ctx.within(timeout_ms, applied).await;
     }
 
-    /// Whether to log why a client's connection was closed: not each time, if it reconnects as often as it is closed.
+    /// Whether to log a client's fault. The messages are throttled, because a client may reconnect as often as its connection is closed.
     pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
-        self.clients_faults.should_log(&format!("{client}: {reason}"))
+        self.client_faults.should_log(&format!("{client}: {reason}"))
     }
 }

@@ -1,4 +1,4 @@
-//! The command line: what to do, with which configuration, and what the process answers.
+//! The command line: the command to run, its configuration, and the exit code.
 
 mod placement;
 mod spelling;
@@ -18,20 +18,20 @@ use clap_complete::Shell;
 use config::{Config, Error, Sources};
 use security::escape::Escaped;
 
-/// How the process ends, for scripts and supervisors. The help text lists the same.
+/// The exit codes of the process, for scripts and supervisors. The help text lists the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// Done, or stopped as asked.
+    /// The command has finished, or the node has stopped on request.
     Done = 0,
     /// Something failed while running.
     Failed = 1,
-    /// The command line makes no sense; clap answers this one.
+    /// The command line is invalid.
     Usage = 2,
     /// The configuration is wrong or cannot be read. Nothing was opened.
     Configuration = 3,
-    /// A data directory cannot be used: in use, of another cluster, of a newer format, not writable. Or one without which
-    /// nothing goes on has failed while running, the one with the controller's state among them.
+    /// A data directory cannot be used: in use, of another cluster, of a newer format, not writable. Or a directory that the node cannot
+    /// do without has failed while it ran, such as the one with the controller's state.
     Directory = 4,
     /// A listener's address cannot be bound.
     Address = 5,
@@ -39,7 +39,7 @@ pub enum Exit {
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  stopped as asked
+  0  stopped on request
   1  failed while running
   2  the command line is wrong
   3  the configuration is wrong or cannot be read; nothing was opened
@@ -97,7 +97,7 @@ struct Node {
 pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
     let arguments = match parse() {
         Ok(arguments) => arguments,
-        Err(err) => return tell(&err),
+        Err(err) => return print_clap_error(&err),
     };
     let (node, is_start) = match arguments.command {
         None => (arguments.node, true),
@@ -106,7 +106,9 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
         Some(Command::Tool(tool)) => return tool.run(&first_word()),
     };
     if node.has_override_for_file() {
-        return tell(&Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE));
+        return print_clap_error(
+            &Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE),
+        );
     }
     let exit = match node.load() {
         Err(err) => {
@@ -181,11 +183,11 @@ fn kafka_name(tool: &clap::Command) -> Option<String> {
     Some(about.split_once("(kafka-")?.1.strip_suffix(".sh)")?.to_owned())
 }
 
-/// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
-fn tell(err: &clap::Error) -> ExitCode {
+/// Prints a usage error, the help or the version, and returns the exit code. Kafka's tools exit with 1 where others exit with 2.
+fn print_clap_error(err: &clap::Error) -> ExitCode {
     let first = first_word();
     let is_tool = tools::Command::has_subcommand(&first);
-    // Nothing is left to tell if the stream is closed.
+    // A failure to print cannot be reported.
     let _ = if !is_tool && may_quote_override(err) {
         Arguments::command().error(err.kind(), MALFORMED_OVERRIDE).print()
     } else {
@@ -259,7 +261,7 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn report(err: &Error) {
-    // Nothing is left to tell if standard error is closed.
+    // A failure to print cannot be reported.
     let _ = io::stderr().write_all(prefixed("error", &err.to_string()).as_bytes());
 }
 

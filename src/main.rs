@@ -12,8 +12,8 @@ use sordini::{
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-/// How long work may take that nobody waits for any more, when all else has ended.
-const LEFT_OVER_MAX: Duration = Duration::from_secs(1);
+/// The time for which the process waits for leftover blocking tasks before it exits.
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     #[cfg(feature = "gssapi")]
@@ -45,7 +45,7 @@ fn start(config: Config) -> Exit {
         }
     }
     if systemd::is_service()
-        && let Err(why) = check_lasting(&data_dirs(&config))
+        && let Err(why) = check_persistent(&data_dirs(&config))
     {
         report_failure(&why);
         return Exit::Directory;
@@ -56,14 +56,14 @@ fn start(config: Config) -> Exit {
     if let Err(err) = descriptors::enlarge_table() {
         warn!("cannot enlarge the table of open files: {err}");
     }
-    if let Err(err) = outlive_file_limit() {
+    if let Err(err) = ignore_file_size_signal() {
         warn!("cannot ignore SIGXFSZ: {err}");
     }
     match workers::start_for(config.worker_cpus()) {
         Ok(runtime) => {
             let exit = runtime.block_on(run(config));
             // A recovery that was interrupted is not waited for: the next start does it again.
-            runtime.shutdown_timeout(LEFT_OVER_MAX);
+            runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
             exit
         }
         Err(err) => {
@@ -80,7 +80,7 @@ fn data_dirs(config: &Config) -> Vec<PathBuf> {
 }
 
 /// Apache Kafka's default and its sample files keep the logs in `/tmp`.
-fn check_lasting(dirs: &[PathBuf]) -> Result<(), String> {
+fn check_persistent(dirs: &[PathBuf]) -> Result<(), String> {
     for dir in dirs {
         let shown = dir.display();
         if paths::is_in_private_tmp(dir) {
@@ -108,8 +108,8 @@ fn save_address_space() {
     }
 }
 
-/// A write beyond the limit of file sizes (`ulimit -f`) fails then, as in Java. Otherwise it would end the process.
-fn outlive_file_limit() -> nix::Result<()> {
+/// Ignores SIGXFSZ, so that a write beyond the limit of file sizes (`ulimit -f`) fails, as in Java, and does not kill the process.
+fn ignore_file_size_signal() -> nix::Result<()> {
     use nix::sys::signal::{SigHandler, Signal, signal};
     // SAFETY: no handler is installed that could run at a bad moment.
     unsafe { signal(Signal::SIGXFSZ, SigHandler::SigIgn) }?;
@@ -118,21 +118,21 @@ fn outlive_file_limit() -> nix::Result<()> {
 
 async fn run(mut config: Config) -> Exit {
     config.console.is_wanted = true;
-    // Before anything else: as the first process of a container it would not be stopped by a signal that it does
-    // not listen to, and a start may have much to recover.
-    let told = match Signals::new() {
-        Ok(signals) => signals.told_to_stop(),
+    // The signal handlers come first, because a start may have much to recover, and the first process of a container ignores any signal
+    // that it has no handler for.
+    let stop_signal = match StopSignals::new() {
+        Ok(signals) => signals.received(),
         Err(err) => {
             error!("cannot listen to signals: {err}");
             return Exit::Failed;
         }
     };
-    tokio::pin!(told);
+    tokio::pin!(stop_signal);
     let dirs = data_dirs(&config);
     let started = tokio::select! {
         started = sordini::start(config) => started,
         never = systemd::report_start() => match never {},
-        signal = &mut told => {
+        signal = &mut stop_signal => {
             info!("{signal} received while starting");
             return Exit::Done;
         }
@@ -159,7 +159,7 @@ async fn run(mut config: Config) -> Exit {
                 StartError::Metadata(Error::Setup(_)) => Exit::Configuration,
                 // Another start may find the controllers.
                 StartError::Metadata(_) => Exit::Failed,
-                // What is in the directory does not go on, or not with this configuration: another start does not help.
+                // The directory's contents cannot be used, or not with this configuration, so a restart does not help.
                 StartError::Controller(_) | StartError::Refused(_) => Exit::Directory,
             };
         }
@@ -169,7 +169,7 @@ async fn run(mut config: Config) -> Exit {
     systemd::report_serving();
     resident::release_code();
     tokio::select! {
-        signal = told => info!("{signal} received"),
+        signal = stop_signal => info!("{signal} received"),
         why = running.failed() => {
             report_failure(&format!("Shutdown broker because {why}"));
             running.announce(&why).await;
@@ -216,16 +216,15 @@ fn exit_after(failure: &Failure) -> Exit {
     }
 }
 
-/// Those that ask the process to end.
-struct Signals {
+/// The signals that stop the node.
+struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
-    /// A terminal that closes sends it. `None` where it is ignored: `nohup` starts a process so, for it to outlive the
-    /// terminal.
+    /// A terminal sends SIGHUP when it closes. `None` if the signal is ignored, as under `nohup`, so that the node outlives the terminal.
     hangup: Option<Signal>,
 }
 
-impl Signals {
+impl StopSignals {
     fn new() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -234,8 +233,8 @@ impl Signals {
         })
     }
 
-    async fn told_to_stop(self) -> &'static str {
-        let Signals { mut terminate, mut interrupt, hangup } = self;
+    async fn received(self) -> &'static str {
+        let StopSignals { mut terminate, mut interrupt, hangup } = self;
         let hangup = async {
             match hangup {
                 Some(mut hangup) => hangup.recv().await,
@@ -250,7 +249,7 @@ impl Signals {
     }
 }
 
-/// Whether whoever started this process had SIGHUP ignored. To listen to a signal ends that.
+/// Whether the parent process has set SIGHUP to be ignored. Installing a handler would undo that.
 fn is_hangup_ignored() -> bool {
     // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the current one there.
     unsafe {

@@ -1,4 +1,4 @@
-//! What every layer of the node knows about a request: its [`Context`], its [`Error`], and the [`quotas`] that it is charged to.
+//! The types that every layer of the node uses for a request: its [`Context`], its [`Error`], and the [`quotas`] that it is charged to.
 
 mod context;
 pub(crate) mod error;

@@ -5,13 +5,13 @@ use controller::decisions::tokens;
 use security::{
     principal::Principal,
     sasl::{
-        client::Login as OwnLogin,
+        client::Login as OwnCredentials,
         scram::{self, Credential},
     },
     token,
 };
 
-/// The identity of a client whose credentials are right.
+/// The identity of a client whose credentials are valid.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) principal: Principal,
@@ -29,13 +29,12 @@ impl Identity {
     }
 }
 
-/// Where SCRAM accounts and delegation tokens are.
+/// The source of SCRAM accounts and delegation tokens.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Accounts<'a> {
     Metadata(&'a ClusterImage, Option<&'a token::Key>),
-    /// Nothing is known of the cluster yet. Controllers that vote meanwhile are let in by the account that this one would log
-    /// in with itself.
-    Own(Option<&'a OwnLogin>),
+    /// The node has no metadata yet. Other controllers meanwhile authenticate with the account that this node uses itself.
+    Own(Option<&'a OwnCredentials>),
 }
 
 impl Accounts<'_> {
@@ -50,7 +49,7 @@ impl Accounts<'_> {
                     iterations: u32::try_from(record.iterations).unwrap_or_default(),
                 })
             }
-            Self::Own(Some(OwnLogin::Scram { hash: own, user: known, password, .. }))
+            Self::Own(Some(OwnCredentials::Scram { hash: own, user: known, password, .. }))
                 if (*own, known.as_str()) == (hash, user) =>
             {
                 Some(Credential::salted_by_name(hash, user, Some(password)))
@@ -59,7 +58,7 @@ impl Accounts<'_> {
         }
     }
 
-    /// A token that has not expired. Its password need not be stored.
+    /// Returns the identity and the credential of a token that has not expired. Its password is derived, and need not be stored.
     pub(crate) fn token(
         &self,
         hash: scram::Hash,
@@ -70,7 +69,7 @@ impl Accounts<'_> {
         Some((identity, key.credential(hash, id)))
     }
 
-    /// The owner of a token that has not expired, and the key that makes its password.
+    /// Returns the owner of a token that has not expired, and the key from which its password is derived.
     pub(crate) fn token_owner(&self, id: &str, now_ms: i64) -> Option<(Identity, &token::Key)> {
         let Self::Metadata(image, Some(key)) = self else {
             return None;
@@ -87,12 +86,13 @@ impl Accounts<'_> {
         Some((identity, key))
     }
 
-    /// Its salt is the same on all brokers, and does not change with the accounts.
+    /// Returns a made-up credential for a user who does not exist. Its salt is the same on all brokers, and does not change with the
+    /// accounts.
     pub(crate) fn decoy(&self, hash: scram::Hash, user: &str) -> Credential {
         let Self::Metadata(image, _) = self else {
             return Credential::salted_by_name(hash, user, None);
         };
-        // Many clusters have the id from an example. The id of a directory is random, and no client learns it before its login.
+        // Many clusters have the id from an example. The id of a directory is random, and no client learns it before it has authenticated.
         let first_broker = image.brokers.values().next();
         let directory = first_broker.and_then(|broker| broker.log_dirs.iter().min());
         let secret = format!("{}{}", image.cluster_id, directory.copied().unwrap_or_default());

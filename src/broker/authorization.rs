@@ -1,4 +1,4 @@
-//! What clients get only if they have a right to it.
+//! Access to partitions and coordinators that first authorizes the sender of the request.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::request::{Context, Error};
 const LOG: &str = "sordini::broker::for_clients";
 
 impl Broker {
-    /// Another node asks. If it may not, the log says what to do: it can only try again.
+    /// Authorizes a request of another node. A refusal is logged here with its remedy, because the other node can only retry.
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
         let allowed = ctx.access.cluster(Operation::CLUSTER_ACTION);
         if allowed.is_err() && self.should_log(ctx.peer, "no CLUSTER_ACTION") {
@@ -29,7 +29,8 @@ impl Broker {
         allowed
     }
 
-    /// The partition, for a client that may do this to its topic. Whether there is such a topic is nobody else's business.
+    /// Returns the partition, if the client is authorized for `operation` on its topic. An unauthorized client does not learn whether the
+    /// topic exists.
     pub(crate) fn partition_for(
         &self,
         ctx: &Context,
@@ -41,15 +42,15 @@ impl Broker {
         Ok(self.partition(topic, index)?)
     }
 
-    /// Asks the coordinator of a group, for a client that may do this to it.
+    /// Sends a request to the coordinator of a group, if the client is authorized for `operation` on the group.
     pub(crate) async fn call_group_for<A: TypedRequest>(
         &self,
         ctx: &Context,
         operation: Operation,
         group_id: &str,
-        ask: A,
+        request: A,
     ) -> Result<A::Response, ErrorCode> {
         ctx.access.group(operation, group_id)?;
-        self.groups().call_named_group(group_id, ask).await
+        self.groups().call_named_group(group_id, request).await
     }
 }

@@ -1,7 +1,7 @@
 //! The call back, by which a node learns whether another one reaches it.
 //!
-//! A node cannot find that out alone. After a move to another address, name servers give the old one for a while, and a pod resolves its own
-//! name without them.
+//! A node cannot find that out alone. After a move to another address, name servers give the old one for a while, and a pod resolves its
+//! own name without them.
 //!
 //! The call is a tagged field of DescribeCluster, with JSON in it. Both kinds of listener serve that request, and Apache Kafka and earlier
 //! releases ignore the field. The called node connects only to an address that the cluster's metadata or its own configuration has.
@@ -42,7 +42,7 @@ pub(super) struct Response {
     /// The node probes each of its neighbours. The sandbox waits for that.
     #[serde(default)]
     is_witness: bool,
-    /// Why the call back has failed.
+    /// The reason why the call back has failed, if it has.
     pub(super) error: Option<String>,
 }
 

@@ -1,12 +1,13 @@
 //! The log cleaner, which compacts the logs of compacted topics, the dirtiest first.
 //!
-//! - At most `log.cleaner.threads` at a time, each on a blocking thread; when nothing is due, the next look is
-//!   after `log.cleaner.backoff.ms`.
-//! - A log that cannot be compacted (a damaged batch, say) is left alone until it is repaired or the broker starts, and is shown in
-//!   `uncleanable-partitions-count`; the others go on.
-//! - A log that is deleted or moved to another directory meanwhile is let go of at once.
-//! - The size of a copy is not known in advance, so a compaction tries, and ends if the room runs out. The next try waits for more room.
-//! - Before each buffer, a compaction waits for the rate limit. It ends there if the broker stops.
+//! - At most `log.cleaner.threads` compactions run at a time, each on a blocking thread. If no log is due, the next scan comes after
+//!   `log.cleaner.backoff.ms`.
+//! - A log that cannot be compacted, for example because of a damaged batch, is skipped until it is repaired or the broker restarts. It is
+//!   counted in `uncleanable-partitions-count`, and other logs are still compacted.
+//! - A compaction is aborted at once if its log is deleted or moved to another directory.
+//! - The size of the compacted copy is not known in advance, so a compaction starts, and is aborted if the disk runs out of room. The next
+//!   attempt waits for more room.
+//! - Before each buffer, a compaction waits for the rate limit. It is aborted there if the broker stops.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,20 +41,21 @@ const LOG: &str = "sordini::cleaner";
 /// A batch that decompresses to more bytes is compacted as a stream, which decompresses it once more.
 const DECOMPRESSED_MAX: usize = 16 << 20;
 
-/// Waiting for the rate limit is cut into pieces, so that a broker that stops need not wait for it.
-const NAP: Duration = Duration::from_millis(50);
+/// The longest single sleep for the rate limit. A longer wait is cut into pieces, so that it does not delay a shutdown.
+const THROTTLE_SLEEP_MAX: Duration = Duration::from_millis(50);
 
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-/// Bytes read and written too soon.
+/// The state of the rate limit `log.cleaner.io.max.bytes.per.second`.
 #[derive(Debug)]
-struct Owed {
+struct IoThrottle {
+    /// The bytes that were read and written ahead of the limit, at the time `at`.
     bytes: f64,
     at: Instant,
 }
 
-impl Owed {
-    /// How long to wait until no more than `rate` bytes a second were read and written.
+impl IoThrottle {
+    /// Adds `bytes`, and returns how long to wait until no more than `rate` bytes per second have been read and written.
     fn add(&mut self, bytes: f64, rate: f64) -> Duration {
         let now = Instant::now();
         let passed = now.duration_since(self.at).as_secs_f64();
@@ -66,36 +68,36 @@ impl Owed {
 /// The cleaner's progress and statistics.
 #[derive(Debug)]
 pub(crate) struct Cleaner {
-    state: Mutex<State>,
-    /// Over all threads.
-    owed: Mutex<Owed>,
+    state: Mutex<CleanerState>,
+    /// All threads of the cleaner share one rate limit.
+    throttle: Mutex<IoThrottle>,
 }
 
 #[derive(Debug)]
-struct State {
-    in_progress: BTreeSet<Place>,
-    /// Each with its uncompacted bytes, and its log's count of repairs before the failure.
-    uncleanable: BTreeMap<Place, (u64, u64)>,
+struct CleanerState {
+    in_progress: BTreeSet<LogId>,
+    /// The logs that cannot be compacted. Each has its uncompacted bytes, and its count of repairs before the failure.
+    uncleanable: BTreeMap<LogId, (u64, u64)>,
     /// The logs whose last compaction ran out of room, with the free bytes for which the next one waits.
-    room_needed: BTreeMap<Place, u64>,
-    /// The logs that were due at the last look, and had to wait for room.
-    without_room: BTreeSet<Place>,
-    looked: Instant,
+    room_needed: BTreeMap<LogId, u64>,
+    /// The logs that were due at the last scan, and had to wait for room.
+    without_room: BTreeSet<LogId>,
+    scanned_at: Instant,
     stopped: bool,
-    seen: Seen,
+    stats: CleanerStats,
 }
 
 /// Identifies a log. A new topic may reuse a name, and must not inherit the state of the old one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct LogId {
     directory: PathBuf,
     topic_id: Uuid,
     name: String,
 }
 
-impl Place {
-    fn of(partition: &Partition, home: &Home) -> Place {
-        Place {
+impl LogId {
+    fn of(partition: &Partition, home: &Home) -> LogId {
+        LogId {
             directory: home.directory.path().to_owned(),
             topic_id: partition.name().topic_id,
             name: partition.name().to_string(),
@@ -103,9 +105,9 @@ impl Place {
     }
 }
 
-/// Of the last look and the last compaction.
+/// The statistics of the last scan and of the last compaction, for the metrics.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Seen {
+pub(crate) struct CleanerStats {
     pub(crate) max_dirty_ratio: f64,
     pub(crate) max_delay_ms: i64,
     pub(crate) recopy_ratio: f64,
@@ -114,57 +116,58 @@ pub(crate) struct Seen {
 }
 
 /// A log that is to be compacted now.
-struct Job {
-    place: Place,
+struct CompactionJob {
+    log_id: LogId,
     partition: Arc<Partition>,
     home: Arc<Home>,
     dirty: Dirty,
 }
 
-/// Whether to look for the next log at once.
+/// The result of a compaction, which decides whether the cleaner scans for the next log at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum CompactionOutcome {
+    /// The log is compacted, or has failed and is skipped from now on.
     Done,
-    /// Nothing has come of it: the same log might be chosen again and again.
-    InVain,
+    /// The log is unchanged. The cleaner backs off, because it might otherwise choose the same log again and again.
+    NoProgress,
 }
 
 impl Default for Cleaner {
     fn default() -> Cleaner {
         let now = Instant::now();
         Cleaner {
-            state: Mutex::new(State {
+            state: Mutex::new(CleanerState {
                 in_progress: BTreeSet::new(),
                 uncleanable: BTreeMap::new(),
                 room_needed: BTreeMap::new(),
                 without_room: BTreeSet::new(),
-                looked: now,
+                scanned_at: now,
                 stopped: false,
-                seen: Seen::default(),
+                stats: CleanerStats::default(),
             }),
-            owed: Mutex::new(Owed { bytes: 0.0, at: now }),
+            throttle: Mutex::new(IoThrottle { bytes: 0.0, at: now }),
         }
     }
 }
 
-/// Goes on until the broker stops.
+/// Runs the cleaner until the broker stops.
 pub(crate) async fn run(broker: Arc<Broker>) {
     if !broker.config().log_cleaner_enable {
         return;
     }
-    let _ends = Ends(&broker.cleaner);
+    let _stop_guard = StopGuard(&broker.cleaner);
     let stopping = broker.stopping();
     tokio::pin!(stopping);
     let mut jobs = JoinSet::new();
-    let mut set_aside = Vec::new();
+    let mut hung_jobs = Vec::new();
     'running: loop {
         let threads = broker.config().log_cleaner_threads;
         while jobs.len() < threads && !broker.is_stopping() {
-            let looking = {
+            let scan = {
                 let broker = Arc::clone(&broker);
-                task::spawn_blocking(move || broker.cleaner.next(&broker))
+                task::spawn_blocking(move || broker.cleaner.next_job(&broker))
             };
-            match looking.await {
+            match scan.await {
                 Ok(Some(job)) => {
                     let broker = Arc::clone(&broker);
                     jobs.spawn_blocking(move || broker.cleaner.clean(&broker, &job));
@@ -176,56 +179,55 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 }
             }
         }
-        // Zero is allowed, and must not keep a CPU busy.
-        let backoff = broker.config().log_cleaner_backoff.max(BACKOFF_MIN);
-        let backoff = tokio::time::sleep(backoff);
+        // A backoff of zero is allowed, and must not keep a CPU busy.
+        let backoff = tokio::time::sleep(broker.config().log_cleaner_backoff.max(BACKOFF_MIN));
         tokio::pin!(backoff);
         loop {
             tokio::select! {
                 Some(done) = jobs.join_next() => match done {
-                    Ok(Turn::Done) => break,
-                    Ok(Turn::InVain) => (),
+                    Ok(CompactionOutcome::Done) => break,
+                    Ok(CompactionOutcome::NoProgress) => (),
                     Err(err) => {
                         error!(target: LOG, %err, "a compaction failed");
                         break;
                     }
                 },
                 () = &mut backoff => break,
-                // A job may be stuck in that directory, and must not keep its thread from the others.
+                // A job may be stuck in a directory that hangs. It then no longer counts against `log.cleaner.threads`.
                 () = broker.disks().next_hang(), if !jobs.is_empty() => {
-                    set_aside.push(std::mem::take(&mut jobs));
+                    hung_jobs.push(std::mem::take(&mut jobs));
                     break;
                 }
                 () = &mut stopping => break 'running,
             }
         }
     }
-    for mut jobs in set_aside.into_iter().chain([jobs]) {
+    for mut jobs in hung_jobs.into_iter().chain([jobs]) {
         while jobs.join_next().await.is_some() {}
     }
 }
 
-/// Notes when nothing is compacted any more, for whatever reason.
-struct Ends<'a>(&'a Cleaner);
+/// A guard that marks the cleaner as stopped when its task ends, for whatever reason.
+struct StopGuard<'a>(&'a Cleaner);
 
-impl Drop for Ends<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.state().stopped = true;
     }
 }
 
 impl Cleaner {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CleanerState> {
         lock(&self.state)
     }
 
-    /// The dirtiest log that is due.
-    fn next(&self, broker: &Broker) -> Option<Job> {
+    /// Scans all compacted logs, and returns a job for the dirtiest one that is due.
+    fn next_job(&self, broker: &Broker) -> Option<CompactionJob> {
         let now = clock::now();
-        let mut seen = Seen::default();
+        let mut stats = CleanerStats::default();
         let mut known = BTreeSet::new();
         let mut without_room = BTreeSet::new();
-        let mut dirtiest: Option<Job> = None;
+        let mut dirtiest: Option<CompactionJob> = None;
         let moving = broker.partitions().relocations();
         for partition in broker.partitions().all() {
             let home = Arc::clone(&partition.home());
@@ -233,12 +235,12 @@ impl Cleaner {
             if !config.compact {
                 continue;
             }
-            let place = Place::of(&partition, &home);
-            known.insert(place.clone());
+            let log_id = LogId::of(&partition, &home);
+            known.insert(log_id.clone());
             let repairs = home.log.repair_count();
             if home.directory.is_offline()
                 || home.directory.is_hung()
-                || self.leaves_alone(&place, repairs)
+                || self.should_skip(&log_id, repairs)
                 || moving.iter().any(|moving| Arc::ptr_eq(moving.partition(), &partition))
             {
                 continue;
@@ -249,57 +251,59 @@ impl Cleaner {
             {
                 continue;
             }
-            let cleaned = home.directory.cleaned_offset(&place.name);
+            let cleaned = home.directory.cleaned_offset(&log_id.name);
             let dirty = match home.log.dirty(cleaned, partition.high_watermark(), now) {
                 Ok(dirty) => dirty,
                 Err(err) => {
-                    self.failed(place, &err, (home.log.size(), repairs));
+                    self.record_failure(log_id, &err, (home.log.size(), repairs));
                     continue;
                 }
             };
-            seen.max_dirty_ratio = seen.max_dirty_ratio.max(dirty.ratio());
-            seen.max_delay_ms = seen.max_delay_ms.max(dirty.overdue_ms);
-            let dirtier = |job: &Job| job.dirty.ratio() < dirty.ratio();
+            stats.max_dirty_ratio = stats.max_dirty_ratio.max(dirty.ratio());
+            stats.max_delay_ms = stats.max_delay_ms.max(dirty.overdue_ms);
+            let dirtier = |job: &CompactionJob| job.dirty.ratio() < dirty.ratio();
             if !dirty.is_due(config.min_cleanable_dirty_ratio) {
                 continue;
             }
             // One segment is copied at a time, and a disk that is low removes the replaced ones at once.
             let copy_max = (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
-            let copy_bytes = self.state().room_needed.get(&place).map_or(0, |it| copy_max.min(*it));
+            let copy_bytes =
+                self.state().room_needed.get(&log_id).map_or(0, |it| copy_max.min(*it));
             if !has_room(&home, copy_bytes) {
-                if !self.state().without_room.contains(&place) {
-                    warn!(target: LOG, log = place.name, copy_bytes, "compaction waits until the disk has room for its copy");
+                if !self.state().without_room.contains(&log_id) {
+                    warn!(target: LOG, log = log_id.name, copy_bytes, "compaction waits until the disk has room for its copy");
                 }
-                without_room.insert(place);
+                without_room.insert(log_id);
             } else if dirtiest.as_ref().is_none_or(dirtier) {
-                dirtiest = Some(Job { place, partition, home, dirty });
+                dirtiest = Some(CompactionJob { log_id, partition, home, dirty });
             }
         }
         let mut state = self.state();
-        state.uncleanable.retain(|place, _| known.contains(place));
-        state.room_needed.retain(|place, _| known.contains(place));
+        state.uncleanable.retain(|log_id, _| known.contains(log_id));
+        state.room_needed.retain(|log_id, _| known.contains(log_id));
         state.without_room = without_room;
-        state.looked = Instant::now();
-        state.seen.max_dirty_ratio = seen.max_dirty_ratio;
-        state.seen.max_delay_ms = seen.max_delay_ms;
+        state.scanned_at = Instant::now();
+        state.stats.max_dirty_ratio = stats.max_dirty_ratio;
+        state.stats.max_delay_ms = stats.max_delay_ms;
         if let Some(job) = &dirtiest {
-            state.in_progress.insert(job.place.clone());
+            state.in_progress.insert(job.log_id.clone());
         }
         dirtiest
     }
 
-    fn leaves_alone(&self, place: &Place, repairs: u64) -> bool {
+    /// Whether a log is being compacted or is uncleanable. A repair makes an uncleanable log cleanable again.
+    fn should_skip(&self, log_id: &LogId, repairs: u64) -> bool {
         let mut state = self.state();
-        if state.uncleanable.get(place).is_some_and(|(_, before)| *before != repairs) {
-            state.uncleanable.remove(place);
+        if state.uncleanable.get(log_id).is_some_and(|(_, before)| *before != repairs) {
+            state.uncleanable.remove(log_id);
         }
-        state.in_progress.contains(place) || state.uncleanable.contains_key(place)
+        state.in_progress.contains(log_id) || state.uncleanable.contains_key(log_id)
     }
 
-    fn clean(&self, broker: &Broker, job: &Job) -> Turn {
+    fn clean(&self, broker: &Broker, job: &CompactionJob) -> CompactionOutcome {
         let settings = settings(&broker.config());
         let started = Instant::now();
-        let left = (job.dirty.dirty_bytes, job.home.log.repair_count());
+        let uncleanable = (job.dirty.dirty_bytes, job.home.log.repair_count());
         job.home.log.set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
         let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
         let mut has_run_out = false;
@@ -313,47 +317,52 @@ impl Cleaner {
         };
         // A panic leaves only a half-written copy, which the next start deletes.
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
-        let turn = match done {
-            Ok(Ok(done)) => self.finished(job, &done, started.elapsed()),
+        let outcome = match done {
+            Ok(Ok(done)) => self.record_success(job, &done, started.elapsed()),
             Ok(Err(err)) if err.kind() == Kind::NoRoom => {
                 has_run_out = true;
-                Turn::InVain
+                CompactionOutcome::NoProgress
             }
             Ok(Err(err)) => {
-                self.failed(job.place.clone(), &err, left);
-                Turn::Done
+                self.record_failure(job.log_id.clone(), &err, uncleanable);
+                CompactionOutcome::Done
             }
             Err(_) => {
                 let why = "a panic, which was printed before";
-                self.give_up(job.place.clone(), &why, left);
-                Turn::Done
+                self.mark_uncleanable(job.log_id.clone(), &why, uncleanable);
+                CompactionOutcome::Done
             }
         };
         let mut state = self.state();
-        state.in_progress.remove(&job.place);
+        state.in_progress.remove(&job.log_id);
         if has_run_out {
-            state.room_needed.insert(job.place.clone(), free_bytes)
+            state.room_needed.insert(job.log_id.clone(), free_bytes);
         } else {
-            state.room_needed.remove(&job.place)
-        };
-        turn
+            state.room_needed.remove(&job.log_id);
+        }
+        outcome
     }
 
-    fn finished(&self, job: &Job, done: &Compacted, took: Duration) -> Turn {
+    fn record_success(
+        &self,
+        job: &CompactionJob,
+        done: &Compacted,
+        took: Duration,
+    ) -> CompactionOutcome {
         let Some(cleaned) = done.cleaned else {
-            return Turn::InVain;
+            return CompactionOutcome::NoProgress;
         };
         if done.records_without_key > 0 {
             warn!(
                 target: LOG,
-                log = job.place.name,
+                log = job.log_id.name,
                 records = done.records_without_key,
                 "dropped records without a key from a compacted log"
             );
         }
         info!(
             target: LOG,
-            log = job.place.name,
+            log = job.log_id.name,
             from = job.dirty.first_dirty,
             to = cleaned,
             bytes_read = done.bytes_read,
@@ -364,61 +373,60 @@ impl Cleaner {
             "compacted"
         );
         let mut state = self.state();
-        state.seen.recopy_ratio = match done.bytes_read {
+        state.stats.recopy_ratio = match done.bytes_read {
             0 => 0.0,
             read => done.bytes_written as f64 / read as f64,
         };
-        state.seen.map_utilization = done.map_utilization;
-        state.seen.took = took;
-        Turn::Done
+        state.stats.map_utilization = done.map_utilization;
+        state.stats.took = took;
+        CompactionOutcome::Done
     }
 
     /// Marks the log as uncleanable, unless the disk failed (the directory is then offline, which is logged) or retention has deleted
     /// the segment.
-    fn failed(&self, place: Place, err: &Error, left: (u64, u64)) {
+    fn record_failure(&self, log_id: LogId, err: &Error, uncleanable: (u64, u64)) {
         if matches!(err, Error::Io { .. } | Error::Offline { .. } | Error::Gone { .. }) {
             return;
         }
-        self.give_up(place, err, left);
+        self.mark_uncleanable(log_id, err, uncleanable);
     }
 
-    fn give_up(&self, place: Place, err: &dyn fmt::Display, left: (u64, u64)) {
+    fn mark_uncleanable(&self, log_id: LogId, err: &dyn fmt::Display, uncleanable: (u64, u64)) {
         error!(
             target: LOG,
-            dir = %place.directory.display(),
-            log = place.name,
+            dir = %log_id.directory.display(),
+            log = log_id.name,
             %err,
             "cannot compact a log; it stays as it is until the next start, or until it is repaired"
         );
-        self.state().uncleanable.insert(place, left);
+        self.state().uncleanable.insert(log_id, uncleanable);
     }
 
-    /// Keeps to `log.cleaner.io.max.bytes.per.second`, which may change while this waits.
-    fn pace(&self, broker: &Broker, job: &Job, bytes: usize) -> Flow {
+    /// Sleeps as long as `log.cleaner.io.max.bytes.per.second` requires. That limit may change during the wait.
+    fn pace(&self, broker: &Broker, job: &CompactionJob, bytes: usize) -> Flow {
         let mut bytes = bytes as f64;
         loop {
-            if broker.is_stopping() || job.is_off(broker) {
+            if broker.is_stopping() || job.is_cancelled(broker) {
                 return Flow::Stop;
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
-            let wait = {
-                let mut owed = lock(&self.owed);
-                owed.add(std::mem::take(&mut bytes), rate)
-            };
-            // Too short to be worth a turn of the scheduler: the next call pays for both.
+            let wait = lock(&self.throttle).add(std::mem::take(&mut bytes), rate);
+            // A shorter wait is not worth a sleep. The next call makes up for it.
             if wait < Duration::from_millis(1) {
                 return Flow::Continue;
             }
-            thread::sleep(wait.min(NAP));
+            thread::sleep(wait.min(THROTTLE_SLEEP_MAX));
         }
     }
 
-    pub(crate) fn seen(&self) -> Seen {
-        self.state().seen
+    // RENAME: stats
+    pub(crate) fn seen(&self) -> CleanerStats {
+        self.state().stats
     }
 
+    // RENAME: time_since_last_scan
     pub(crate) fn since_last_look(&self) -> Duration {
-        self.state().looked.elapsed()
+        self.state().scanned_at.elapsed()
     }
 
     pub(crate) fn is_dead(&self) -> bool {
@@ -429,23 +437,23 @@ impl Cleaner {
     pub(crate) fn is_uncleanable(&self, partition: &Partition) -> bool {
         let state = self.state();
         !state.uncleanable.is_empty()
-            && (state.uncleanable).contains_key(&Place::of(partition, &partition.home()))
+            && (state.uncleanable).contains_key(&LogId::of(partition, &partition.home()))
     }
 
-    /// The number of uncleanable logs in a directory, and their uncompacted bytes.
+    /// Returns the number of uncleanable logs in a directory, and their uncompacted bytes.
     pub(crate) fn uncleanable(&self, directory: &Directory) -> (usize, u64) {
         let state = self.state();
         let here =
-            state.uncleanable.iter().filter(|(place, _)| place.directory == directory.path());
+            state.uncleanable.iter().filter(|(log_id, _)| log_id.directory == directory.path());
         here.fold((0, 0), |(count, sum), (_, (bytes, _))| (count + 1, sum + bytes))
     }
 }
 
-impl Job {
-    /// The log is deleted, or is moving to another directory.
-    fn is_off(&self, broker: &Broker) -> bool {
+impl CompactionJob {
+    /// Whether the log has been deleted, or is moving to another directory.
+    fn is_cancelled(&self, broker: &Broker) -> bool {
         let moving = broker.partitions().relocations();
-        self.home.log.name() != self.place.name
+        self.home.log.name() != self.log_id.name
             || moving.iter().any(|moving| Arc::ptr_eq(moving.partition(), &self.partition))
     }
 }
@@ -472,13 +480,13 @@ fn has_room(home: &Home, copy_bytes: u64) -> bool {
     home.directory.fits(purpose, copy_bytes)
 }
 
-/// Memory is for all threads together.
+/// Returns the settings of one compaction. The configured memory is divided among all threads.
 fn settings(config: &Config) -> Settings {
     let threads = config.log_cleaner_threads.max(1);
     Settings {
         map_bytes: config.log_cleaner_dedupe_buffer_size / threads as u64,
         map_load_factor: config.log_cleaner_io_buffer_load_factor,
-        // One to read into and one to write from.
+        // A compaction has one buffer to read into and one to write from.
         buffer_bytes: config.log_cleaner_io_buffer_size / threads / 2,
         decompressed_max: memory::scaled(DECOMPRESSED_MAX),
     }

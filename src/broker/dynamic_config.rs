@@ -15,7 +15,7 @@ use crate::{controller::warnings, process::lock};
 
 const LOG: &str = "sordini::broker";
 
-/// What the cluster says about the configuration of all brokers, and of this one.
+/// The dynamic configuration in the cluster's metadata: the defaults for all brokers, and the values for this one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Overrides {
     all: BTreeMap<String, String>,
@@ -47,7 +47,7 @@ impl Broker {
         let before = self.replace_config(config.keeping(&self.config()));
         let config = self.config();
         self.warn_of_lower_min_isr(&before);
-        self.limit_anew(&before.max_connections_per_ip_overrides);
+        self.update_address_limits(&before.max_connections_per_ip_overrides);
         let mut idle = config.idle_dynamic().to_vec();
         idle.retain(|key| !before.idle_dynamic().contains(key));
         if !idle.is_empty() {
@@ -76,8 +76,8 @@ impl Broker {
         }
     }
 
-    /// Could this broker follow this change of its own configuration, as far as nobody else can tell? That is about its listeners
-    /// and their stores of certificates. `None` takes a value back. Reads files.
+    /// Checks the part of a change to this broker's configuration that no other node can check: its listeners and their key stores. A value
+    /// of `None` deletes an override. Reads files.
     pub(crate) fn check_listeners<'a>(
         &self,
         changes: impl Iterator<Item = (&'a str, Option<String>)>,
@@ -92,7 +92,7 @@ impl Broker {
             };
         }
         let (next, ignored) = self.fixed_config().following(&all, &own);
-        // Of other keys the controller says what is wrong.
+        // The controller checks all other keys.
         let mut new = ignored.into_iter().filter(|it| !known.contains(it));
         if let Some(refused) = new.find(Ignored::is_of_listeners) {
             return Err(Refused::InvalidRequest(refused.reason));
@@ -102,8 +102,8 @@ impl Broker {
         checked.map_err(|unusable| Refused::InvalidRequest(unusable.to_string()))
     }
 
-    /// Looks up whose connections have a limit of their own, if that is not what it was.
-    fn limit_anew(&self, before: &BTreeMap<String, usize>) {
+    /// Resolves the hosts of `max.connections.per.ip.overrides` again, if that setting has changed.
+    fn update_address_limits(&self, before: &BTreeMap<String, usize>) {
         let config = self.config();
         let limits = &config.max_connections_per_ip_overrides;
         if limits == before {

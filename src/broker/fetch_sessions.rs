@@ -1,4 +1,4 @@
-//! Incremental fetch sessions (KIP-227): a client names its partitions once, and afterwards only the changes. Time is an argument.
+//! Incremental fetch sessions (KIP-227). A client names its partitions once, and afterwards only the changes. Callers pass in the time.
 //!
 //! ```text
 //! request (id, epoch)
@@ -7,7 +7,7 @@
 //!   (id, n)     incremental: the session's partitions, changed as the request says; n counts up from 1
 //! ```
 //!
-//! Each session has a lock of its own. A fetch shares the table's lock for one lookup, and a fetch without a session takes no lock.
+//! Each session has a lock of its own. A fetch takes the table's read lock for one lookup, and a fetch without a session takes no lock.
 
 mod session;
 
@@ -31,11 +31,11 @@ use replication::{
 };
 use uuid::Uuid;
 
-pub(crate) use self::session::Recorder;
-use self::session::Session;
+use self::session::FetchSession;
+pub(crate) use self::session::StatusRecorder;
 use crate::process::lock;
 
-/// How long a session must be idle before a new one may evict it from a full cache. It is Kafka's
+/// A new session may evict one that has been idle for this many milliseconds, if the cache is full. The value is Kafka's
 /// `min.incremental.fetch.session.eviction.ms`, which cannot be configured there either.
 const EVICTABLE_AFTER_MS: i64 = 120_000;
 
@@ -80,7 +80,7 @@ impl Hash for TopicIdPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FetchPosition {
     pub(crate) offset: i64,
-    /// The partition's limit. The first batch of a response may exceed it.
+    /// The size limit for the partition's records. The first batch of a response may exceed it.
     pub(crate) max_bytes: i32,
     /// The leader epoch the client knows, or -1.
     pub(crate) leader_epoch: i32,
@@ -91,10 +91,11 @@ pub(crate) struct FetchPosition {
 }
 
 /// The partitions that a request names, in its order.
-pub(crate) type Positions = Vec<(TopicIdPartition, FetchPosition)>;
+pub(crate) type FetchPositions = Vec<(TopicIdPartition, FetchPosition)>;
 
-/// The consumer or follower that fetches. A partition's response depends on this too.
+/// The consumer or follower that sends a Fetch. A partition's response depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: FetchClient
 pub(crate) struct Reader {
     pub(crate) isolation: Isolation,
     /// `None` for consumers.
@@ -116,16 +117,20 @@ pub(crate) struct PartitionStatus {
 
 /// The parts of a Fetch request that concern sessions.
 #[derive(Debug)]
+// RENAME: SessionRequest
 pub(crate) struct Request {
     pub(crate) reader: Reader,
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
+    /// The request names its topics by id.
     pub(crate) by_id: bool,
-    pub(crate) positions: Positions,
+    pub(crate) positions: FetchPositions,
     pub(crate) forgotten: Vec<TopicIdPartition>,
 }
 
+/// The reason why a request cannot continue its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: SessionError
 pub(crate) enum Refusal {
     NotFound,
     InvalidEpoch,
@@ -133,15 +138,16 @@ pub(crate) enum Refusal {
     TopicIds,
 }
 
-/// Which partitions to read, and how to respond.
+/// The partitions that a Fetch reads, and the session in which it responds.
 #[derive(Debug)]
+// RENAME: FetchPlan
 pub(crate) struct Plan {
-    /// 0 for a response without a session.
+    /// The id of the session, or 0 for a response without one.
     pub(crate) session_id: i32,
-    session: Option<Arc<Mutex<Session>>>,
+    session: Option<Arc<Mutex<FetchSession>>>,
     /// The session epoch of the next request.
     next_epoch: i32,
-    /// Unchanged partitions are left out.
+    /// The response leaves out unchanged partitions.
     pub(crate) incremental: bool,
     /// Collects the changes of the session's partitions; `None` without a session.
     pub(crate) changes: Option<Arc<Changes>>,
@@ -157,19 +163,20 @@ pub(crate) struct SessionEntry {
     pub(crate) number: u64,
     pub(crate) key: TopicIdPartition,
     pub(crate) position: FetchPosition,
-    /// In the session's last response. `None` without a session.
+    /// The high watermark in the session's last response for this partition. `None` without a session.
     pub(crate) sent_high_watermark: Option<i64>,
-    /// `None` until the session has listened to the partition.
+    /// The session's subscription to the partition's changes. `None` until it has subscribed.
     pub(crate) interest: Option<Arc<Interest>>,
 }
 
 /// All sessions of a broker. The table's lock is taken before that of a session.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
-    table: RwLock<Table>,
+    table: RwLock<SessionTable>,
     /// `max.incremental.fetch.session.cache.slots`.
     sessions_max: usize,
-    /// The limit on the partitions of all sessions together, which bounds the memory that clients control.
+    /// The most partitions that all sessions together may have, which bounds the memory that clients control. Beyond it, a client fetches
+    /// without a session.
     partitions_max: usize,
     partitions: AtomicUsize,
     evictions: AtomicU64,
@@ -177,8 +184,8 @@ pub(crate) struct FetchSessions {
     evictable_at: AtomicI64,
 }
 
-/// By id, which the broker chooses.
-type Table = HashMap<i32, Arc<Mutex<Session>>, foldhash::fast::FixedState>;
+/// The sessions by id. The broker chooses the ids, so their hash need not resist a client.
+type SessionTable = HashMap<i32, Arc<Mutex<FetchSession>>, foldhash::fast::FixedState>;
 
 impl FetchSessions {
     pub(crate) fn new(sessions_max: usize, partitions_max: usize) -> Self {
@@ -196,12 +203,12 @@ impl FetchSessions {
         self.table().len()
     }
 
-    /// Partitions of all sessions together.
+    /// Returns the number of partitions in all sessions together.
     pub(crate) fn partitions(&self) -> usize {
         self.partitions.load(Relaxed)
     }
 
-    /// How many sessions have lost their slot to a new one.
+    /// Returns the number of sessions that have lost their slot to a new one.
     pub(crate) fn evictions(&self) -> u64 {
         self.evictions.load(Relaxed)
     }
@@ -213,13 +220,13 @@ impl FetchSessions {
         now: i64,
         random: impl FnMut() -> i32,
     ) -> Result<Plan, Refusal> {
-        // An incremental request needs none of this, because its session has each partition once.
+        // An incremental request needs no deduplication, because its session has each partition once.
         if 1 < request.positions.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
             request.positions = deduplicate(request.positions);
         }
         // No topic has a longer name, and a session must not spend memory on one.
-        let mut names = request.positions.iter().map(|(key, _)| &key.topic);
-        let is_cacheable = names.all(|name| name.len() <= topic_name::LENGTH_MAX);
+        let is_cacheable =
+            request.positions.iter().all(|(key, _)| key.topic.len() <= topic_name::LENGTH_MAX);
         match request.epoch {
             EPOCH_NEW | EPOCH_NONE => {
                 self.remove(request.session_id);
@@ -244,10 +251,10 @@ impl FetchSessions {
             self.evict(request.reader, now)?;
         }
         let add = |count: usize| {
-            Some(count + request.positions.len()).filter(|it| *it <= self.partitions_max)
+            Some(count + request.positions.len()).filter(|sum| *sum <= self.partitions_max)
         };
         self.partitions.fetch_update(Relaxed, Relaxed, add).ok()?;
-        let session = Arc::new(Mutex::new(Session::new(request, now)));
+        let session = Arc::new(Mutex::new(FetchSession::new(request, now)));
         let Some(id) = self.insert(&session, random) else {
             self.partitions.fetch_sub(request.positions.len(), Relaxed);
             return None;
@@ -255,8 +262,12 @@ impl FetchSessions {
         Some(lock(&session).plan(&session, id, false))
     }
 
-    /// `None` if another request has taken the last slot.
-    fn insert(&self, session: &Arc<Mutex<Session>>, random: impl FnMut() -> i32) -> Option<i32> {
+    /// Adds a session to the table, and returns its id. Returns `None` if another request has taken the last slot.
+    fn insert(
+        &self,
+        session: &Arc<Mutex<FetchSession>>,
+        random: impl FnMut() -> i32,
+    ) -> Option<i32> {
         let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
         if self.sessions_max <= table.len() {
             return None;
@@ -266,7 +277,7 @@ impl FetchSessions {
         Some(id)
     }
 
-    /// Removes the least recently used of the sessions that must make way for `reader`. `None` if there is none.
+    /// Evicts the least recently used of the sessions that `reader` may displace. Returns `None` if there is none.
     fn evict(&self, reader: Reader, now: i64) -> Option<()> {
         if reader.follower.is_none() && now < self.evictable_at.load(Relaxed) {
             return None;
@@ -322,22 +333,22 @@ impl FetchSessions {
         }
     }
 
-    fn table(&self) -> RwLockReadGuard<'_, Table> {
+    fn table(&self) -> RwLockReadGuard<'_, SessionTable> {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Plan {
-    /// The partitions that have changed while the request has waited.
+    /// Returns the partitions that have changed while the request has waited.
     pub(crate) fn changed(&self) -> Vec<SessionEntry> {
         let session = self.session.as_deref().map(lock);
-        session.map_or_else(Vec::new, |mut it| it.changed_entries())
+        session.map_or_else(Vec::new, |mut session| session.changed_entries())
     }
 
-    /// `None` without a session.
-    pub(crate) fn recorder(&self) -> Option<Recorder<'_>> {
+    /// Locks the session to record a response in it. Returns `None` without a session.
+    pub(crate) fn recorder(&self) -> Option<StatusRecorder<'_>> {
         let session = lock(self.session.as_deref()?);
-        Some(Recorder { plan: self, session })
+        Some(StatusRecorder { plan: self, session })
     }
 
     fn without_session(
@@ -363,8 +374,8 @@ impl Plan {
 }
 
 /// Merges repeated partitions. Each keeps its first place in the list, and its last fetch position.
-fn deduplicate(positions: Positions) -> Positions {
-    let mut last: Positions = Vec::with_capacity(positions.len());
+fn deduplicate(positions: FetchPositions) -> FetchPositions {
+    let mut last: FetchPositions = Vec::with_capacity(positions.len());
     let mut indexes: HashMap<_, usize> = HashMap::with_capacity(positions.len());
     for (key, position) in positions {
         match indexes.entry(key.clone()) {

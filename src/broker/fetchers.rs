@@ -1,4 +1,4 @@
-//! What fetchers need of the broker: its settings, and the addresses of other brokers.
+//! The construction of the replica fetchers, from the broker's settings and the addresses of other brokers.
 
 use std::sync::{Arc, atomic::AtomicI64};
 
@@ -49,9 +49,9 @@ pub(super) fn fetchers(
         response_max_bytes: fetching.response_max_bytes,
         partition_max_bytes: fetching.partition_max_bytes,
         backoff_max: fetching.backoff_max,
-        patience: fetching.socket_timeout,
+        patience: fetching.socket_timeout, // A released name.
         quota_window: fetching.quota_window,
-        // Consumers read from followers then.
+        // With `reads_in_rack`, consumers read from followers.
         cached_bytes: fetching.cached_bytes.filter(|_| !config.reads_in_rack),
     };
     let fetchers = Fetchers::new(settings, fetching.limits);

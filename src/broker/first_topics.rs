@@ -1,4 +1,4 @@
-//! Topics that `KAFKA_CREATE_TOPICS` names: created when the broker has started, if they are not there.
+//! The topics that `KAFKA_CREATE_TOPICS` names. The broker creates those that do not exist when it has started.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::Broker;
 
 impl Broker {
-    /// Creates them. If they need more brokers than there are, this waits for others to come.
+    /// Creates these topics. A topic that needs more brokers than there are waits until they have joined.
     pub(crate) async fn create_first_topics(self: Arc<Self>) {
         let topics = self.fixed_config().first_topics.iter();
         let mut topics: Vec<NewTopic> = topics.map(new_topic).collect();

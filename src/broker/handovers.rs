@@ -18,10 +18,11 @@ use uuid::Uuid;
 
 use super::Broker;
 
-/// No event tells of a follower's progress while the high watermark stands still, so a drain checks at this interval.
+/// No event signals a follower's progress while the high watermark stands still, so a drain polls at this interval.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The controller may wait for other leaders before it decides, and must then commit the decision.
+/// The timeout of each request about handovers. The controller may wait for other leaders before it decides, and must then commit the
+/// decision.
 const DECISION_TIMEOUT: Duration = TIMEOUT.saturating_mul(2);
 
 /// The partitions that the controller is about to take from this broker.
@@ -31,7 +32,8 @@ struct PendingHandovers {
     metadata_offset: i64,
 }
 
-/// Requests its handovers from the controller whenever a record has touched this broker's registration. Runs for as long as it is polled.
+/// Requests this broker's handovers from the controller whenever a metadata record has touched its registration. Runs for as long as it is
+/// polled.
 pub(crate) async fn run(broker: &Broker) {
     let registration = |image: &ClusterImage| image.brokers.get(&broker.node_id()).cloned();
     let mut images = broker.router().watch_image();
@@ -51,7 +53,8 @@ pub(crate) async fn run(broker: &Broker) {
 async fn hand_over(broker: &Broker) {
     let mut handovers: BTreeMap<(Uuid, i32), Handover> = BTreeMap::new();
     let mut drained = PartitionIds::new();
-    while let Ok(Some(pending)) = timeout(DECISION_TIMEOUT, exchange(broker, &drained)).await {
+    while let Ok(Some(pending)) = timeout(DECISION_TIMEOUT, report_drained(broker, &drained)).await
+    {
         if !drained.is_subset(&pending.partitions) {
             // A write that went ahead now would be acknowledged by a leader that has been replaced.
             let applied = broker.partitions().applied(pending.metadata_offset);
@@ -63,7 +66,7 @@ async fn hand_over(broker: &Broker) {
         }
         for &(topic_id, index) in pending.partitions.difference(&drained) {
             let topic = broker.partitions().topic_by_id(topic_id);
-            if let Some(partition) = topic.and_then(|it| it.get(index).ok()) {
+            if let Some(partition) = topic.and_then(|topic| topic.get(index).ok()) {
                 handovers.insert((topic_id, index), Handover::begin(partition));
             }
         }
@@ -75,7 +78,7 @@ async fn hand_over(broker: &Broker) {
 
 async fn drain(mut handovers: Vec<&Handover>) {
     loop {
-        handovers.retain(|it| !it.is_drained());
+        handovers.retain(|handover| !handover.is_drained());
         if handovers.is_empty() {
             return;
         }
@@ -83,8 +86,9 @@ async fn drain(mut handovers: Vec<&Handover>) {
     }
 }
 
-/// Reports the drained partitions. Returns `None` if no controller responds, or if it does not know handovers.
-async fn exchange(broker: &Broker, drained: &PartitionIds) -> Option<PendingHandovers> {
+/// Reports the drained partitions, and returns those that the controller still wants to take. Returns `None` if no controller responds, or
+/// if the controller does not support handovers.
+async fn report_drained(broker: &Broker, drained: &PartitionIds) -> Option<PendingHandovers> {
     let topics = drained.iter().map(|&(topic_id, index)| {
         let partition = PartitionData::default().with_partition_index(index);
         TopicData::default().with_topic_id(topic_id).with_partitions(vec![partition])
@@ -97,7 +101,7 @@ async fn exchange(broker: &Broker, drained: &PartitionIds) -> Option<PendingHand
     let response = broker.link().call(request).await.ok()?;
     let offset = response.unknown_tagged_fields.get(&tag::HANDOVER)?;
     let partitions = response.topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter().map(|it| it.partition_index);
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         indexes.map(|index| (topic.topic_id, index))
     });
     Some(PendingHandovers {

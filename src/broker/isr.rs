@@ -31,15 +31,16 @@ use crate::process::lock;
 const LOG: &str = "sordini::in_sync";
 
 /// The backoff before a failed proposal is sent again.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Partitions in one AlterPartition request. With their replicas they stay far below the elements that a request may have.
+/// The most partitions in one AlterPartition request. Further ones wait for the next request. With their replicas, these stay far below the
+/// number of elements that a request may have.
 const PARTITIONS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(crate) struct IsrUpdates {
-    /// Partitions that propose a new ISR.
-    queued: Mutex<Queued>,
+    /// The partitions that propose a new ISR.
+    queued: Mutex<QueuedPartitions>,
     has_queued: Notify,
     broker_changes: Notify,
     pub(crate) shrinks: AtomicU64,
@@ -47,8 +48,8 @@ pub(crate) struct IsrUpdates {
     pub(crate) failed_updates: AtomicU64,
 }
 
-/// By topic id and index.
-type Queued = BTreeMap<(Uuid, i32), Arc<Partition>>;
+/// Partitions by topic id and partition index.
+type QueuedPartitions = BTreeMap<(Uuid, i32), Arc<Partition>>;
 
 impl IsrUpdates {
     /// Queues the partition's new proposal.
@@ -60,15 +61,14 @@ impl IsrUpdates {
         self.has_queued.notify_one();
     }
 
-    /// A follower may have restarted. Its leaders do not wait for the next periodic check.
+    /// Starts a check for lagging followers now, and not at the next interval, because a follower may have restarted.
     pub(crate) fn note_broker_change(&self) {
         self.broker_changes.notify_one();
     }
 
-    fn take(&self) -> Queued {
+    fn take(&self) -> QueuedPartitions {
         let mut queued = lock(&self.queued);
-        let first = std::iter::from_fn(|| queued.pop_first());
-        let taken = first.take(PARTITIONS_MAX).collect();
+        let taken = std::iter::from_fn(|| queued.pop_first()).take(PARTITIONS_MAX).collect();
         if !queued.is_empty() {
             self.has_queued.notify_one();
         }
@@ -76,20 +76,21 @@ impl IsrUpdates {
     }
 }
 
-/// Runs for as long as it is polled.
+/// Sends ISR proposals to the controller, and checks for lagging followers. Runs for as long as it is polled.
+// RENAME: run
 pub(crate) async fn keep(broker: &Broker) {
     let lag_max = broker.config().replica_lag_time_max;
-    let mut looks = tokio::time::interval((lag_max / 2).max(Duration::from_millis(1)));
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut lag_checks = tokio::time::interval((lag_max / 2).max(Duration::from_millis(1)));
+    lag_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut has_failed = false;
     loop {
         tokio::select! {
             () = broker.isr_updates.has_queued.notified(), if !has_failed => (),
-            () = tokio::time::sleep(PAUSE), if has_failed => (),
-            () = broker.isr_updates.broker_changes.notified() => look_for_laggards(broker, lag_max),
-            _ = looks.tick() => look_for_laggards(broker, lag_max),
+            () = tokio::time::sleep(RETRY_BACKOFF), if has_failed => (),
+            () = broker.isr_updates.broker_changes.notified() => check_follower_lag(broker, lag_max),
+            _ = lag_checks.tick() => check_follower_lag(broker, lag_max),
         }
-        let sent = call(broker).await;
+        let sent = send_proposals(broker).await;
         match &sent {
             Err(reason) if !has_failed => {
                 warn!(target: LOG, "cannot change in-sync replicas, and keeps trying: {reason}");
@@ -101,7 +102,7 @@ pub(crate) async fn keep(broker: &Broker) {
     }
 }
 
-fn look_for_laggards(broker: &Broker, lag_max: Duration) {
+fn check_follower_lag(broker: &Broker, lag_max: Duration) {
     let lag_max_ms = clock::millis(lag_max);
     let now = clock::now();
     for partition in broker.partitions().all() {
@@ -112,9 +113,11 @@ fn look_for_laggards(broker: &Broker, lag_max: Duration) {
 }
 
 /// Sends the pending proposals. An error says why some must be sent again.
-async fn call(broker: &Broker) -> Result<(), String> {
-    let queued = broker.isr_updates.take().into_iter();
-    let queued: BTreeMap<(Uuid, i32), (Arc<Partition>, IsrProposal)> = queued
+async fn send_proposals(broker: &Broker) -> Result<(), String> {
+    let queued: BTreeMap<(Uuid, i32), (Arc<Partition>, IsrProposal)> = broker
+        .isr_updates
+        .take()
+        .into_iter()
         .filter_map(|(key, partition)| {
             let proposal = partition.proposed_isr()?;
             Some((key, (partition, proposal)))
@@ -125,7 +128,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
     }
     let mut topics: Vec<TopicData> = Vec::new();
     for ((topic_id, index), (_, proposal)) in &queued {
-        let partition = request(*index, proposal);
+        let partition = partition_request(*index, proposal);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == *topic_id => topic.partitions.push(partition),
             _ => topics.push(
@@ -137,13 +140,18 @@ async fn call(broker: &Broker) -> Result<(), String> {
         .with_broker_id(BrokerId(broker.node_id()))
         .with_broker_epoch(broker.epoch())
         .with_topics(topics);
-    let response = broker.link().call(request).await;
-    let response = response.map_err(|err| err.to_string()).and_then(check);
+    let response = broker
+        .link()
+        .call(request)
+        .await
+        .map_err(|err| err.to_string())
+        .and_then(partition_responses);
     let mut responses = match response {
         Ok(responses) => responses,
         Err(reason) => {
-            let partitions = queued.values().map(|(partition, _)| partition);
-            partitions.for_each(|partition| broker.isr_updates.enqueue(partition));
+            for (partition, _) in queued.values() {
+                broker.isr_updates.enqueue(partition);
+            }
             return Err(reason);
         }
     };
@@ -155,39 +163,42 @@ async fn call(broker: &Broker) -> Result<(), String> {
             Some(response) => Err(ErrorCode::try_from_code(response.error_code)),
         };
         match code {
-            Ok(granted) => take_over(broker, &partition, &proposal, granted),
-            Err(code) if is_settled(broker, &partition, &proposal, code) => (),
+            Ok(accepted) => apply_accepted(broker, &partition, &proposal, accepted),
+            Err(code) if handle_refusal(broker, &partition, &proposal, code) => (),
             Err(code) => {
                 broker.isr_updates.enqueue(&partition);
-                outcome = Err(format!("{} is answered {code:?}", partition.name()));
+                outcome =
+                    Err(format!("the controller responds with {code:?} for {}", partition.name()));
             }
         }
     }
     outcome
 }
 
-type Responses = BTreeMap<(Uuid, i32), alter_partition_response::PartitionData>;
+type PartitionResponses = BTreeMap<(Uuid, i32), alter_partition_response::PartitionData>;
 
-/// The response for each partition, unless the whole request was refused.
-fn check(response: AlterPartitionResponse) -> Result<Responses, String> {
+/// Returns the response for each partition, or an error if the whole request was refused.
+fn partition_responses(response: AlterPartitionResponse) -> Result<PartitionResponses, String> {
     if response.error_code != 0 {
         let code = ErrorCode::try_from_code(response.error_code);
-        return Err(format!("the controller answers {code:?}"));
+        return Err(format!("the controller responds with {code:?}"));
     }
     let topics = response.topics.into_iter().flat_map(|topic| {
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |it| ((topic.topic_id, it.partition_index), it))
+        topic
+            .partitions
+            .into_iter()
+            .map(move |partition| ((topic.topic_id, partition.partition_index), partition))
     });
     Ok(topics.collect())
 }
 
-fn request(index: i32, proposal: &IsrProposal) -> alter_partition_request::PartitionData {
+fn partition_request(index: i32, proposal: &IsrProposal) -> alter_partition_request::PartitionData {
     let members = proposal.isr.iter().map(|member| {
         BrokerState::default()
             .with_broker_id(BrokerId(member.broker_id))
             .with_broker_epoch(member.broker_epoch)
     });
-    // After an unclean election the log of this broker is all there is: the recovery state stays at its default, "recovered".
+    // The leader recovery state keeps its default, "recovered". After an unclean election, this broker's log is the only one there is.
     alter_partition_request::PartitionData::default()
         .with_partition_index(index)
         .with_leader_epoch(proposal.leader_epoch)
@@ -195,13 +206,14 @@ fn request(index: i32, proposal: &IsrProposal) -> alter_partition_request::Parti
         .with_new_isr_with_epochs(members.collect())
 }
 
-fn take_over(
+/// Counts and logs an ISR change that the controller has accepted, and applies it to the partition.
+fn apply_accepted(
     broker: &Broker,
     partition: &Partition,
     proposal: &IsrProposal,
-    granted: alter_partition_response::PartitionData,
+    accepted: alter_partition_response::PartitionData,
 ) {
-    let isr: Vec<i32> = granted.isr.iter().map(|id| id.0).collect();
+    let isr: Vec<i32> = accepted.isr.iter().map(|id| id.0).collect();
     let isr_updates = &broker.isr_updates;
     let (counter, change) = if isr.len() < proposal.isr_before.len() {
         (&isr_updates.shrinks, "shrinks")
@@ -211,19 +223,20 @@ fn take_over(
     counter.fetch_add(1, Relaxed);
     info!(
         target: LOG,
-        partition = %partition.name(), from = ?proposal.isr_before, to = ?isr, "the in-sync set {change}"
+        partition = %partition.name(), from = ?proposal.isr_before, to = ?isr, "the ISR {change}"
     );
     for id in proposal.isr_before.iter().filter(|id| !isr.contains(id)) {
-        tell_of_laggard(broker, *id);
+        warn_of_lagging_follower(broker, *id);
     }
-    // If another broker leads by now, this one hears of it from the metadata.
-    if granted.leader_epoch == proposal.leader_epoch {
-        partition.accept_isr(proposal, granted.partition_epoch, isr, clock::now());
+    // If another broker leads by now, this one learns that from the metadata.
+    if accepted.leader_epoch == proposal.leader_epoch {
+        partition.accept_isr(proposal, accepted.partition_epoch, isr, clock::now());
     }
 }
 
-/// A broker that is alive, and lags all the same, may be unable to reach this one. Its own log says so as well.
-fn tell_of_laggard(broker: &Broker, id: i32) {
+/// Warns of a follower that has left the ISR although its broker is alive. It may be unable to reach this broker, which its own log says
+/// too.
+fn warn_of_lagging_follower(broker: &Broker, id: i32) {
     let address = broker.router().address_of(broker.node_id()).unwrap_or_default();
     if broker.image().is_active(id) && broker.is_new_fault(&format!("{id} lags")) {
         warn!(
@@ -235,7 +248,7 @@ fn tell_of_laggard(broker: &Broker, id: i32) {
 }
 
 /// Handles a refused proposal. Returns `false` if it must be sent again.
-fn is_settled(
+fn handle_refusal(
     broker: &Broker,
     partition: &Partition,
     proposal: &IsrProposal,
@@ -256,7 +269,7 @@ fn is_settled(
         Some(ErrorCode::InvalidRequest) => {
             error!(
                 target: LOG,
-                partition = %partition.name(), wish = ?proposal, "the controller calls an in-sync set invalid"
+                partition = %partition.name(), ?proposal, "the controller refuses an ISR as invalid"
             );
         }
         _ => return false,

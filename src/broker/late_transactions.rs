@@ -3,15 +3,15 @@
 use config::Config;
 use storage::producers::Ongoing;
 
-/// By how much a transaction outlives `transaction.max.timeout.ms` before Kafka counts it as late (ms).
+/// Kafka counts a transaction as late when it has outlived `transaction.max.timeout.ms` by this many milliseconds.
 const BUFFER_MS: i64 = 5 * 60 * 1000;
 
-/// The time before which a producer's last record makes its transaction late.
+/// Returns the time before which a producer's last record makes its transaction late.
 pub(crate) fn late_before(config: &Config, now: i64) -> i64 {
     now - i64::from(config.transactions.max_timeout_ms) - BUFFER_MS
 }
 
-/// Kafka's rule: the timestamp of the producer's last record decides, and a record without one is never late.
+/// Applies Kafka's rule: the timestamp of the producer's last record decides, and a record without one is never late.
 pub(crate) fn is_late(oldest: Option<Ongoing>, late_before: i64) -> bool {
     oldest.is_some_and(|oldest| (1..late_before).contains(&oldest.last_timestamp))
 }

@@ -31,7 +31,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    open: Mutex<BTreeMap<String, Open>>,
+    open: Mutex<BTreeMap<String, OpenListener>>,
     /// Listeners that a dynamic configuration has added during the start. `None` once the broker serves.
     reserved: Mutex<Option<Vec<Listener<Port>>>>,
     /// Passes new listeners to the task that serves them.
@@ -41,16 +41,16 @@ pub(crate) struct Listeners {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenListener {
     address: SocketAddr,
     /// Set to `true` to stop the task that serves the listener.
-    is_over: watch::Sender<bool>,
+    close_signal: watch::Sender<bool>,
 }
 
-impl Open {
+impl OpenListener {
     fn at(address: SocketAddr) -> Self {
-        let is_over = watch::Sender::new(false);
-        Self { address, is_over }
+        let close_signal = watch::Sender::new(false);
+        Self { address, close_signal }
     }
 }
 
@@ -59,7 +59,7 @@ impl Listeners {
     pub(crate) fn new(
         bound: BTreeMap<String, SocketAddr>,
     ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
-        let open = bound.into_iter().map(|(name, address)| (name, Open::at(address)));
+        let open = bound.into_iter().map(|(name, address)| (name, OpenListener::at(address)));
         let open = Mutex::new(open.collect());
         let (bound, to_serve) = mpsc::unbounded_channel();
         let is_changed = AtomicBool::new(false);
@@ -71,10 +71,10 @@ impl Listeners {
         Some(lock(&self.open).get(name)?.address)
     }
 
-    /// A signal that becomes `true` when the listener must close. Drop the receiver only after the socket: the address counts as in use
-    /// until then. `None` if the listener is already closed.
-    pub(crate) fn is_over(&self, name: &str) -> Option<watch::Receiver<bool>> {
-        Some(lock(&self.open).get(name)?.is_over.subscribe())
+    /// Returns a signal that becomes `true` when the listener must close, or `None` if it is already closed. Drop the receiver only after
+    /// the socket, because the address counts as in use until then.
+    pub(crate) fn close_signal(&self, name: &str) -> Option<watch::Receiver<bool>> {
+        Some(lock(&self.open).get(name)?.close_signal.subscribe())
     }
 
     /// The advertised endpoints of these listeners. Port 0 is replaced with the bound port.
@@ -107,15 +107,15 @@ impl Listeners {
     pub(super) fn follow(&self, config: &Config, certificates: &Certificates) {
         let all = || config.listeners.iter().chain(&config.controller_listeners);
         let is_removed = |name: &&String| all().all(|it| it.name != **name);
-        let removed: Vec<(String, Open)> = {
+        let removed: Vec<(String, OpenListener)> = {
             let mut open = lock(&self.open);
             let names: Vec<String> = open.keys().filter(is_removed).cloned().collect();
             names.iter().filter_map(|name| open.remove_entry(name)).collect()
         };
         for (listener, open) in &removed {
-            open.is_over.send_replace(true);
+            open.close_signal.send_replace(true);
             // Wait until the socket is closed, because a new listener may use the same address.
-            Handle::current().block_on(open.is_over.closed());
+            Handle::current().block_on(open.close_signal.closed());
             info!(listener, "the listener is closed");
         }
         if !removed.is_empty() {
@@ -132,7 +132,7 @@ impl Listeners {
             }
             match Handle::current().block_on(Listener::bind(listener, Role::Broker, tls, config)) {
                 Ok(bound) => {
-                    let open = Open::at(bound.address());
+                    let open = OpenListener::at(bound.address());
                     lock(&self.open).insert(listener.name.clone(), open);
                     match &mut *lock(&self.reserved) {
                         Some(reserved) => reserved.push(bound),

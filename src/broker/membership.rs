@@ -76,7 +76,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// `security` is that of connections to other brokers.
+    /// Returns the state of a broker that has not registered. `security` has the settings for connections to other brokers.
     pub(super) fn new(host: &Host, security: &Security) -> Self {
         Self {
             witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
@@ -127,11 +127,14 @@ impl Broker {
             return Err("a log directory hangs, which the node's log names");
         }
         let has_leader = || self.link().own().is_some_and(|it| 0 <= it.decisions().quorum().leader);
-        match self.fixed_config().is_broker {
-            true if self.is_fenced() => Err("the active controller has fenced the broker"),
-            false if !has_leader() => Err("the quorum has no active controller"),
-            _ => Ok(()),
+        let is_broker = self.fixed_config().is_broker;
+        if is_broker && self.is_fenced() {
+            return Err("the active controller has fenced the broker");
         }
+        if !is_broker && !has_leader() {
+            return Err("the quorum has no active controller");
+        }
+        Ok(())
     }
 
     /// Registers with the active controller, which gives this broker its epoch.
@@ -206,7 +209,7 @@ impl Broker {
                              controllers; their log names it"
                                 .to_owned()
                         }
-                        [] => format!("the controller answers {name}, and its log says why"),
+                        [] => format!("the controller responds with {name}, and its log says why"),
                         beyond => format!("the cluster is too new: {}", beyond.join("; ")),
                     };
                     return Ok(Err(Refusal::new(Reason::InvalidRegistration, why)));
@@ -250,7 +253,7 @@ impl Broker {
             let own = image.brokers.get(&self.node_id());
             own.is_some_and(|own| own.epoch == self.epoch() && matches(own))
         };
-        // An error means that the task that publishes images has ended. That failure is reported elsewhere.
+        // An error means that the task that publishes images has ended. The node reports that failure on its own.
         let _ = self.router().watch_image().wait_for(matches).await;
     }
 
@@ -301,7 +304,7 @@ impl Broker {
             let sent = clock::steady_now();
             let response = tokio::select! {
                 response = self.heartbeat() => response,
-                // It may wait for this node's own controller, whose disk it is.
+                // The heartbeat may be waiting for this node's own controller, whose disk may be the one that hangs.
                 () = self.disks().next_hang() => continue,
             };
             let is_granted = response.as_ref().is_ok_and(|it| self.apply_grant(it, sent));
@@ -333,14 +336,16 @@ impl Broker {
                     served |= !is_fenced;
                 }
                 Err(err) => {
-                    warn!(target: LOG, %err, "no controller answers this broker's heartbeats")
+                    warn!(target: LOG, %err, "no controller responds to this broker's heartbeats")
                 }
             }
             let has_applied = self.partitions().applied_image().is_some();
-            let pause = match has_applied && !served {
-                true => FAST_HEARTBEAT_INTERVAL.min(interval),
-                false if logs.borrow().is_empty() => interval,
-                false => REPORT_INTERVAL.min(interval),
+            let pause = if has_applied && !served {
+                FAST_HEARTBEAT_INTERVAL.min(interval)
+            } else if logs.borrow().is_empty() {
+                interval
+            } else {
+                REPORT_INTERVAL.min(interval)
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => (),

@@ -33,9 +33,11 @@ use crate::{
     services::{Services, tiering::RemoteStorage},
 };
 
-/// Partitions that all fetch sessions together may remember. A partition costs about 200 bytes.
+/// The most partitions that all fetch sessions together may have. A partition costs about 200 bytes.
 const SESSION_PARTITIONS_MAX: usize = 1_000_000;
 
+/// The resources that a node opens at startup, from which it builds its [`Broker`].
+// RENAME: BrokerParts
 pub(crate) struct Parts {
     /// The configuration in force, which a controller in this process reads too.
     pub(crate) config: Arc<ArcSwap<Config>>,
@@ -103,7 +105,7 @@ impl Broker {
             isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),
             cleaner: Cleaner::default(),
-            clients_faults: LogThrottle::default(),
+            client_faults: LogThrottle::default(),
             refusals: Mutex::default(),
             address_warnings: Mutex::default(),
             probes: Default::default(),

@@ -18,9 +18,9 @@ use tokio::{
 use crate::process::lock;
 
 #[derive(Default)]
-pub(crate) struct Probes(Mutex<Weak<Thread>>);
+pub(crate) struct Probes(Mutex<Weak<ProbeThread>>);
 
-struct Thread {
+struct ProbeThread {
     runtime: Handle,
     /// Dropping it ends the thread.
     _running: oneshot::Sender<()>,
@@ -38,7 +38,7 @@ impl Probes {
         task.join_next().await;
     }
 
-    fn thread(&self) -> io::Result<Arc<Thread>> {
+    fn thread(&self) -> io::Result<Arc<ProbeThread>> {
         let mut current = lock(&self.0);
         if let Some(thread) = current.upgrade() {
             return Ok(thread);
@@ -50,7 +50,7 @@ impl Probes {
         let builder = thread::Builder::new().name("probes".to_owned());
         builder.spawn(run)?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let thread = Arc::new(Thread { runtime: runtime.handle().clone(), _running: running });
+        let thread = Arc::new(ProbeThread { runtime: runtime.handle().clone(), _running: running });
         // The thread waits for it.
         let _ = hand_over.send(runtime);
         *current = Arc::downgrade(&thread);

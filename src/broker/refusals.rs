@@ -1,6 +1,6 @@
-//! Why producers are refused, in the broker's log: their clients show little more than a code.
+//! Logs why batches of producers are refused, because their clients show little more than an error code.
 //!
-//! The first batch of its kind is told of at once, with the reason. Those after it are counted, and told of once a minute.
+//! The first refusal of each kind is logged at once, with the reason. Later ones are counted, and their number is logged once a minute.
 
 use std::collections::BTreeMap;
 
@@ -10,55 +10,57 @@ use tracing::{error, warn};
 use super::Broker;
 use crate::{process::lock, request::Error};
 
-/// How many kinds are told apart in a minute: clients and topics may be made up.
+/// The most kinds of refusal that are counted separately in a minute, because clients can make up ids and topics. Further kinds share one
+/// count.
 const KINDS_MAX: usize = 50;
 
-/// The most characters of a client's id.
+/// The most characters of a client id that are logged.
 const CLIENT_ID_MAX: usize = 249;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Kind {
+struct RefusalKind {
     topic: String,
     client_id: String,
-    /// Of the answer.
+    /// The error code of the response.
     code: i16,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
-    /// How many there were of each that nobody was told of.
-    untold: BTreeMap<Kind, u64>,
-    /// The same, of kinds for which there was no place.
+pub(super) struct RefusalLog {
+    /// The number of refusals of each kind that have not been logged.
+    unlogged: BTreeMap<RefusalKind, u64>,
+    /// The number of refusals whose kinds exceeded [`KINDS_MAX`].
     others: u64,
 }
 
-impl Refusals {
-    /// Whether to tell of this one at once.
-    fn is_first(&mut self, kind: Kind) -> bool {
-        if let Some(untold) = self.untold.get_mut(&kind) {
-            *untold += 1;
+impl RefusalLog {
+    /// Counts a refusal, and returns whether to log it at once.
+    fn is_first(&mut self, kind: RefusalKind) -> bool {
+        if let Some(unlogged) = self.unlogged.get_mut(&kind) {
+            *unlogged += 1;
             return false;
         }
-        if KINDS_MAX <= self.untold.len() {
+        if KINDS_MAX <= self.unlogged.len() {
             self.others += 1;
             return false;
         }
-        self.untold.insert(kind, 0);
+        self.unlogged.insert(kind, 0);
         true
     }
 
-    /// Whom nobody was told of since the last time. Kinds of which there were no more are forgotten: the next one is a
-    /// first one again.
-    fn take(&mut self) -> (Vec<(Kind, u64)>, u64) {
-        self.untold.retain(|_, untold| 0 < *untold);
-        let untold = self.untold.iter_mut();
-        let untold = untold.map(|(kind, untold)| (kind.clone(), std::mem::take(untold)));
-        (untold.collect(), std::mem::take(&mut self.others))
+    /// Returns and resets the counts of the refusals that were not logged. A kind without any is forgotten, so that its next refusal is
+    /// logged at once again.
+    fn take(&mut self) -> (Vec<(RefusalKind, u64)>, u64) {
+        self.unlogged.retain(|_, unlogged| 0 < *unlogged);
+        let unlogged = self.unlogged.iter_mut();
+        let unlogged = unlogged.map(|(kind, unlogged)| (kind.clone(), std::mem::take(unlogged)));
+        (unlogged.collect(), std::mem::take(&mut self.others))
     }
 }
 
 impl Broker {
-    /// Tells of a batch for a topic's partition that this client was refused. The topic's name is one that the log may show.
+    /// Logs or counts a refused batch. The caller passes a topic name that is safe to log.
+    // RENAME: log_refusal
     pub(crate) fn tell_of_refusal(
         &self,
         client_id: Option<&str>,
@@ -69,24 +71,25 @@ impl Broker {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());
-        let is_first = lock(&self.refusals).is_first(Kind {
+        let is_first = lock(&self.refusals).is_first(RefusalKind {
             topic: topic.to_owned(),
             client_id: client_id.to_owned(),
             code: err.code().code(),
         });
         let partition = format_args!("{topic}-{index}");
-        match is_first {
-            true if err.is_ours() => error!(%partition, client_id, "a produce failed: {err}"),
-            true => warn!(%partition, client_id, "a batch was refused: {err}"),
-            false => (),
+        if is_first && err.is_ours() {
+            error!(%partition, client_id, "a produce failed: {err}");
+        } else if is_first {
+            warn!(%partition, client_id, "a batch was refused: {err}");
         }
     }
 
-    /// Tells how many more there were. To be called once a minute.
+    /// Logs how many further batches were refused. The node calls this once a minute.
+    // RENAME: log_refusal_counts
     pub(crate) fn count_refusals(&self) {
         let (kinds, others) = lock(&self.refusals).take();
         for (kind, count) in kinds {
-            let Kind { topic, client_id, code } = kind;
+            let RefusalKind { topic, client_id, code } = kind;
             let code = ErrorCode::try_from_code(code).map(|code| format!("{code:?}"));
             warn!(topic, client_id, code, "{count} more batches were refused");
         }
@@ -105,18 +108,18 @@ fn cut(client_id: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn kind(topic: &str) -> Kind {
-        Kind { topic: topic.to_owned(), client_id: "client".to_owned(), code: 87 }
+    fn kind(topic: &str) -> RefusalKind {
+        RefusalKind { topic: topic.to_owned(), client_id: "client".to_owned(), code: 87 }
     }
 
     #[test]
-    fn the_first_of_a_kind_is_told_of_at_once_and_the_others_by_their_number() {
-        let mut refusals = Refusals::default();
-        let told: Vec<bool> =
+    fn the_first_refusal_of_a_kind_is_logged_at_once_and_later_ones_are_counted() {
+        let mut refusals = RefusalLog::default();
+        let logged: Vec<bool> =
             ["a", "a", "b", "a"].map(|topic| refusals.is_first(kind(topic))).into();
-        assert_eq!(told, [true, false, true, false]);
+        assert_eq!(logged, [true, false, true, false]);
         assert_eq!(refusals.take(), (vec![(kind("a"), 2)], 0));
-        // Of `a` somebody has just been told, `b` was long ago.
+        // The count of `a` has just been logged, and `b` is forgotten.
         assert!(!refusals.is_first(kind("a")));
         assert!(refusals.is_first(kind("b")));
         assert_eq!(refusals.take(), (vec![(kind("a"), 1)], 0));
@@ -126,9 +129,9 @@ mod tests {
 
     #[test]
     fn a_client_that_makes_up_names_does_not_fill_the_log() {
-        let mut refusals = Refusals::default();
-        let told = (0..10_000).filter(|name| refusals.is_first(kind(&name.to_string())));
-        assert_eq!(told.count(), KINDS_MAX);
+        let mut refusals = RefusalLog::default();
+        let logged = (0..10_000).filter(|name| refusals.is_first(kind(&name.to_string())));
+        assert_eq!(logged.count(), KINDS_MAX);
         assert_eq!(refusals.take(), (vec![], 10_000 - KINDS_MAX as u64));
     }
 }

@@ -1,6 +1,6 @@
 //! The two checks of a rolling restart: whether this node is back, and whether it may stop.
 //!
-//! An error says why not. Everybody who reaches the metrics port can read it, so it names no topic.
+//! An error gives the reason. It names no topic, because any client of the metrics port can read it.
 
 use cluster::PartitionInfo;
 use futures_util::future::join_all;

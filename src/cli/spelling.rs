@@ -15,23 +15,23 @@ use std::ffi::OsString;
 use clap::{Arg, Command};
 
 #[derive(Debug, Default)]
-pub(super) struct Respelled {
+pub(super) struct RespelledLine {
     pub(super) words: Vec<OsString>,
     /// The positions of the words that are left out, counted from the tool's name.
     pub(super) ignored: Vec<usize>,
 }
 
 /// `words` begins with the program's name. A command line without a subcommand stays as it is.
-pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
+pub(super) fn respell(program: &Command, words: Vec<OsString>) -> RespelledLine {
     let Some(tool) = words.get(1).and_then(|name| program.find_subcommand(name)) else {
-        return Respelled { words, ignored: Vec::new() };
+        return RespelledLine { words, ignored: Vec::new() };
     };
     // Kafka's tools with subcommands have a stricter parser.
     let ignores_words = super::kafka_name(tool).is_some()
         && !tool.has_subcommands()
         && tool.get_positionals().next().is_none();
     let mut words = words.into_iter();
-    let mut all = Respelled { words: words.by_ref().take(2).collect(), ignored: Vec::new() };
+    let mut all = RespelledLine { words: words.by_ref().take(2).collect(), ignored: Vec::new() };
     let mut words = (1..).zip(words).peekable();
     let mut commands = vec![tool];
     let mut flags = Vec::new();

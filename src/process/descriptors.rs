@@ -20,26 +20,27 @@ const FILES_MAX: usize = 4096;
 /// A log's segment has four files, and an append needs three of them at the same time.
 const FILES_MIN: usize = 16;
 
-/// For everything else: listeners, the controller's log, the runtime, checkpoints while they are written.
+/// The descriptors that are reserved for everything else: listeners, the controller's log, the runtime, and checkpoints while they are
+/// written.
 const OTHERS: usize = 128;
 
 /// The broker warns at startup if the limit is below this.
 const FEW: usize = 4096;
 
-/// For so many descriptors the kernel's table is made at the start. It takes 8 bytes for each.
+/// The number of descriptors for which the kernel's table is sized at startup. The table takes 8 bytes for each.
 const TABLE_SIZE: RawFd = 16 << 10;
 
 /// How many descriptors logs and connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DescriptorBudget {
-    /// Files that a log directory keeps open.
+    /// The most files that a log directory keeps open.
     pub(crate) files: usize,
-    /// Client connections, even if `max.connections` is higher.
+    /// The most client connections, even if `max.connections` is higher.
     pub(crate) connections: usize,
 }
 
 impl DescriptorBudget {
-    /// Of the process's limit as it is now.
+    /// Divides the process's current limit of open files.
     pub(crate) fn of_process(directories: usize) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
         let budget = Self::of(usize::try_from(limit).unwrap_or(usize::MAX), directories);
@@ -71,7 +72,7 @@ impl DescriptorBudget {
     }
 }
 
-/// Takes as many as the process is allowed to.
+/// Raises the soft limit of open files as far as the process is allowed to.
 ///
 /// # Errors
 /// If the system refuses, which it has no reason to.
@@ -85,7 +86,7 @@ pub fn raise_limit() -> io::Result<()> {
     Ok(())
 }
 
-/// Has the kernel enlarge its table of this process's descriptors. To be called before there are threads.
+/// Has the kernel enlarge its table of this process's descriptors. Call it before there are threads.
 ///
 /// The table doubles whenever it is full. With threads, that holds up every `open` and `accept` for some ten milliseconds.
 ///

@@ -63,9 +63,10 @@ pub fn init() {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(&filter))
         .with_ansi(io::stdout().is_terminal())
-        // It would say so on standard error, and panic where that is closed too: as after a terminal has gone.
+        // The subscriber would report a failed write on standard error, and panic if that is closed too, as it is after a terminal has
+        // gone.
         .log_internal_errors(false);
-    // To put a filter in the place of another fails only where there is no log.
+    // Replacing the filter fails only if the subscriber no longer exists.
     let reload: Box<dyn Fn(EnvFilter) + Send> =
         if variable("SORDINI_LOG_FORMAT").as_deref() == Some("json") {
             let builder = builder.json().with_filter_reloading();
@@ -98,7 +99,7 @@ pub(crate) fn levels() -> Levels {
     log().levels.clone()
 }
 
-/// From now on these levels hold.
+/// Changes the levels of loggers, and puts them in force.
 pub(crate) fn change_levels(change: impl FnOnce(&mut Levels)) {
     let mut log = log();
     change(&mut log.levels);

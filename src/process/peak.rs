@@ -7,7 +7,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peak {
     turned_at: Instant,
-    /// Of the previous window and of the current one.
+    /// The maxima of the previous window and of the current one.
     longest: [Duration; 2],
 }
 

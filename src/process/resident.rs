@@ -7,8 +7,8 @@ use tracing::debug;
 
 const LOG: &str = "sordini::resident";
 
-/// Unmaps the pages of code and of constants that were used so far, most of which only startup needs. Code that runs again is mapped again from the page
-/// cache, 64 KiB at a time.
+/// Unmaps the pages of code and of constants that were used so far, most of which only startup needs. Code that runs again is mapped again
+/// from the page cache, 64 KiB at a time.
 ///
 /// Code in memory is shared with the page cache and costs nothing twice, but it is counted as the process's own, and the kernel
 /// reclaims unmapped pages first. An idle broker has 10 MiB less of it.

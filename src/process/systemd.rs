@@ -20,9 +20,9 @@ static STEP: LazyLock<watch::Sender<Step>> =
 /// A step of the start, with its text for `systemctl status`.
 #[derive(Clone, Copy)]
 pub(crate) enum Step {
-    /// It ends by itself.
+    /// The step ends by itself.
     Working(&'static str),
-    /// It may need another machine.
+    /// The step may need another machine.
     Waiting(&'static str),
 }
 

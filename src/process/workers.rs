@@ -1,8 +1,8 @@
 //! The threads that run tasks, and a watchdog for those that the kernel holds up.
 //!
-//! Of tokio's idle workers only one waits for sockets and timers. If it finds a single task, it runs that and wakes no other. An
-//! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchdog notices such a
-//! worker, and wakes another one. It also frees the tasks that wait behind the append in the run queue. Requests pay nothing for this.
+//! Only one of tokio's idle workers waits for sockets and timers. If it finds a single task, it runs that and wakes no other worker. An
+//! append that waits for the disk would then silence every connection, and the node's heartbeats too. The watchdog notices such a worker,
+//! and wakes another one. It also frees the tasks that wait behind the append in the run queue. Requests pay nothing for this.
 //!
 //! One task outside of the run queue can still wait as long as the append: the last that this worker has woken, because tokio keeps it
 //! for the same worker.
@@ -25,24 +25,24 @@ use super::{lock, peak::Peak};
 /// A write into the page cache can stall when the kernel throttles dirty pages, so there are more workers than cores.
 const WORKERS_PER_CORE: usize = 2;
 
-/// The time between two looks at the workers. A worker counts as held up if it has not rested in between.
+/// The watchdog's interval between two checks on a busy node. A worker counts as held up if it has not parked in between.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// `None` in a process without a watchdog.
-static DELAYS: Mutex<Option<Delays>> = Mutex::new(None);
+static DELAYS: Mutex<Option<SchedulingDelays>> = Mutex::new(None);
 
 /// The longest recent delays in this process.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Delays {
-    /// Of a task in the run queue.
+pub(crate) struct SchedulingDelays {
+    /// The longest wait of a task in the run queue.
     pub(crate) task: Peak,
-    /// Of the watchdog's own wake-up, for which only the machine can be the reason.
+    /// The longest delay of the watchdog's own wake-up, for which only the machine can be the reason.
     pub(crate) watchdog: Peak,
 }
 
 /// `None` if the runtime is that of a program that embeds the broker.
-pub(crate) fn delays() -> Option<Delays> {
+pub(crate) fn delays() -> Option<SchedulingDelays> {
     *lock(&DELAYS)
 }
 
@@ -54,7 +54,7 @@ pub fn start() -> io::Result<Runtime> {
     start_for(None)
 }
 
-/// As [`start`], for this number of CPUs. `None` stands for all that the process may use.
+/// Starts the workers like [`start`], for this number of CPUs. `None` stands for all that the process may use.
 #[doc(hidden)]
 pub fn start_for(cpus: Option<usize>) -> io::Result<Runtime> {
     let cores = cpus.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
@@ -114,7 +114,8 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
 
 fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
     let mut delays = lock(&DELAYS);
-    let delays = delays.get_or_insert(Delays { task: Peak::new(now), watchdog: Peak::new(now) });
+    let delays =
+        delays.get_or_insert(SchedulingDelays { task: Peak::new(now), watchdog: Peak::new(now) });
     delays.task.record(queue.take_longest_delay(), now);
     delays.watchdog.record(now - due, now);
 }

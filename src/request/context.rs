@@ -17,15 +17,15 @@ use super::{Error, NodeClient, quotas::QuotaUsage};
 /// The facts about a request that are not in its body.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
-    /// When the request's last byte had been read. Timeouts in the body count from here.
+    /// The time at which the request was received. Timeouts in the body count from here.
     pub(crate) received_at: Instant,
     /// The same moment in milliseconds since the epoch.
     pub(crate) now: i64,
-    /// Version of the request; already checked against the served range.
+    /// The version of the request, which is already checked against the served range.
     pub(crate) version: i16,
     pub(crate) client_id: Option<StrBytes>,
     pub(crate) software: Software,
-    /// Set if the request is another node's own work, and that node is authorized.
+    /// The part of another node that has sent the request, if that node is authorized. `None` for a client.
     pub(crate) node: Option<NodeClient>,
     /// The client's identity.
     pub(crate) principal: Principal,
@@ -33,34 +33,34 @@ pub(crate) struct Context {
     pub(crate) access: Access,
     /// Whether the client authenticated with a delegation token.
     pub(crate) by_token: bool,
-    /// Where the client is.
+    /// The client's IP address.
     pub(crate) peer: IpAddr,
-    /// With the address it tells the client's connection from others.
+    /// The client's port. Together with the address, it identifies the client's connection.
     pub(crate) port: u16,
-    /// Name of the listener the client came in by: responses advertise this listener's addresses.
+    /// The name of the listener at which the request arrived. Responses advertise this listener's addresses.
     pub(crate) listener: Arc<str>,
-    /// The quota usage that the request is charged to, while there are quotas.
+    /// The quota usage that the request is charged to. `None` if the request is exempt, or no quota is set.
     pub(crate) usage: Option<Arc<QuotaUsage>>,
     /// The node's role on that listener.
     pub(crate) role: Role,
-    /// The console has sent the request, and knows brokers by the addresses with which they are registered.
+    /// The web console has sent the request. It knows brokers by the addresses with which they are registered.
     pub(crate) is_relayed: bool,
 }
 
 /// The client's library, as far as responses depend on it. Clients name it in ApiVersions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Software {
-    /// Itself, or below one of its bindings.
+    /// librdkafka itself, or one of its bindings.
     Librdkafka,
     #[default]
     Other,
 }
 
 impl Software {
-    /// Bindings have names of their own, and append librdkafka's to their version: `confluent-kafka-python` of version
-    /// `2.12.1-rdkafka-2.12.1`.
-    pub(crate) fn of(said: &ApiVersionsRequest) -> Self {
-        let named = [&said.client_software_name, &said.client_software_version];
+    /// Recognises the library. Bindings have names of their own, and append librdkafka's to their version: `confluent-kafka-python` of
+    /// version `2.12.1-rdkafka-2.12.1`.
+    pub(crate) fn of(request: &ApiVersionsRequest) -> Self {
+        let named = [&request.client_software_name, &request.client_software_version];
         if named.into_iter().any(|it| it.contains("rdkafka")) {
             Self::Librdkafka
         } else {
@@ -73,7 +73,7 @@ impl Software {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Broker,
-    /// Named in `controller.listener.names`.
+    /// The listener is named in `controller.listener.names`.
     Controller,
 }
 
@@ -102,8 +102,8 @@ impl Context {
         Sent { client, body }
     }
 
-    /// Does `work` within the timeout of the request's body, which counts from the request's arrival. With a timeout of zero nothing
-    /// is done, as in a real broker. The same holds for one that has expired.
+    /// Runs `work` within the timeout of the request's body, which counts from the request's arrival. If the timeout is zero or has already
+    /// expired, `work` does not start, as in Apache Kafka.
     pub(crate) async fn within<T>(
         &self,
         timeout_ms: i32,
@@ -130,12 +130,12 @@ mod tests {
             ("apache-kafka-java", "4.4.0", Software::Other),
             ("", "", Software::Other),
         ] {
-            let said = ApiVersionsRequest {
+            let request = ApiVersionsRequest {
                 client_software_name: name.into(),
                 client_software_version: version.into(),
                 ..ApiVersionsRequest::default()
             };
-            assert_eq!(Software::of(&said), software, "{name}");
+            assert_eq!(Software::of(&request), software, "{name}");
         }
     }
 }

@@ -12,17 +12,17 @@ use protocol::{
     validate::{self, RecordErrors, RecordReason},
 };
 use registry::validation::Fault;
-use replication::{admission::Refusal as Inadmissible, partition, partitions::Missing};
+use replication::{admission::Refusal as BatchRefusal, partition, partitions::Missing};
 use security::acl::access::Forbidden;
 use storage::error::Kind;
 
-/// How many record errors a message spells out, as Apache Kafka does.
+/// The most record errors that an error message lists, as in Apache Kafka. Further ones are left out.
 const RECORD_ERRORS_SHOWN: usize = 3;
 
 /// The first version of Fetch whose clients know KAFKA_STORAGE_ERROR.
 const FETCH_STORAGE_ERRORS: i16 = 6;
 
-/// It names no path, because a producer need not have the permission to describe log directories.
+/// The message for a full disk. It names no path, because a producer need not have the permission to describe log directories.
 const NO_ROOM: &str =
     "The broker's disk for this partition is full. Writes resume when space is freed.";
 
@@ -38,13 +38,13 @@ pub(crate) enum Error {
     /// The topic that had this name was deleted, and another one was created.
     #[error("the topic of this name has another id")]
     InconsistentTopicId,
-    /// There are no access control lists without an authorizer.
+    /// The request concerns ACLs, and no authorizer is configured.
     #[error("there is no authorizer")]
     NoAuthorizer,
     /// The client is not authorized for the operation.
-    #[error("the client has no right to it: {:?}", .0.0)]
+    #[error("the client is not authorized: {:?}", .0.0)]
     Forbidden(Forbidden),
-    /// Records of a transaction in a request without a transactional id, or with one that the client may not use.
+    /// A request has transactional records but no transactional id, or one that the client may not use.
     #[error("a transaction without a transactional id that the client may use")]
     NoTransactionalId,
     /// No transaction coordinator has given out this producer id.
@@ -63,8 +63,9 @@ pub(crate) enum Error {
         "the batch reuses sequences of an earlier transaction, so the producer must abort and take a new epoch"
     )]
     SequenceReused,
-    /// The request contradicts itself in a way that a real broker trips over.
+    /// The request is malformed in a way on which Apache Kafka fails with UNKNOWN_SERVER_ERROR.
     #[error("{0}")]
+    // RENAME: Unprocessable
     Nonsense(&'static str),
     /// A client wrote to a topic that belongs to the brokers.
     #[error("the topic belongs to the brokers")]
@@ -73,7 +74,7 @@ pub(crate) enum Error {
     InvalidTopicName,
     #[error("the partition has no leader")]
     LeaderNotAvailable,
-    /// The leader does not have the listener by which the client has come.
+    /// The leader does not have the listener at which the request arrived.
     #[error("the leader does not have this listener")]
     ListenerNotFound,
     /// The leader is new, and does not know yet how far clients may read.
@@ -85,18 +86,18 @@ pub(crate) enum Error {
     /// One request names the same partition twice.
     #[error("the request names the partition twice")]
     DuplicatePartition,
-    /// A timestamp with a special meaning that this version of the request does not have.
+    /// The request has a special timestamp that its version does not define.
     #[error("the request's version does not support this timestamp")]
     UnsupportedTimestamp,
     #[error("the broker is shutting down")]
     ShuttingDown,
-    /// A Fetch that has not looked yet: never seen by a client.
+    /// A placeholder for a partition that a Fetch has not read yet. No client sees it.
     #[error("the partition has not been read")]
     NotReadYet,
     /// The partition is here, but its log directory has failed.
     #[error("the replica is offline: its log directory has failed, or it has no log")]
     Offline,
-    /// A transactional producer with a timeout the broker does not allow.
+    /// A transactional producer has a timeout that the broker does not allow.
     #[error("the transaction timeout is not allowed")]
     InvalidTransactionTimeout,
     /// This broker coordinates neither the group nor the transaction.
@@ -111,10 +112,11 @@ pub(crate) enum Error {
     /// `delete.topic.enable=false`.
     #[error("topics cannot be deleted (delete.topic.enable)")]
     TopicDeletionDisabled,
-    /// The topic keeps the newest record of each key for good: nothing of it may be cut off.
+    /// The topic is only compacted and keeps the newest record of each key, so no records may be deleted from it.
     #[error("the topic's cleanup.policy does not contain delete")]
+    // RENAME: NoDeletePolicy
     DeletionIsNotThePolicy,
-    /// Nothing that has configs is of this type.
+    /// No resource of this type has configs.
     #[error("resources of this type have no configuration")]
     UnknownResourceType,
     /// No log directory of this broker has this path.
@@ -159,10 +161,10 @@ pub(crate) enum Error {
     /// A share group's state of the partition is not known, or cannot be changed as requested.
     #[error("the share group's state cannot be used: {0:?}")]
     Share(ErrorCode),
-    /// The controller will not do it.
+    /// The controller has refused the change.
     #[error("{0}")]
     Refused(Refusal),
-    /// The controller cannot do it.
+    /// The controller has failed, or is not the active one.
     #[error(transparent)]
     Controller(#[from] controller::error::Error),
 }
@@ -178,9 +180,7 @@ impl From<Missing> for Error {
         match missing {
             Missing::Unknown => Self::UnknownTopicOrPartition,
             Missing::Offline => Self::Offline,
-            Missing::Elsewhere { leader, epoch } => {
-                Self::Partition(partition::Error::NotLeader { leader, epoch })
-            }
+            Missing::Elsewhere { leader, epoch } => Self::not_leader(leader, epoch), // A released name.
         }
     }
 }
@@ -192,7 +192,11 @@ impl From<Refusal> for Error {
 }
 
 impl Error {
-    /// The error in another broker's response about a transaction; `None` for success.
+    fn not_leader(leader: i32, epoch: i32) -> Self {
+        Self::Partition(partition::Error::NotLeader { leader, epoch })
+    }
+
+    /// Converts the error code of another broker's response about a transaction. Returns `None` for success.
     pub(crate) fn of_transaction(code: i16) -> Option<Self> {
         match ErrorCode::try_from_code(code) {
             None if code == 0 => None,
@@ -246,7 +250,7 @@ impl Error {
             }
             // On this code librdkafka and franz-go abort and bump their epoch. OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to them.
             Self::SequenceReused => ErrorCode::UnknownProducerId,
-            Self::Refused(refusal) => refused(refusal.reason),
+            Self::Refused(refusal) => controller_refusal_code(refusal.reason),
             Self::Controller(err) => match err {
                 C::NotController { .. } | C::Stopped | C::Silent(_) => ErrorCode::NotController,
                 C::TooLarge { .. } => ErrorCode::PolicyViolation,
@@ -262,7 +266,7 @@ impl Error {
                 P::ReplicationTimedOut => ErrorCode::RequestTimedOut,
                 P::NotAReplica { .. } => ErrorCode::NotLeaderOrFollower,
                 P::ShuttingDown => ErrorCode::NotLeaderOrFollower,
-                P::Refused(refusal) => inadmissible(refusal),
+                P::Refused(refusal) => batch_refusal_code(refusal),
                 P::Storage(err) => match err {
                     S::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
                     S::NotLocal { .. } => ErrorCode::OffsetMovedToTieredStorage,
@@ -286,7 +290,7 @@ impl Error {
         }
     }
 
-    /// The code for a partition of a Fetch in this version.
+    /// Returns the code for a partition of a Fetch in this version.
     pub(crate) fn fetch_code(&self, version: i16) -> ErrorCode {
         match self.code() {
             code @ (ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => code,
@@ -297,7 +301,7 @@ impl Error {
         }
     }
 
-    /// The code for a partition that a consumer of any kind cannot read.
+    /// Returns the code for a partition that a consumer of any kind cannot read.
     ///
     /// The Java client and librdkafka know only the codes of the first arm. They pass any other on to the application, even a retriable
     /// one. After the two substitutes they fetch again.
@@ -333,7 +337,8 @@ impl Error {
         )
     }
 
-    /// Our own fault, which the operator should see in the log.
+    /// Whether the fault is the broker's own, so that the operator should see it in the log.
+    // RENAME: is_broker_fault
     pub(crate) fn is_ours(&self) -> bool {
         match self.kind() {
             // The broker logs these once, when they begin.
@@ -346,7 +351,7 @@ impl Error {
         }
     }
 
-    /// The kind of the storage error, and [`Kind::Other`] for any other.
+    /// Returns the kind of a storage error, and [`Kind::Other`] for any other error.
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Partition(err) => err.kind(),
@@ -354,7 +359,7 @@ impl Error {
         }
     }
 
-    /// Turns damage into an error that clients retry, if the partition expects its repair.
+    /// Turns damage into an error that clients retry, if the partition is waiting for a repair.
     pub(crate) fn unless_repaired(self, partition: &partition::Partition) -> Self {
         match self {
             Self::Partition(partition::Error::Storage(err)) if partition.awaits_repair(&err) => {
@@ -364,21 +369,22 @@ impl Error {
         }
     }
 
-    /// The offset is in the log, but only in remote storage.
+    /// Whether the offset is in the log, but only in remote storage.
     pub(crate) fn is_not_local(&self) -> bool {
         use partition::Error::Storage;
         matches!(self, Self::Partition(Storage(storage::error::Error::NotLocal { .. })))
     }
 
-    /// Was the request refused by the log itself, or on the way to it?
+    /// Whether the log or the validation of records has refused the batch, and not an earlier check of the request.
+    // RENAME: is_from_log
     pub(crate) fn is_from_within_the_log(&self) -> bool {
         match self {
             Self::Partition(partition::Error::Refused(refusal)) => {
                 matches!(
                     refusal,
-                    Inadmissible::Records(_)
-                        | Inadmissible::Timestamp { .. }
-                        | Inadmissible::Malformed(
+                    BatchRefusal::Records(_)
+                        | BatchRefusal::Timestamp { .. }
+                        | BatchRefusal::Malformed(
                             BatchError::Count { .. }
                                 | BatchError::BaseOffset(_)
                                 | BatchError::Compression(_)
@@ -390,22 +396,22 @@ impl Error {
         }
     }
 
-    /// The error message that the client receives with the code, worded as Apache Kafka words it.
+    /// Returns the error message that the client receives with the code, worded as Apache Kafka words it.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Partition(partition::Error::Refused(refusal)) => match refusal {
-                Inadmissible::Timestamp { .. } => {
+                BatchRefusal::Timestamp { .. } => {
                     Some("One or more records have been rejected due to invalid timestamp".into())
                 }
-                Inadmissible::Malformed(BatchError::Length(size)) => Some(format!(
+                BatchRefusal::Malformed(BatchError::Length(size)) => Some(format!(
                     "Record size {size} is less than the minimum record overhead (14)"
                 )),
-                Inadmissible::Malformed(BatchError::Magic(magic)) if !(0..=1).contains(magic) => {
+                BatchRefusal::Malformed(BatchError::Magic(magic)) if !(0..=1).contains(magic) => {
                     Some(format!("Invalid magic found in record: {magic}"))
                 }
-                Inadmissible::Malformed(_)
-                | Inadmissible::Records(_)
-                | Inadmissible::TooLarge { .. } => None,
+                BatchRefusal::Malformed(_)
+                | BatchRefusal::Records(_)
+                | BatchRefusal::TooLarge { .. } => None,
             },
             _ if self.kind() == Kind::NoRoom => Some(NO_ROOM.into()),
             Self::Refused(refusal) => refusal.message.clone(),
@@ -421,9 +427,9 @@ impl Error {
         }
     }
 
-    /// Like [`Self::message`], with the records that are to blame, which are in this partition.
+    /// Returns [`Self::message`], or a message that lists the invalid records. `partition` names their partition.
     pub(crate) fn message_in(&self, partition: &str) -> Option<String> {
-        let Self::Partition(partition::Error::Refused(Inadmissible::Records(
+        let Self::Partition(partition::Error::Refused(BatchRefusal::Records(
             validate::Refusal::Records(errors),
         ))) = self
         else {
@@ -443,25 +449,24 @@ impl Error {
         ))
     }
 
-    /// Like [`Self::message`], for responses that always have a message: falls back to a real broker's default text for the code.
+    /// Returns [`Self::message`], or else Apache Kafka's default text for the code. Some responses always have a message.
+    // RENAME: message_or_default
     pub(crate) fn explained(&self) -> Option<String> {
-        let said = self.message();
-        said.or_else(|| protocol::error::sentence(self.code()).map(str::to_owned))
+        self.message().or_else(|| protocol::error::sentence(self.code()).map(str::to_owned))
     }
 
-    /// The records that are to blame, by their index in the batch.
+    /// Returns the invalid records' indexes in the batch, each with a message.
     pub(crate) fn records(&self, partition: &str) -> Vec<(i32, String)> {
         let (errors, range): (&RecordErrors, _) = match self {
             Self::Partition(partition::Error::Refused(refusal)) => match refusal {
-                Inadmissible::Timestamp { errors, range } => (errors, *range),
-                Inadmissible::Records(validate::Refusal::Records(errors)) => (errors, (0, 0)),
-                Inadmissible::Malformed(_)
-                | Inadmissible::Records(_)
-                | Inadmissible::TooLarge { .. } => return Vec::new(),
+                BatchRefusal::Timestamp { errors, range } => (errors, *range),
+                BatchRefusal::Records(validate::Refusal::Records(errors)) => (errors, (0, 0)),
+                BatchRefusal::Malformed(_)
+                | BatchRefusal::Records(_)
+                | BatchRefusal::TooLarge { .. } => return Vec::new(),
             },
             Self::SchemaViolations(faults) => {
-                let faults = faults.iter();
-                return faults.map(|(index, fault)| (*index, fault.to_string())).collect();
+                return faults.iter().map(|(index, fault)| (*index, fault.to_string())).collect();
             }
             _ => return Vec::new(),
         };
@@ -490,7 +495,7 @@ impl Error {
     }
 }
 
-fn refused(reason: Reason) -> ErrorCode {
+fn controller_refusal_code(reason: Reason) -> ErrorCode {
     match reason {
         Reason::BrokerIdNotRegistered => ErrorCode::BrokerIdNotRegistered,
         Reason::ControllerIdNotRegistered => protocol::error::CONTROLLER_ID_NOT_REGISTERED,
@@ -532,18 +537,18 @@ fn refused(reason: Reason) -> ErrorCode {
     }
 }
 
-fn inadmissible(refusal: &Inadmissible) -> ErrorCode {
+fn batch_refusal_code(refusal: &BatchRefusal) -> ErrorCode {
     match refusal {
-        Inadmissible::TooLarge { .. } => ErrorCode::MessageTooLarge,
-        Inadmissible::Timestamp { .. } => ErrorCode::InvalidTimestamp,
-        Inadmissible::Records(_) => ErrorCode::InvalidRecord,
-        Inadmissible::Malformed(err) => malformed(err),
+        BatchRefusal::TooLarge { .. } => ErrorCode::MessageTooLarge,
+        BatchRefusal::Timestamp { .. } => ErrorCode::InvalidTimestamp,
+        BatchRefusal::Records(_) => ErrorCode::InvalidRecord,
+        BatchRefusal::Malformed(err) => malformed_batch_code(err),
     }
 }
 
-/// A real broker tells bytes that were damaged (CORRUPT_MESSAGE: the client may try again) from bytes
-/// that are not one batch of today's format (INVALID_RECORD: it should not).
-fn malformed(err: &BatchError) -> ErrorCode {
+/// Apache Kafka distinguishes damaged bytes (CORRUPT_MESSAGE: the client may retry) from bytes that are not one batch of the current format
+/// (INVALID_RECORD: it should not).
+fn malformed_batch_code(err: &BatchError) -> ErrorCode {
     match err {
         BatchError::Crc { .. } | BatchError::Length(_) | BatchError::Garbage(_) => {
             ErrorCode::CorruptMessage

@@ -19,7 +19,7 @@ pub(crate) enum NodeClient {
     Witness,
 }
 
-/// The text before the node id in a client id, and the text that must follow it. The first row that matches counts.
+/// Each client with the text before the node id in its client id, and the text that must follow the node id. The first matching row counts.
 const CLIENT_IDS: [(NodeClient, &str, &str); 5] = [
     (NodeClient::Multiplexer, "sordini-broker-", "-multiplexer"),
     (NodeClient::Broker, "sordini-broker-", ""),
@@ -29,7 +29,7 @@ const CLIENT_IDS: [(NodeClient, &str, &str); 5] = [
 ];
 
 impl NodeClient {
-    /// The node's client that a request claims to come from.
+    /// Returns the node's client that a request with this client id claims to come from.
     pub(crate) fn claimed_by(client_id: &[u8]) -> Option<Self> {
         CLIENT_IDS.iter().find_map(|(client, prefix, suffix)| {
             let rest = client_id.strip_prefix(prefix.as_bytes())?;
@@ -39,7 +39,7 @@ impl NodeClient {
         })
     }
 
-    /// The client id that this client has on the node `node_id`.
+    /// Returns the client id that this client has on the node `node_id`.
     pub(crate) fn client_id(self, node_id: impl fmt::Display) -> String {
         let row = CLIENT_IDS.iter().find(|(client, ..)| *client == self);
         let (_, prefix, suffix) = row.expect("each client has a row");

@@ -1,4 +1,4 @@
-//! Client quotas, as this broker enforces them: each client's usage here, and how long it must wait.
+//! The enforcement of client quotas: each client's usage on this broker, and its throttle time.
 //!
 //! ```text
 //! request -> QuotaUsage (only while there are quotas) -> handler -> charge -> response, with its throttle time
@@ -6,7 +6,7 @@
 //!                                               the connection is not read for as long
 //! ```
 //!
-//! Limits count for each broker alone, as in Apache Kafka. Without any quota a request costs one look at a flag.
+//! Each broker enforces the limits on its own, as in Apache Kafka. Without any quota, a request costs one atomic load.
 
 mod stats;
 pub(crate) mod throttle_time;
@@ -32,37 +32,37 @@ use security::{
     quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},
 };
 
-use self::stats::Stats;
+use self::stats::ThrottleStats;
 pub(crate) use self::{
-    stats::Waited,
+    stats::ThrottledClient,
     usage::{QuotaUsage, Throttling, Verdict},
 };
 
-/// The longest wait for request time and for connections: one span of the window, as in Apache Kafka. Those quotas recover by
-/// themselves.
-const SHORT_WAIT_SPANS: i64 = 1;
+/// The longest throttle time for `request_percentage` and for connection rates, in spans of the quota window, as in Apache Kafka. Those
+/// quotas recover by themselves.
+const THROTTLE_SPANS_MAX: i64 = 1;
 
 pub(crate) struct Quotas {
-    /// Is there a quota for users or client ids?
+    /// Whether any user or client id has a quota.
     has_clients: AtomicBool,
-    /// Is there one for addresses?
+    /// Whether any IP address has a quota.
     has_addresses: AtomicBool,
-    followed: ArcSwap<Followed>,
+    applied: ArcSwap<AppliedQuotas>,
     windows: QuotaWindows,
-    produced: Mutex<Buckets<Rate>>,
-    fetched: Mutex<Buckets<Rate>>,
-    /// Time of threads.
-    worked: Mutex<Buckets<Rate>>,
-    mutated: Mutex<Buckets<Tokens>>,
-    connected: Mutex<Buckets<Rate>>,
-    /// New connections from all addresses.
-    accepted: Mutex<Rate>,
-    stats: Mutex<Stats>,
+    produce_bytes: Mutex<Buckets<Rate>>,
+    fetch_bytes: Mutex<Buckets<Rate>>,
+    /// The thread time that clients have used, for `request_percentage`.
+    thread_time: Mutex<Buckets<Rate>>,
+    mutations: Mutex<Buckets<Tokens>>,
+    address_connections: Mutex<Buckets<Rate>>,
+    /// The rate of new connections from all addresses.
+    broker_connections: Mutex<Rate>,
+    stats: Mutex<ThrottleStats>,
 }
 
-/// The rules, and the part of the cluster image that they were made of.
+/// The quota rules in force, and the part of the cluster image that they were built from.
 #[derive(Default)]
-struct Followed {
+struct AppliedQuotas {
     quotas: Map<QuotaEntity, BTreeMap<String, f64>>,
     rules: Rules,
 }
@@ -72,37 +72,37 @@ impl Quotas {
         Self {
             has_clients: AtomicBool::new(false),
             has_addresses: AtomicBool::new(false),
-            followed: ArcSwap::default(),
+            applied: ArcSwap::default(),
             windows,
-            produced: Mutex::default(),
-            fetched: Mutex::default(),
-            worked: Mutex::default(),
-            mutated: Mutex::default(),
-            connected: Mutex::default(),
-            accepted: Mutex::default(),
+            produce_bytes: Mutex::default(),
+            fetch_bytes: Mutex::default(),
+            thread_time: Mutex::default(),
+            mutations: Mutex::default(),
+            address_connections: Mutex::default(),
+            broker_connections: Mutex::default(),
             stats: Mutex::default(),
         }
     }
 
-    /// From now on the quotas of this image hold.
+    /// Puts the quotas of this image in force.
     pub(crate) fn follow(&self, image: &ClusterImage) {
         let quotas = image.quotas();
-        let followed = self.followed.load_full();
+        let applied = self.applied.load_full();
         // An image that was read from a snapshot shares nothing with the last one. It is kept even if its quotas are the same.
-        let changes = quotas.changes_since(&followed.quotas, BTreeMap::eq);
-        let mut rules = followed.rules.clone();
+        let changes = quotas.changes_since(&applied.quotas, BTreeMap::eq);
+        let mut rules = applied.rules.clone();
         for (entity, _, limits) in changes {
             rules.set(entity, limits.unwrap_or(&BTreeMap::new()));
         }
         let of_clients = |key: &Key| !key.is_of_addresses() && rules.has(*key);
         let has_clients = Key::ALL.iter().any(of_clients);
         let has_addresses = rules.has_addresses();
-        self.followed.store(Arc::new(Followed { quotas: quotas.clone(), rules }));
+        self.applied.store(Arc::new(AppliedQuotas { quotas: quotas.clone(), rules }));
         self.has_clients.store(has_clients, Relaxed);
         self.has_addresses.store(has_addresses, Relaxed);
     }
 
-    /// The usage that a request is charged to; `None` while no quota is set.
+    /// Returns the usage that a request of `size` bytes is charged to, or `None` while no client quota is set.
     pub(crate) fn usage(
         self: &Arc<Self>,
         principal: &Principal,
@@ -112,65 +112,68 @@ impl Quotas {
         if !self.has_clients.load(Relaxed) {
             return None;
         }
-        let client = Client { user: principal.clone(), id: client_id.cloned().unwrap_or_default() };
+        let client =
+            QuotaClient { user: principal.clone(), id: client_id.cloned().unwrap_or_default() };
         Some(Arc::new(QuotaUsage::new(Arc::clone(self), client, size)))
     }
 
-    /// Records a client's bytes against one quota, and returns how long it must wait.
+    /// Records a client's bytes against one quota, and returns the throttle time.
     #[expect(clippy::cast_precision_loss, reason = "bytes of a request")]
-    fn charge_bytes(&self, key: Key, client: &Client, bytes: usize) -> Duration {
+    fn charge_bytes(&self, key: Key, client: &QuotaClient, bytes: usize) -> Duration {
         let buckets = match key {
-            Key::ProducerByteRate => &self.produced,
-            _ => &self.fetched,
+            Key::ProducerByteRate => &self.produce_bytes,
+            _ => &self.fetch_bytes,
         };
         self.charge(key, buckets, client, bytes as f64, i64::MAX)
     }
 
-    /// The same for time of this broker's threads. Without `is_told` the client does not wait for it now.
-    fn charge_time(&self, client: &Client, time: Duration, is_told: bool) -> Duration {
+    /// Records a client's thread time against `request_percentage`, and returns the throttle time. That is zero unless `may_throttle` is
+    /// set.
+    fn charge_time(&self, client: &QuotaClient, time: Duration, may_throttle: bool) -> Duration {
         let percent = time.as_secs_f64() * 100.0;
-        let longest_ms = if is_told { SHORT_WAIT_SPANS * self.windows.clients.span_ms } else { 0 };
+        let longest_ms =
+            if may_throttle { THROTTLE_SPANS_MAX * self.windows.clients.span_ms } else { 0 };
         let key = Key::RequestPercentage;
-        self.charge(key, &self.worked, client, percent, longest_ms)
+        self.charge(key, &self.thread_time, client, percent, longest_ms)
     }
 
     fn charge(
         &self,
         key: Key,
         buckets: &Mutex<Buckets<Rate>>,
-        client: &Client,
+        client: &QuotaClient,
         amount: f64,
         longest_ms: i64,
     ) -> Duration {
-        let followed = self.followed.load();
+        let applied = self.applied.load();
         let user = client.user.name();
         let id = &*client.id;
-        let Some(rule) = followed.rules.of(key, user, id) else {
+        let Some(rule) = applied.rules.of(key, user, id) else {
             return Duration::ZERO;
         };
         let window = self.windows.clients;
         let now = clock::steady_now();
-        let waits_ms = {
+        let throttle_ms = {
             let mut buckets = lock(buckets);
             let rate = buckets.of((rule.user, rule.client_id), now, window);
             rate.record(amount, rule.limit, now, window).min(longest_ms)
         };
-        self.waits(key, rule.user, rule.client_id, waits_ms, now)
+        self.record_throttle(key, rule.user, rule.client_id, throttle_ms, now)
     }
 
     /// Refunds the bytes of a Fetch response that was not sent.
     #[expect(clippy::cast_precision_loss, reason = "bytes of a response")]
-    fn give_back(&self, client: &Client, bytes: usize) {
+    fn refund_fetch(&self, client: &QuotaClient, bytes: usize) {
         let key = Key::ConsumerByteRate;
-        self.charge(key, &self.fetched, client, -(bytes as f64), 0);
+        self.charge(key, &self.fetch_bytes, client, -(bytes as f64), 0);
     }
 
-    /// The most bytes that a Fetch response may have: a larger one would be thrown away each time.
-    fn fetch_max(&self, client: &Client) -> Option<usize> {
-        let followed = self.followed.load();
+    /// Returns the most bytes that a Fetch response may have. A larger one would exceed the quota, and be withheld, each time.
+    fn fetch_max(&self, client: &QuotaClient) -> Option<usize> {
+        let applied = self.applied.load();
         let user = client.user.name();
         let id = &*client.id;
-        let rule = followed.rules.of(Key::ConsumerByteRate, user, id)?;
+        let rule = applied.rules.of(Key::ConsumerByteRate, user, id)?;
         let seconds = Duration::from_millis(self.windows.clients.shortest_ms().unsigned_abs());
         #[expect(
             clippy::cast_possible_truncation,
@@ -180,106 +183,109 @@ impl Quotas {
         Some((rule.limit * seconds.as_secs_f64()) as usize)
     }
 
-    /// May a client create or delete partitions? Returns how long it must wait before it may: zero if it may now, and then
-    /// they are counted. With `must` they are counted in any case.
+    /// Charges the creation or deletion of partitions to `controller_mutation_rate`, and returns the throttle time. The partitions are
+    /// counted only if that is zero. With `is_permissive` they are counted in any case.
     #[expect(clippy::cast_precision_loss, reason = "partitions")]
+    // RENAME: charge_mutations
     pub(crate) fn mutate(
         &self,
         principal: &Principal,
         client_id: Option<&StrBytes>,
         partitions: usize,
-        must: bool,
+        is_permissive: bool,
     ) -> Duration {
-        let followed = self.followed.load();
+        let applied = self.applied.load();
         let id = client_id.map_or("", |id| &**id);
         let key = Key::ControllerMutationRate;
-        let Some(rule) = followed.rules.of(key, principal.name(), id) else {
+        let Some(rule) = applied.rules.of(key, principal.name(), id) else {
             return Duration::ZERO;
         };
         let window = self.windows.mutations;
         let now = clock::steady_now();
-        let waits_ms = {
-            let mut buckets = lock(&self.mutated);
+        let throttle_ms = {
+            let mut buckets = lock(&self.mutations);
             let tokens = buckets.of((rule.user, rule.client_id), now, window);
             let before_ms = tokens.wait_ms(rule.limit, now, window);
-            if before_ms == 0 || must {
+            if before_ms == 0 || is_permissive {
                 tokens.take(partitions as f64, rule.limit, now);
             }
-            if must { tokens.wait_ms(rule.limit, now, window) } else { before_ms }
+            if is_permissive { tokens.wait_ms(rule.limit, now, window) } else { before_ms }
         };
-        self.waits(key, rule.user, rule.client_id, waits_ms, now)
+        self.record_throttle(key, rule.user, rule.client_id, throttle_ms, now)
     }
 
-    /// Counts a new connection. If its address has opened too many, returns how long to hold it before it is closed; it does
-    /// not count then.
-    pub(crate) fn connect(&self, address: IpAddr) -> Duration {
+    /// Charges a new connection to its address. If the address has exceeded its rate, the connection is not counted, and the result is the
+    /// time for which to hold it open before closing it.
+    pub(crate) fn charge_address_connection(&self, address: IpAddr) -> Duration {
         if !self.has_addresses.load(Relaxed) {
             return Duration::ZERO;
         }
-        let followed = self.followed.load();
-        let Some(limit) = followed.rules.of_address(address) else {
+        let applied = self.applied.load();
+        let Some(limit) = applied.rules.of_address(address) else {
             return Duration::ZERO;
         };
         let window = self.windows.clients;
         let now = clock::steady_now();
-        let longest_ms = SHORT_WAIT_SPANS * window.span_ms;
-        let mut buckets = lock(&self.connected);
+        let longest_ms = THROTTLE_SPANS_MAX * window.span_ms;
+        let mut buckets = lock(&self.address_connections);
         let rate = buckets.of(address, now, window);
-        let waits_ms = rate.record(1.0, limit, now, window).min(longest_ms);
-        if 0 < waits_ms {
+        let throttle_ms = rate.record(1.0, limit, now, window).min(longest_ms);
+        if 0 < throttle_ms {
             rate.record(-1.0, limit, now, window);
         }
-        milliseconds(waits_ms)
+        milliseconds(throttle_ms)
     }
 
-    /// Refunds a connection that [`Self::connect`] has counted, and that has turned out to be a node's.
+    /// Refunds a connection that [`Self::charge_address_connection`] has counted, and that has turned out to be a node's.
     pub(crate) fn refund_connection(&self, address: IpAddr) {
-        if let Some(limit) = self.followed.load().rules.of_address(address) {
+        if let Some(limit) = self.applied.load().rules.of_address(address) {
             let window = self.windows.clients;
             let now = clock::steady_now();
-            let mut buckets = lock(&self.connected);
+            let mut buckets = lock(&self.address_connections);
             let rate = buckets.of(address, now, window);
             rate.record(-1.0, limit, now, window);
         }
     }
 
-    /// Counts a new connection from anywhere. Returns how long to accept no other, by `limit` connections a second.
-    pub(crate) fn accept(&self, limit: f64) -> Duration {
-        self.accept_at(&mut lock(&self.accepted), limit)
+    /// Charges a new connection to the whole broker's `limit` of connections per second. Returns the time for which to accept no other.
+    pub(crate) fn charge_broker_connection(&self, limit: f64) -> Duration {
+        self.charge_listener_connection(&mut lock(&self.broker_connections), limit)
     }
 
-    /// The same for one listener, whose connections `rate` counts.
-    pub(crate) fn accept_at(&self, rate: &mut Rate, limit: f64) -> Duration {
+    /// Charges a new connection to one listener's `limit` of connections per second. `rate` counts that listener's connections.
+    pub(crate) fn charge_listener_connection(&self, rate: &mut Rate, limit: f64) -> Duration {
         let window = self.windows.clients;
         let now = clock::steady_now();
-        let longest_ms = SHORT_WAIT_SPANS * window.span_ms;
-        let waits_ms = rate.record(1.0, limit, now, window);
-        milliseconds(waits_ms.min(longest_ms))
+        let longest_ms = THROTTLE_SPANS_MAX * window.span_ms;
+        let throttle_ms = rate.record(1.0, limit, now, window);
+        milliseconds(throttle_ms.min(longest_ms))
     }
 
-    fn waits(
+    /// Records a throttle time in the statistics, and returns it as a duration.
+    fn record_throttle(
         &self,
         key: Key,
         user: Option<&str>,
         client_id: Option<&str>,
-        waits_ms: i64,
+        throttle_ms: i64,
         now: i64,
     ) -> Duration {
-        let waits = milliseconds(waits_ms);
-        if !waits.is_zero() {
-            lock(&self.stats).add(key, user, client_id, waits, now);
+        let throttle_time = milliseconds(throttle_ms);
+        if !throttle_time.is_zero() {
+            lock(&self.stats).add(key, user, client_id, throttle_time, now);
         }
-        waits
+        throttle_time
     }
 
-    /// The clients that were throttled lately, and for how long in all.
-    pub(crate) fn waited(&self) -> Vec<Waited> {
+    /// Returns the clients that were throttled recently, with their total throttle times.
+    // RENAME: throttled_clients
+    pub(crate) fn waited(&self) -> Vec<ThrottledClient> {
         lock(&self.stats).all(clock::steady_now())
     }
 }
 
 /// The user and client id that a request is charged to.
-struct Client {
+struct QuotaClient {
     user: Principal,
     id: StrBytes,
 }

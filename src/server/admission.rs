@@ -17,7 +17,7 @@ use tracing::{debug, info};
 use crate::{
     broker::{
         Broker,
-        listeners::connections::{ConnectionPermit, Limits},
+        listeners::connections::{ConnectionLimits, ConnectionPermit},
     },
     request::Role,
 };
@@ -56,19 +56,19 @@ pub(super) fn admit(
     // In a cluster of one broker, only clients connect to the inter-broker listener.
     let has_nodes = role == Role::Controller
         || **listener == *config.inter_broker_listener_name && 1 < broker.image().brokers.len();
-    let own_limit = broker.connections.own_limit(&peer.ip());
-    let limits = Limits {
+    let address_limit = broker.connections.address_limit(&peer.ip());
+    let limits = ConnectionLimits {
         all: if has_nodes && is_for_nodes(&config, listener, role) {
             usize::MAX
         } else {
             config.max_connections
         },
-        from_one_ip: own_limit.unwrap_or(config.max_connections_per_ip),
-        of_listener: config.limits_of(listener).max_connections.unwrap_or(usize::MAX),
+        per_ip: address_limit.unwrap_or(config.max_connections_per_ip),
+        per_listener: config.limits_of(listener).max_connections.unwrap_or(usize::MAX),
     };
     let (exceeded, throttled) = match broker.connections.acquire(peer.ip(), listener, limits) {
         None => (ExceededLimit::Count, None),
-        Some(permit) => match broker.quotas.connect(peer.ip()) {
+        Some(permit) => match broker.quotas.charge_address_connection(peer.ip()) {
             Duration::ZERO => return Some((socket, ConnectionAdmission::new(permit, None))),
             delay => (ExceededLimit::Rate, Some((permit, delay))),
         },

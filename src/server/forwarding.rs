@@ -166,7 +166,8 @@ fn relay(
         activity.record_response(broker, header.api_key, &Inputs::default(), &*decoded);
     }
     let throttling = ctx.usage.as_ref().map(|usage| {
-        let mut remote_ms = throttle_time::of_controller(header.api_key, header.version, &response);
+        let mut remote_ms =
+            throttle_time::from_controller_response(header.api_key, header.version, &response);
         throttle_time::raise(&mut remote_ms, usage.served())
     });
     Reply::Bytes(response).charged(throttling)

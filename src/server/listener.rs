@@ -85,7 +85,7 @@ impl Listener {
 
     /// Accepts connections until the broker stops or the listener is removed. A removal also closes the listener's connections.
     pub(crate) async fn serve(self, broker: Arc<Broker>) {
-        let Some(mut closed_signal) = broker.listeners.is_over(&self.name) else {
+        let Some(mut close_signal) = broker.listeners.close_signal(&self.name) else {
             return;
         };
         let counts = broker.metrics().listener(&self.name);
@@ -96,7 +96,7 @@ impl Listener {
             let (socket, peer) = tokio::select! {
                 accepted = self.accept() => accepted,
                 () = &mut stopping => return,
-                _ = closed_signal.wait_for(|is_removed| *is_removed) => break,
+                _ = close_signal.wait_for(|is_removed| *is_removed) => break,
             };
             // A dual-stack socket reports IPv4 peers as IPv4-mapped IPv6 addresses. Operators do not write those into a configuration, or
             // recognise them in a list of group members.
@@ -111,10 +111,10 @@ impl Listener {
             self.spawn_connection(&broker, &counts, socket, peer);
         }
         let name = Arc::clone(&self.name);
-        // The thread that removes the listener waits for `closed_signal` to be dropped, so the socket and the connections go first.
+        // The thread that removes the listener waits for `close_signal` to be dropped, so the socket and the connections go first.
         drop(self);
-        broker.connections.cut_off_those_of(&name);
-        drop(closed_signal);
+        broker.connections.abort_listener(&name);
+        drop(close_signal);
     }
 
     /// Counts a new connection against `max.connection.creation.rate`, and returns how long the listener must pause before it serves this
@@ -125,8 +125,9 @@ impl Listener {
         let is_exempt = admission::is_for_nodes(&config, &self.name, self.role);
         let broker_limit = config.max_connection_creation_rate.filter(|_| !is_exempt);
         let listener_limit = config.limits_of(&self.name).max_connection_creation_rate;
-        let broker_wait = broker_limit.map(|limit| quotas.accept(limit.into()));
-        let listener_wait = listener_limit.map(|limit| quotas.accept_at(rate, limit.into()));
+        let broker_wait = broker_limit.map(|limit| quotas.charge_broker_connection(limit.into()));
+        let listener_wait =
+            listener_limit.map(|limit| quotas.charge_listener_connection(rate, limit.into()));
         broker_wait.max(listener_wait).unwrap_or_default()
     }
 
@@ -213,7 +214,7 @@ impl Listener {
             Role::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
-        broker.connections.remember(id, name, task.abort_handle());
+        broker.connections.register_task(id, name, task.abort_handle());
         if let Some(expiry) = expiry {
             let task = task.abort_handle();
             task::spawn(async move {

@@ -129,7 +129,7 @@ impl DispatchOutcome {
         let Some(usage) = usage else {
             return self;
         };
-        usage.put_down();
+        usage.pause_timer();
         match self {
             Self::Ready(reply) => Self::Ready(reply),
             Self::InOrder(pending) => {

@@ -1,8 +1,8 @@
 use std::{task::Waker, thread};
 
 use super::{
-    Sender::{Client, Node, Replication},
-    Stage::{Decoded, Frame},
+    ChargeStage::{Decoded, Frame},
+    RequestSender::{Client, Node, Replication},
     *,
 };
 
@@ -14,18 +14,18 @@ fn budget() -> Arc<Budget> {
 }
 
 #[track_caller]
-fn granted(budget: &Arc<Budget>, mib: usize) -> Grant {
+fn granted(budget: &Arc<Budget>, mib: usize) -> MemoryGrant {
     budget.charge(Client, Frame, mib * MIB).expect("it fits")
 }
 
 #[track_caller]
-fn queued(budget: &Arc<Budget>, mib: usize) -> Turn {
+fn queued(budget: &Arc<Budget>, mib: usize) -> PendingGrant {
     let charged = budget.charge(Client, Frame, mib * MIB);
     charged.expect_err("it does not fit")
 }
 
-fn poll(turn: &mut Turn) -> Option<Grant> {
-    match Pin::new(turn).poll(&mut Context::from_waker(Waker::noop())) {
+fn poll(pending: &mut PendingGrant) -> Option<MemoryGrant> {
+    match Pin::new(pending).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(grant) => Some(grant),
         Poll::Pending => None,
     }
@@ -119,7 +119,7 @@ fn borrowed_memory_goes_to_another_class_that_waits() {
 }
 
 #[test]
-fn a_dropped_turn_makes_way_and_keeps_nothing() {
+fn a_dropped_pending_grant_leaves_its_queue_and_holds_nothing() {
     let budget = budget();
     let first = granted(&budget, 100);
     let second = queued(&budget, 170);
@@ -160,7 +160,7 @@ fn threads_that_charge_both_stages_finish_within_the_budget() {
             let charge = |stage| {
                 let size = 1 + (seed * 31 + round * 7919) % MIB;
                 let charged = budget.charge(sender, stage, size);
-                charged.unwrap_or_else(|turn| runtime.block_on(turn))
+                charged.unwrap_or_else(|pending| runtime.block_on(pending))
             };
             let _held = (charge(Frame), charge(Decoded));
             thread::yield_now();
@@ -172,9 +172,9 @@ fn threads_that_charge_both_stages_finish_within_the_budget() {
     assert_eq!(budget.usage().used, 17 * MIB);
 }
 
-/// The tick at which a client is too slow that transfers these bytes of 6,000 before each tick.
+/// Returns the tick at which a client is too slow. `progress` has the bytes that it transfers before each tick, of 6,000 in all.
 fn evicted_at(progress: impl IntoIterator<Item = usize>, is_contended: bool) -> Option<usize> {
-    let mut pace = Pace::default();
+    let mut pace = TransferPace::default();
     let mut done = 0;
     progress.into_iter().take(1000).position(|size| {
         done += size;

@@ -19,21 +19,21 @@ use super::{
 };
 
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct FetchSession {
     pub(super) reader: Reader,
     epoch: i32,
     by_id: bool,
     pub(super) used_at: i64,
-    /// The session has left the table, and its partitions no longer count. A request may still have it.
+    /// The session has left the table, and its partitions no longer count against the limit. A request may still refer to it.
     pub(super) is_removed: bool,
-    /// By number. The session chooses the numbers, so their hash need not resist a client.
+    /// The partitions by number. The session chooses the numbers, so their hash need not resist a client.
     partitions: HashMap<u64, CachedPartition, foldhash::fast::FixedState>,
-    /// The numbers of `partitions`.
+    /// The number of each partition in `partitions`.
     numbers: HashMap<TopicIdPartition, u64>,
-    /// The numbers of the partitions that are [`Due::Yes`] or [`Due::Settled`], unordered. It may include forgotten ones.
+    /// The numbers of the partitions that are [`DueState::Yes`] or [`DueState::Settled`], unordered. It may include forgotten ones.
     listed: Vec<u64>,
     changes: Arc<Changes>,
-    /// Greater than every `number` and `order` in use.
+    /// The next number or order to assign. It is greater than all that are in use.
     next: u64,
 }
 
@@ -45,25 +45,25 @@ struct CachedPartition {
     high_watermark: i64,
     log_start_offset: i64,
     interest: Option<Arc<Interest>>,
-    due: Due,
+    due: DueState,
 }
 
 /// Whether the next request reads a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Due {
+enum DueState {
     No,
     Yes,
-    /// The partition is not due, but its number is still in [`Session::listed`].
+    /// The partition is not due, but its number is still in [`FetchSession::listed`].
     Settled,
 }
 
 /// Records the statuses of a response in its session, which is locked meanwhile.
-pub(crate) struct Recorder<'a> {
+pub(crate) struct StatusRecorder<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) session: MutexGuard<'a, Session>,
+    pub(super) session: MutexGuard<'a, FetchSession>,
 }
 
-impl Recorder<'_> {
+impl StatusRecorder<'_> {
     /// Records a partition's status, and returns whether the partition belongs in the response.
     pub(crate) fn record_status(&mut self, entry: &SessionEntry, status: PartitionStatus) -> bool {
         let plan = self.plan;
@@ -71,7 +71,8 @@ impl Recorder<'_> {
         let Some(cached) = session.partitions.get_mut(&entry.number) else {
             return true;
         };
-        // A follower ignores the start offset beside a diverging epoch, and in a response that it drops. It needs that offset to join the ISR.
+        // A follower ignores the start offset beside a diverging epoch, and in a response that it drops. It needs that offset to join the
+        // ISR.
         let lacks_start = session.reader.follower.is_some()
             && (0..status.log_start_offset).contains(&cached.position.start_offset);
         let has_changed = status.has_records
@@ -92,16 +93,16 @@ impl Recorder<'_> {
         } else if status.is_settled
             && !lacks_start
             && session.epoch == plan.next_epoch
-            && cached.due == Due::Yes
+            && cached.due == DueState::Yes
         {
             // The epoch is compared because a later request may have made the partition due again.
-            cached.due = Due::Settled;
+            cached.due = DueState::Settled;
         }
         has_changed || !plan.incremental
     }
 }
 
-impl Session {
+impl FetchSession {
     pub(super) fn new(request: &Request, now: i64) -> Self {
         let mut session = Self {
             reader: request.reader,
@@ -154,7 +155,7 @@ impl Session {
         Ok(())
     }
 
-    /// The partitions that have changed since the last look. They become due.
+    /// Returns the partitions that have changed since the changes were last taken, and makes them due.
     pub(super) fn changed_entries(&mut self) -> Vec<SessionEntry> {
         let mut changed = self.changes.take();
         changed.sort_unstable();
@@ -186,7 +187,7 @@ impl Session {
             high_watermark: -1,
             log_start_offset: -1,
             interest: None,
-            due: Due::Yes,
+            due: DueState::Yes,
         };
         self.partitions.insert(number, cached);
     }
@@ -197,7 +198,7 @@ impl Session {
         }
     }
 
-    /// Makes the next request read a partition. `None` if the session no longer has it.
+    /// Makes the next request read a partition. Returns `None` if the session no longer has it.
     fn make_due(&mut self, number: u64) -> Option<&CachedPartition> {
         let cached = self.partitions.get_mut(&number)?;
         cached.make_due(number, &mut self.listed);
@@ -210,16 +211,16 @@ impl Session {
         }
     }
 
-    /// The partitions that are due, in response order. They stay due until a response has settled them.
+    /// Returns the partitions that are due, in response order. They stay due until a response has settled them.
     pub(super) fn due_entries(&mut self) -> Vec<SessionEntry> {
         let mut entries = Vec::with_capacity(self.listed.len());
         self.listed.retain(|number| match self.partitions.get_mut(number) {
-            Some(cached) if cached.due == Due::Yes => {
+            Some(cached) if cached.due == DueState::Yes => {
                 entries.push(cached.entry(*number));
                 true
             }
             Some(cached) => {
-                cached.due = Due::No;
+                cached.due = DueState::No;
                 false
             }
             None => false,
@@ -228,7 +229,7 @@ impl Session {
         entries
     }
 
-    /// `shared` is this session.
+    /// Returns the plan for the current request. `shared` is the lock that holds this session.
     pub(super) fn plan(&mut self, shared: &Arc<Mutex<Self>>, id: i32, incremental: bool) -> Plan {
         Plan {
             session_id: id,
@@ -243,7 +244,7 @@ impl Session {
 
 impl CachedPartition {
     fn make_due(&mut self, number: u64, listed: &mut Vec<u64>) {
-        if std::mem::replace(&mut self.due, Due::Yes) == Due::No {
+        if std::mem::replace(&mut self.due, DueState::Yes) == DueState::No {
             listed.push(number);
         }
     }

@@ -32,9 +32,10 @@ pub(crate) struct Certificates {
 
 type Servers = BTreeMap<String, Arc<tls::Server>>;
 
-/// Why the TLS settings of a listener cannot be used, to serve or to connect.
+/// The reason why the TLS settings of a listener cannot be used, to serve or to connect.
 #[derive(Debug, thiserror::Error)]
 #[error("the listener {listener} has no TLS: {cause}")]
+// RENAME: CertificateError
 pub struct Unusable {
     listener: String,
     cause: tls::Error,
@@ -133,7 +134,8 @@ impl Certificates {
         self.warn_of_expired_lists();
     }
 
-    /// Reloads replaced files until the node stops, or its start fails. This begins with the start, which may wait for a renewed certificate.
+    /// Reloads replaced files until the node stops, or its start fails. This begins with the start, which may wait for a renewed
+    /// certificate.
     pub(crate) async fn keep_current(
         self: Arc<Self>,
         config: Arc<ArcSwap<Config>>,

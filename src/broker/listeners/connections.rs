@@ -15,13 +15,13 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{sync::Notify, task::AbortHandle};
 
-use super::watched_socket::Socket;
+use super::watched_socket::WatchedSocket;
 use crate::{process::lock, services::activity::connection::Activity};
 
-/// The most provisional connections from one address.
+/// The most provisional connections from one address. Further ones are refused.
 const PROVISIONAL_MAX: usize = 8;
 
-/// The most addresses of nodes that are remembered.
+/// The most addresses of nodes that are remembered. At this limit the set is cleared, and fills again as nodes connect.
 const NODE_ADDRESSES_MAX: usize = 1024;
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
@@ -46,6 +46,7 @@ impl AddressLimits {
 
 /// A host of `max.connections.per.ip.overrides` that has no address.
 #[derive(Debug)]
+// RENAME: UnresolvedHost
 pub(crate) struct Unresolved {
     pub(crate) host: String,
     pub(crate) source: io::Error,
@@ -57,28 +58,28 @@ pub(crate) struct Connections {
     /// The most connections that the limit on file descriptors allows.
     max: usize,
     address_limits: ArcSwap<AddressLimits>,
-    permits: Mutex<Permits>,
-    /// Woken when the last connection has ended.
+    permits: Mutex<PermitTable>,
+    /// Notified when the last connection has ended.
     empty: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Permits {
-    clients: Counts,
-    provisional: Counts,
+struct PermitTable {
+    clients: ConnectionCounts,
+    provisional: ConnectionCounts,
     /// The addresses from which nodes have connected.
     node_addresses: HashSet<IpAddr>,
     /// The listener and the task of each connection, by permit id. `None` until the task is registered.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
     activities: HashMap<u64, Arc<Activity>>,
-    sockets: HashMap<u64, Arc<Socket>>,
+    sockets: HashMap<u64, Arc<WatchedSocket>>,
     next_id: u64,
 }
 
-/// The number of connections that count against one set of [`Limits`].
+/// The number of connections that count against one set of [`ConnectionLimits`].
 #[derive(Debug, Default)]
-struct Counts {
+struct ConnectionCounts {
     all: usize,
     by_ip: HashMap<IpAddr, usize>,
     by_listener: HashMap<Arc<str>, usize>,
@@ -86,15 +87,15 @@ struct Counts {
 
 /// `max.connections`, `max.connections.per.ip` and a listener's own `max.connections`. All can change at run time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
+pub(crate) struct ConnectionLimits {
     pub(crate) all: usize,
-    pub(crate) from_one_ip: usize,
-    pub(crate) of_listener: usize,
+    pub(crate) per_ip: usize,
+    pub(crate) per_listener: usize,
 }
 
-/// Which limits a connection counts against.
+/// The kind of a connection, which decides the limits that it counts against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum ConnectionKind {
     Client,
     /// The connection is beyond the limits, and may stay only if it is a node's.
     Provisional,
@@ -106,7 +107,7 @@ pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     ip: IpAddr,
     listener: Arc<str>,
-    standing: Standing,
+    kind: ConnectionKind,
     pub(crate) id: u64,
 }
 
@@ -125,7 +126,8 @@ impl Connections {
         self.address_limits.store(Arc::new(limits));
     }
 
-    pub(crate) fn own_limit(&self, address: &IpAddr) -> Option<usize> {
+    /// Returns the address's limit in `max.connections.per.ip.overrides`, if it has one.
+    pub(crate) fn address_limit(&self, address: &IpAddr) -> Option<usize> {
         self.address_limits.load().0.get(address).copied()
     }
 
@@ -133,7 +135,8 @@ impl Connections {
         lock(&self.permits).tasks.len()
     }
 
-    /// Returns when no connection is left.
+    /// Waits until no connection is left.
+    // RENAME: wait_until_closed
     pub(crate) async fn gone(&self) {
         loop {
             let empty = self.empty.notified();
@@ -148,36 +151,36 @@ impl Connections {
         lock(&self.permits).node_addresses.contains(&ip)
     }
 
-    /// `None` if a limit is reached.
+    /// Admits a client's connection. Returns `None` if a limit is reached.
     pub(crate) fn acquire(
         self: &Arc<Self>,
         ip: IpAddr,
         listener: &Arc<str>,
-        limits: Limits,
+        limits: ConnectionLimits,
     ) -> Option<ConnectionPermit> {
-        self.acquire_as(Standing::Client, ip, listener, limits)
+        self.acquire_as(ConnectionKind::Client, ip, listener, limits)
     }
 
-    /// Admits a connection that is beyond the limits. `None` if there are too many of those.
+    /// Admits a connection that is beyond the limits. Returns `None` if there are too many of those.
     pub(crate) fn acquire_provisional(
         self: &Arc<Self>,
         ip: IpAddr,
         listener: &Arc<str>,
     ) -> Option<ConnectionPermit> {
         let limits =
-            Limits { all: usize::MAX, from_one_ip: PROVISIONAL_MAX, of_listener: usize::MAX };
-        self.acquire_as(Standing::Provisional, ip, listener, limits)
+            ConnectionLimits { all: usize::MAX, per_ip: PROVISIONAL_MAX, per_listener: usize::MAX };
+        self.acquire_as(ConnectionKind::Provisional, ip, listener, limits)
     }
 
     fn acquire_as(
         self: &Arc<Self>,
-        standing: Standing,
+        kind: ConnectionKind,
         ip: IpAddr,
         listener: &Arc<str>,
-        limits: Limits,
+        limits: ConnectionLimits,
     ) -> Option<ConnectionPermit> {
         let mut permits = lock(&self.permits);
-        if self.max <= permits.tasks.len() || !permits.counts(standing)?.add(ip, listener, limits) {
+        if self.max <= permits.tasks.len() || !permits.counts(kind)?.add(ip, listener, limits) {
             return None;
         }
         let id = permits.next_id;
@@ -187,13 +190,13 @@ impl Connections {
             connections: Arc::clone(self),
             ip,
             listener: Arc::clone(listener),
-            standing,
+            kind,
             id,
         })
     }
 
     /// Registers the `task` that serves the connection, which may have ended by now.
-    pub(crate) fn remember(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
+    pub(crate) fn register_task(&self, id: u64, listener: Arc<str>, task: AbortHandle) {
         if let Some(known) = lock(&self.permits).tasks.get_mut(&id) {
             *known = Some((listener, task));
         }
@@ -204,22 +207,23 @@ impl Connections {
     }
 
     /// Aborts every connection, even one that is waiting.
+    // RENAME: abort_all
     pub(crate) fn cut_off(&self) {
         for (_, task) in lock(&self.permits).tasks.values().flatten() {
             task.abort();
         }
     }
 
-    /// Closes the connections whose tasks have been blocked since the last call, so that their clients go on. Such a task cannot be
-    /// aborted.
+    /// Closes the connections whose tasks have been blocked since the last call, so that their clients need not wait for a timeout. Such a
+    /// task cannot be aborted.
     pub(crate) fn close_blocked(&self) {
-        let permits = lock(&self.permits);
-        let sockets = permits.sockets.values();
-        sockets.for_each(|socket| socket.close_if_blocked());
+        for socket in lock(&self.permits).sockets.values() {
+            socket.close_if_blocked();
+        }
     }
 
     /// Aborts the connections of one listener.
-    pub(crate) fn cut_off_those_of(&self, listener: &str) {
+    pub(crate) fn abort_listener(&self, listener: &str) {
         for (own, task) in lock(&self.permits).tasks.values().flatten() {
             if **own == *listener {
                 task.abort();
@@ -228,29 +232,28 @@ impl Connections {
     }
 }
 
-impl Permits {
-    /// `None` for nodes, which have no limits.
-    fn counts(&mut self, standing: Standing) -> Option<&mut Counts> {
-        match standing {
-            Standing::Client => Some(&mut self.clients),
-            Standing::Provisional => Some(&mut self.provisional),
-            Standing::Node => None,
+impl PermitTable {
+    /// Returns the counts for a kind of connection, or `None` for nodes, which have no limits.
+    fn counts(&mut self, kind: ConnectionKind) -> Option<&mut ConnectionCounts> {
+        match kind {
+            ConnectionKind::Client => Some(&mut self.clients),
+            ConnectionKind::Provisional => Some(&mut self.provisional),
+            ConnectionKind::Node => None,
         }
     }
 }
 
-impl Counts {
+impl ConnectionCounts {
     /// Returns `false`, and counts nothing, if a limit is reached.
-    fn add(&mut self, ip: IpAddr, listener: &Arc<str>, limits: Limits) -> bool {
+    fn add(&mut self, ip: IpAddr, listener: &Arc<str>, limits: ConnectionLimits) -> bool {
         let from_ip = self.by_ip.get(&ip).copied().unwrap_or(0);
-        let of_listener = self.by_listener.get(listener).copied().unwrap_or(0);
-        let has_room = self.all < limits.all
-            && from_ip < limits.from_one_ip
-            && of_listener < limits.of_listener;
+        let per_listener = self.by_listener.get(listener).copied().unwrap_or(0);
+        let has_room =
+            self.all < limits.all && from_ip < limits.per_ip && per_listener < limits.per_listener;
         if has_room {
             self.all += 1;
             self.by_ip.insert(ip, from_ip + 1);
-            self.by_listener.insert(Arc::clone(listener), of_listener + 1);
+            self.by_listener.insert(Arc::clone(listener), per_listener + 1);
         }
         has_room
     }
@@ -272,9 +275,9 @@ fn decrement<K: Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
 impl ConnectionPermit {
     /// Stops counting the connection against the limits, because it is a node's.
     pub(crate) fn exempt(&mut self) {
-        let standing = std::mem::replace(&mut self.standing, Standing::Node);
+        let kind = std::mem::replace(&mut self.kind, ConnectionKind::Node);
         let mut permits = lock(&self.connections.permits);
-        if let Some(counts) = permits.counts(standing) {
+        if let Some(counts) = permits.counts(kind) {
             counts.remove(self.ip, &self.listener);
         }
         if NODE_ADDRESSES_MAX <= permits.node_addresses.len() {
@@ -284,8 +287,8 @@ impl ConnectionPermit {
     }
 
     /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.
-    pub(crate) fn watch(&self, socket: &impl AsRawFd, peer: SocketAddr) -> Arc<Socket> {
-        let socket = Arc::new(Socket::new(socket, peer));
+    pub(crate) fn watch(&self, socket: &impl AsRawFd, peer: SocketAddr) -> Arc<WatchedSocket> {
+        let socket = Arc::new(WatchedSocket::new(socket, peer));
         let mut permits = lock(&self.connections.permits);
         permits.sockets.insert(self.id, Arc::clone(&socket));
         socket
@@ -301,7 +304,7 @@ impl ConnectionPermit {
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut permits = lock(&self.connections.permits);
-        if let Some(counts) = permits.counts(self.standing) {
+        if let Some(counts) = permits.counts(self.kind) {
             counts.remove(self.ip, &self.listener);
         }
         permits.tasks.remove(&self.id);
@@ -320,7 +323,7 @@ mod tests {
     #[test]
     fn a_permit_is_free_again_when_its_connection_ends() {
         let connections = Arc::new(Connections::new(usize::MAX, AddressLimits::default()));
-        let limits = Limits { all: 3, from_one_ip: 2, of_listener: usize::MAX };
+        let limits = ConnectionLimits { all: 3, per_ip: 2, per_listener: usize::MAX };
         let acquire = |ip, limits| connections.acquire(ip, &"PLAINTEXT".into(), limits);
         let here = [127, 0, 0, 1].into();
         let there = [127, 0, 0, 2].into();
@@ -331,7 +334,7 @@ mod tests {
         assert!(acquire(there, limits).is_none(), "three are enough");
         drop(first);
         let _again = acquire(here, limits).expect("a free seat");
-        let fewer = Limits { all: 2, ..limits };
+        let fewer = ConnectionLimits { all: 2, ..limits };
         assert!(acquire(there, fewer).is_none(), "there are more than that already");
     }
 }

@@ -1,30 +1,32 @@
 //! The TLS and SASL settings of this node's outgoing connections, by the listener that they connect to.
 
-use std::sync::Arc;
-
 use config::Config;
 use network::stream::Security;
-use security::sasl::client::Login;
 
 use super::certificates::Certificates;
 
+/// The TLS and SASL settings for connections to other brokers and to controllers.
 #[derive(Debug)]
+// RENAME: OutgoingSecurity
 pub(crate) struct Outgoing {
-    /// To `inter.broker.listener.name`.
+    /// The settings for `inter.broker.listener.name`.
     pub(crate) brokers: Security,
-    /// To the first of `controller.listener.names`.
+    /// The settings for the first of `controller.listener.names`.
     pub(crate) controllers: Security,
 }
 
 impl Outgoing {
     pub(crate) fn new(config: &Config, certificates: &Certificates) -> Self {
-        let with = |login: &Option<Arc<Login>>, tls| Security { login: login.clone(), tls };
-        let controllers = config.controller_listener_name.as_ref();
-        let controllers = controllers.and_then(|name| certificates.client(name));
-        let brokers = certificates.client(&config.inter_broker_listener_name);
+        let controller_listener = config.controller_listener_name.as_ref();
         Self {
-            brokers: with(&config.inter_broker_login, brokers),
-            controllers: with(&config.controller_login, controllers),
+            brokers: Security {
+                login: config.inter_broker_login.clone(), // A released name.
+                tls: certificates.client(&config.inter_broker_listener_name),
+            },
+            controllers: Security {
+                login: config.controller_login.clone(), // A released name.
+                tls: controller_listener.and_then(|name| certificates.client(name)),
+            },
         }
     }
 }

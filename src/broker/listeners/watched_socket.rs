@@ -13,17 +13,18 @@ use std::{
 
 use nix::sys::socket::{Shutdown, SockaddrStorage, getpeername, shutdown};
 
+/// A connection's socket, with a count of its task's polls that shows whether the task is blocked.
 #[derive(Debug)]
-pub(crate) struct Socket {
-    /// Not owned: a second descriptor would halve the limit on connections.
+pub(crate) struct WatchedSocket {
+    /// The descriptor is not owned, because a duplicate would halve the limit on connections.
     fd: RawFd,
     peer_port: u16,
-    /// Odd while the task is being polled. Only the task changes it.
+    /// The count is odd while the task is being polled. Only the task changes it.
     polls: AtomicU64,
     polls_seen: AtomicU64,
 }
 
-impl Socket {
+impl WatchedSocket {
     pub(super) fn new(socket: &impl AsRawFd, peer: SocketAddr) -> Self {
         Self {
             fd: socket.as_raw_fd(),

@@ -62,13 +62,13 @@ impl Broker {
             previous_epoch: own.epoch,
             ready: true,
         };
-        let told = self.register(registration).await;
-        if let Ok(Ok(())) = told {
+        let result = self.register(registration).await;
+        if let Ok(Ok(())) = result {
             return true;
         }
         warn!(
             target: LOG,
-            ?told,
+            ?result,
             "the controller does not know the listeners of this broker yet"
         );
         self.listeners.mark_changed();

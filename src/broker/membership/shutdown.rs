@@ -37,7 +37,8 @@ const REDIRECT_TIME: Duration = Duration::from_millis(2500);
 const REDIRECT_TIME_MIN: Duration = Duration::from_secs(1);
 
 impl Broker {
-    /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions, and its clients have had time to go there.
+    /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions, and its clients have had time to go
+    /// there.
     pub(crate) async fn leave(&self) {
         if !self.fixed_config().is_broker {
             return;
@@ -78,7 +79,7 @@ impl Broker {
                 Ok(Err(_)) | Err(_) => {
                     warn!(
                         target: LOG,
-                        "no controller answers: what this broker leads has no leader until one does"
+                        "no controller responds: the partitions that this broker leads have no leader until one does"
                     );
                     return;
                 }
@@ -93,7 +94,7 @@ impl Broker {
     }
 }
 
-/// When a broker whose partitions have just moved stops redirecting clients.
+/// Returns the time at which a broker whose partitions have just moved stops redirecting clients.
 fn redirect_end(began: Instant) -> Instant {
     (began + REDIRECT_TIME).max(Instant::now() + REDIRECT_TIME_MIN)
 }

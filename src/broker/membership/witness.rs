@@ -49,7 +49,7 @@ pub(super) struct Witness {
     contact: Arc<Contact>,
     /// Whether the active controller accepts reports. If not, the witness sends no probes.
     is_wanted: watch::Sender<bool>,
-    /// By the id of the neighbour.
+    /// The current reports, by the id of the neighbour.
     reports: watch::Sender<BTreeMap<i32, Report>>,
     /// The neighbours to which a connection is open.
     connected: Mutex<Vec<Neighbour>>,
@@ -63,10 +63,10 @@ struct Neighbour {
 }
 
 /// Withdraws the report on a neighbour when its probe completes, fails or is cancelled.
-struct Reporting<'a>(&'a Witness, &'a Neighbour);
+struct ReportGuard<'a>(&'a Witness, &'a Neighbour);
 
 /// Lists a neighbour in [`Witness::connected`] until it is dropped.
-struct Connected<'a>(&'a Witness, &'a Neighbour);
+struct ConnectedGuard<'a>(&'a Witness, &'a Neighbour);
 
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
@@ -77,10 +77,8 @@ impl Broker {
         let mut probed: Vec<(Neighbour, AbortHandle)> = Vec::new();
         loop {
             images.mark_unchanged();
-            let wanted = match *is_wanted.borrow_and_update() {
-                true => self.neighbours(),
-                false => Vec::new(),
-            };
+            let wanted =
+                if *is_wanted.borrow_and_update() { self.neighbours() } else { Vec::new() };
             let ids: Vec<i32> = wanted.iter().map(|it| it.id).collect();
             let now = clock::steady_now();
             self.contact().with_lease(|lease| lease.set_witnesses(&ids, now));
@@ -127,7 +125,7 @@ impl Broker {
 }
 
 impl Witness {
-    /// `security` is that of connections to other brokers.
+    /// Returns a witness that probes no neighbour yet. `security` has the settings for connections to other brokers.
     pub(super) fn new(node_id: i32, security: &Security, contact: Arc<Contact>) -> Self {
         Self {
             contact,
@@ -186,7 +184,7 @@ impl Witness {
 
     /// Probes on one connection. Returns `Ok` if the connection closes between two probes, or its SASL session is about to expire.
     async fn probe_on(&self, mut peer: Peer, neighbour: &Neighbour) -> Result<(), Error> {
-        let _connected = Connected::new(self, neighbour);
+        let _connected = ConnectedGuard::new(self, neighbour);
         let mut pause = PROBE_INTERVAL;
         loop {
             sleep(pause).await;
@@ -207,7 +205,7 @@ impl Witness {
     async fn probe(&self, peer: &mut Peer, neighbour: &Neighbour) -> Result<i32, Error> {
         let request = ApiVersionsRequest::default();
         let mut response = pin!(peer.call(PROBE_VERSION, &request, TIMEOUT));
-        let reporting = Reporting(self, neighbour);
+        let reporting = ReportGuard(self, neighbour);
         let mut wait = Wait::begin(clock::steady_now());
         let mut has_warned = false;
         loop {
@@ -231,14 +229,14 @@ impl Witness {
     }
 }
 
-impl<'a> Connected<'a> {
+impl<'a> ConnectedGuard<'a> {
     fn new(witness: &'a Witness, neighbour: &'a Neighbour) -> Self {
         lock(&witness.connected).push(neighbour.clone());
         Self(witness, neighbour)
     }
 }
 
-impl Drop for Connected<'_> {
+impl Drop for ConnectedGuard<'_> {
     fn drop(&mut self) {
         let mut connected = lock(&self.0.connected);
         if let Some(at) = connected.iter().position(|it| it == self.1) {
@@ -247,9 +245,9 @@ impl Drop for Connected<'_> {
     }
 }
 
-impl Reporting<'_> {
+impl ReportGuard<'_> {
     fn set(&self, silent_ms: i64) {
-        let Reporting(witness, neighbour) = self;
+        let ReportGuard(witness, neighbour) = self;
         let report = Report { broker_id: neighbour.id, broker_epoch: neighbour.epoch, silent_ms };
         witness.reports.send_if_modified(|reports| {
             if OVERDUE_MS <= silent_ms {
@@ -261,7 +259,7 @@ impl Reporting<'_> {
     }
 }
 
-impl Drop for Reporting<'_> {
+impl Drop for ReportGuard<'_> {
     fn drop(&mut self) {
         self.set(0);
     }

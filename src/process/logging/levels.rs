@@ -125,7 +125,7 @@ impl Levels {
         }
     }
 
-    /// From now on the logger says as much as the module it is in. `root` is in none.
+    /// Makes the logger inherit the level of its parent module. `root` has no parent.
     pub(crate) fn unset(&mut self, logger: &str) {
         self.own.remove(logger);
     }

@@ -4,35 +4,37 @@ use std::{collections::HashMap, time::Duration};
 
 use security::quotas::key::Key;
 
-/// The most names that have statistics of their own; those that come later share one entry.
+/// The most clients that have statistics of their own. Further clients share one entry.
 const NAMES_MAX: usize = 200;
 
 /// The longest part of a name that is shown, in characters.
 const NAME_MAX: usize = 100;
 
-/// How long (ms) an entry outlives the last wait.
-const KEPT_MS: i64 = 3_600_000;
+/// An entry is dropped this many milliseconds after its client was last throttled.
+const RETENTION_MS: i64 = 3_600_000;
 
 /// The name of the shared entry.
 const OTHERS: &str = "(others)";
 
-/// A client that had to wait.
+/// The statistics of one client that has been throttled.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Waited {
+pub(crate) struct ThrottledClient {
     pub(crate) key: Key,
     /// Empty if the limit is not for users.
     pub(crate) user: String,
     /// Empty if the limit is not for client ids.
     pub(crate) client_id: String,
+    /// The number of times that the client was throttled.
     pub(crate) times: u64,
+    /// The sum of its throttle times.
     pub(crate) time: Duration,
-    last: i64,
+    last_throttled_ms: i64,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Stats(HashMap<(Key, String, String), Waited>);
+pub(super) struct ThrottleStats(HashMap<(Key, String, String), ThrottledClient>);
 
-impl Stats {
+impl ThrottleStats {
     pub(super) fn add(
         &mut self,
         key: Key,
@@ -49,31 +51,32 @@ impl Stats {
                 names = (key, OTHERS.to_owned(), OTHERS.to_owned());
             }
         }
-        let waited = self.0.entry(names).or_insert_with_key(|names| Waited {
+        let client = self.0.entry(names).or_insert_with_key(|names| ThrottledClient {
             key,
             user: names.1.clone(),
             client_id: names.2.clone(),
             times: 0,
             time: Duration::ZERO,
-            last: now,
+            last_throttled_ms: now,
         });
-        waited.times += 1;
-        waited.time += time;
-        waited.last = now;
+        client.times += 1;
+        client.time += time;
+        client.last_throttled_ms = now;
     }
 
-    pub(super) fn all(&mut self, now: i64) -> Vec<Waited> {
+    pub(super) fn all(&mut self, now: i64) -> Vec<ThrottledClient> {
         self.forget(now);
-        let mut all: Vec<Waited> = self.0.values().cloned().collect();
+        let mut all: Vec<ThrottledClient> = self.0.values().cloned().collect();
         all.sort_unstable_by(|one, other| {
-            let name = |it: &Waited| (it.key.name(), it.user.clone(), it.client_id.clone());
+            let name =
+                |it: &ThrottledClient| (it.key.name(), it.user.clone(), it.client_id.clone());
             name(one).cmp(&name(other))
         });
         all
     }
 
     fn forget(&mut self, now: i64) {
-        self.0.retain(|_, waited| now - waited.last < KEPT_MS);
+        self.0.retain(|_, client| now - client.last_throttled_ms < RETENTION_MS);
     }
 }
 
@@ -83,7 +86,7 @@ mod tests {
 
     #[test]
     fn names_beyond_the_limit_share_one_entry() {
-        let mut stats = Stats::default();
+        let mut stats = ThrottleStats::default();
         let second = Duration::from_secs(1);
         let mut wait = |user: usize, now| {
             let user = format!("{user}");
@@ -97,7 +100,7 @@ mod tests {
         assert_eq!(all.len(), NAMES_MAX + 1);
         let of = |user: &str| all.iter().find(|it| it.user == user).map(|it| it.times);
         assert_eq!((of("7"), of(OTHERS)), (Some(2), Some(5)));
-        let later = wait(999, KEPT_MS);
+        let later = wait(999, RETENTION_MS);
         let users: Vec<&str> = later.iter().map(|it| &*it.user).collect();
         assert_eq!(users, ["7", "999"]);
     }

@@ -13,8 +13,9 @@ pub(crate) fn raise(throttle_time_ms: &mut i32, mut throttling: Throttling) -> T
     throttling
 }
 
-/// The throttle time (ms) in a remote controller's response to a request that creates or deletes partitions. 0 for other requests.
-pub(crate) fn of_controller(key: ApiKey, version: i16, response: &Bytes) -> i32 {
+/// Reads the throttle time (ms) from a remote controller's response to a request that creates or deletes partitions. Returns 0 for other
+/// requests.
+pub(crate) fn from_controller_response(key: ApiKey, version: i16, response: &Bytes) -> i32 {
     const SIZE_AND_CORRELATION_ID: usize = 8;
     if !matches!(key, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions) {
         return 0;
@@ -60,7 +61,7 @@ mod tests {
                 client_id: None,
             };
             let bytes = response::encode(&header, &body.into()).expect("a response");
-            let found = of_controller(ApiKey::CreateTopics, version, &bytes);
+            let found = from_controller_response(ApiKey::CreateTopics, version, &bytes);
             assert_eq!(found, 1234, "v{version}");
         }
     }

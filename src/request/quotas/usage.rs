@@ -13,17 +13,18 @@ use std::{
 
 use security::quotas::key::Key;
 
-use super::{Client, Quotas};
+use super::{QuotaClient, Quotas};
 
 pub(crate) struct QuotaUsage {
     quotas: Arc<Quotas>,
-    client: Client,
-    /// Bytes of the request.
+    client: QuotaClient,
+    /// The size of the request, in bytes.
     size: usize,
     begun: Instant,
-    /// When a thread took the request up last, and how long others have had it before: nanoseconds, the first since `begun`.
-    taken_up: AtomicU64,
-    spent: AtomicU64,
+    /// The time at which a thread last resumed the request, in nanoseconds since `begun`.
+    resumed_at_ns: AtomicU64,
+    /// The thread time that has not been charged yet, in nanoseconds.
+    spent_ns: AtomicU64,
 }
 
 impl fmt::Debug for QuotaUsage {
@@ -32,32 +33,34 @@ impl fmt::Debug for QuotaUsage {
     }
 }
 
-/// Goes with a response whose request was charged.
+/// The result of charging a request, which accompanies its response.
 pub(crate) struct Throttling {
     pub(crate) usage: Arc<QuotaUsage>,
-    /// For how long the connection is not read.
+    /// The time for which the connection is not read.
     pub(crate) throttle_time: Duration,
 }
 
 /// Whether a Fetch response is sent or withheld.
+// RENAME: FetchVerdict
 pub(crate) enum Verdict {
     Sent(Throttling),
     Withheld(Throttling),
 }
 
 impl QuotaUsage {
-    pub(super) fn new(quotas: Arc<Quotas>, client: Client, size: usize) -> Self {
+    pub(super) fn new(quotas: Arc<Quotas>, client: QuotaClient, size: usize) -> Self {
         Self {
             quotas,
             client,
             size,
             begun: Instant::now(),
-            taken_up: AtomicU64::new(0),
-            spent: AtomicU64::new(0),
+            resumed_at_ns: AtomicU64::new(0),
+            spent_ns: AtomicU64::new(0),
         }
     }
 
-    /// Charges a Produce. Returns how long its client must wait. The time of one with `acks=0` is not charged, as in Apache Kafka.
+    /// Charges a Produce to the client's quotas. Without a response (`acks=0`), its thread time is not charged, as in Apache Kafka.
+    // RENAME: charge_produce
     pub(crate) fn produced(self: &Arc<Self>, has_response: bool) -> Throttling {
         let key = Key::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
@@ -65,69 +68,74 @@ impl QuotaUsage {
         self.throttling(for_bytes.max(for_time))
     }
 
-    /// Charges a Fetch response of `size` bytes. If its client must wait, it does not get them, and they do not count.
+    /// Charges a Fetch response of `size` bytes. If the client is throttled, the records are withheld and their bytes are refunded.
+    // RENAME: charge_fetch
     pub(crate) fn fetched(self: &Arc<Self>, size: usize) -> Verdict {
         let throttling = self.shared(size);
-        // One batch may be larger than what the limit gives in the whole window. It would be withheld for ever.
+        // One batch may be larger than the quota of the whole window, and would then be withheld for ever.
         let is_too_large = || self.fetch_max().is_some_and(|max| max < size);
         if throttling.throttle_time.is_zero() || is_too_large() {
             return Verdict::Sent(throttling);
         }
-        self.quotas.give_back(&self.client, size);
+        self.quotas.refund_fetch(&self.client, size);
         Verdict::Withheld(throttling)
     }
 
-    /// The same for records that the client gets in any case.
+    /// Charges a response of `size` bytes whose records the client gets even if it is throttled, such as that of a ShareFetch.
+    // RENAME: charge_sent_records
     pub(crate) fn shared(self: &Arc<Self>, size: usize) -> Throttling {
         let for_time = self.charge_time();
         let key = Key::ConsumerByteRate;
         self.throttling(for_time.max(self.quotas.charge_bytes(key, &self.client, size)))
     }
 
-    /// Charges any other request.
+    /// Charges the thread time of any other request.
+    // RENAME: charge_request
     pub(crate) fn served(self: &Arc<Self>) -> Throttling {
         self.throttling(self.charge_time())
     }
 
-    /// The most bytes that a Fetch response may have.
+    /// Returns the most bytes that a Fetch response may have within the client's quota.
     pub(crate) fn fetch_max(&self) -> Option<usize> {
         self.quotas.fetch_max(&self.client)
     }
 
-    /// Does some of the work, and charges the time that it takes. Waiting costs nothing.
+    /// Runs `work`, and adds the time that its polls take. The time between polls costs nothing.
+    // RENAME: measure
     pub(crate) async fn work<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {
-            self.taken_up.store(self.elapsed(), Relaxed);
+            self.resumed_at_ns.store(self.elapsed(), Relaxed);
             let done = work.as_mut().poll(cx);
-            self.put_down();
+            self.pause_timer();
             done
         })
         .await
     }
 
-    /// Adds the time since a thread last took the request up.
-    pub(crate) fn put_down(&self) {
+    /// Adds the time since a thread last resumed the request.
+    pub(crate) fn pause_timer(&self) {
         let now = self.elapsed();
-        let stretch = now.saturating_sub(self.taken_up.swap(now, Relaxed));
-        self.spent.fetch_add(stretch, Relaxed);
+        let stretch = now.saturating_sub(self.resumed_at_ns.swap(now, Relaxed));
+        self.spent_ns.fetch_add(stretch, Relaxed);
     }
 
     /// Adds time that another thread has spent on the request.
     pub(crate) fn add_time(&self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        self.spent.fetch_add(nanos, Relaxed);
+        self.spent_ns.fetch_add(nanos, Relaxed);
     }
 
     /// Charges the time that sending the response took. The client pays for it with its next request.
+    // RENAME: charge_send_time
     pub(crate) fn close(&self) {
-        let time = Duration::from_nanos(self.spent.swap(0, Relaxed));
+        let time = Duration::from_nanos(self.spent_ns.swap(0, Relaxed));
         self.quotas.charge_time(&self.client, time, false);
     }
 
     fn charge_time(&self) -> Duration {
-        self.put_down();
-        let time = Duration::from_nanos(self.spent.swap(0, Relaxed));
+        self.pause_timer();
+        let time = Duration::from_nanos(self.spent_ns.swap(0, Relaxed));
         self.quotas.charge_time(&self.client, time, true)
     }
 

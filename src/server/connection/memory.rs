@@ -9,7 +9,7 @@
 //! | the connection waits for | consequence |
 //! |---|---|
 //! | the next request | The buffer is freed. |
-//! | the rest of a frame, or the client to read a response | The connection is closed if the client does not keep the [`Pace`]. |
+//! | the rest of a frame, or the client to read a response | The connection is closed if the client does not keep the [`TransferPace`]. |
 //! | records (Fetch) | The response is sent with the records that are available. |
 //! | records (ShareFetch) | Such a request waits for 2 s at most, whether or not others wait. |
 //! | other members (JoinGroup, SyncGroup) | An ordinary request counts as the group's state. A large one closes the connection. |
@@ -34,8 +34,8 @@ use tracing::warn;
 use super::{CloseReason, Connection, WAITING_MAX};
 use crate::{
     broker::budget::{
-        Budget, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Grant, Held, Pace, Sender, Stage,
-        TICK, Turn,
+        Budget, ChargeStage, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Held, MemoryGrant,
+        PendingGrant, RequestSender, TICK, TransferPace,
     },
     request::{NodeClient, Role},
     server::outbox::GrantId,
@@ -50,7 +50,7 @@ const BUFFER_STEP: usize = 64 << 10;
 /// After this many ticks with contended memory, a request that waits for the broker releases its grants and continues uncharged. Such a
 /// request cannot be dropped, and its timeout is the client's choice. A Produce that waits for replicas has already freed most of its
 /// memory.
-const HOLD_TICKS_MAX: usize = Pace::TRANSFER_TICKS;
+const HOLD_TICKS_MAX: usize = TransferPace::TRANSFER_TICKS;
 
 /// The longest wait of a ShareFetch that holds memory.
 const SHARE_FETCH_WAIT_MAX_MS: i32 = 2000;
@@ -68,16 +68,16 @@ const MEMORY_WAIT_WARNING: &str =
 #[derive(Default)]
 pub(super) struct ConnectionMemory {
     /// The grant for the inbox's reserved buffer.
-    buffer: Option<Grant>,
+    buffer: Option<MemoryGrant>,
     /// The grants of the decoded requests whose responses are not sent yet.
-    decoded: BTreeMap<GrantId, Grant>,
+    decoded: BTreeMap<GrantId, MemoryGrant>,
     last_id: u32,
     /// The API of the request that is being served. That request may refer to the buffer, so the buffer is not freed meanwhile.
     serving: Option<ApiKey>,
     /// The connection waits in a queue of the budget, so a grant may arrive at any time.
     is_queued: bool,
     /// The rate at which the client sends the frame that is being read.
-    pace: Pace,
+    pace: TransferPace,
     /// The number of consecutive ticks at which the connection has held contended memory while it waited for the broker.
     contended_ticks: usize,
 }
@@ -88,7 +88,7 @@ impl ConnectionMemory {
     }
 
     pub(super) fn is_contended(&self) -> bool {
-        self.is_queued || self.grants().any(Grant::is_contended)
+        self.is_queued || self.grants().any(MemoryGrant::is_contended)
     }
 
     pub(super) fn held(&self) -> Held {
@@ -98,7 +98,7 @@ impl ConnectionMemory {
     /// Notes that a request is taken from the inbox.
     pub(super) fn begin(&mut self, api_key: ApiKey) {
         self.serving = Some(api_key);
-        self.pace = Pace::default();
+        self.pace = TransferPace::default();
     }
 
     /// Notes that no request refers to the buffer any more. Only Produce and Fetch repeat often enough to be worth keeping it for.
@@ -129,7 +129,7 @@ impl ConnectionMemory {
     }
 
     /// Keeps the grant of a decoded request until [`Self::release_response`].
-    pub(super) fn hold(&mut self, grant: Grant) -> GrantId {
+    pub(super) fn hold(&mut self, grant: MemoryGrant) -> GrantId {
         self.last_id = self.last_id.wrapping_add(1);
         self.decoded.insert(GrantId(self.last_id), grant);
         GrantId(self.last_id)
@@ -167,7 +167,7 @@ impl ConnectionMemory {
 
     /// Releases the grants of a JoinGroup or SyncGroup that now waits for other members. A large request keeps its grants.
     pub(super) fn release_to_group(&mut self, inbox: &mut Inbox) {
-        if self.grants().all(Grant::is_ordinary) {
+        if self.grants().all(MemoryGrant::is_ordinary) {
             self.release(inbox);
         }
     }
@@ -177,11 +177,11 @@ impl ConnectionMemory {
     pub(super) fn tick_reading(&mut self, inbox: &mut Inbox, is_reading: bool) -> bool {
         self.tick_between_requests(inbox);
         if !is_reading {
-            self.pace = Pace::default();
+            self.pace = TransferPace::default();
             return false;
         }
         let is_contended =
-            self.is_receiving(inbox) && self.buffer.as_ref().is_some_and(Grant::is_contended);
+            self.is_receiving(inbox) && self.buffer.as_ref().is_some_and(MemoryGrant::is_contended);
         let arrived = inbox.arrived().len();
         self.pace.is_too_slow(arrived, arrived + inbox.missing(), is_contended)
     }
@@ -198,7 +198,7 @@ impl ConnectionMemory {
     /// Handles a tick while no request is being served. Earlier requests may still wait for replicas.
     fn tick_between_requests(&mut self, inbox: &mut Inbox) {
         self.free_spare_buffer(inbox);
-        let is_contended = self.decoded.values().any(Grant::is_contended);
+        let is_contended = self.decoded.values().any(MemoryGrant::is_contended);
         if self.has_held_too_long(is_contended) {
             self.decoded.clear();
         }
@@ -221,7 +221,7 @@ impl ConnectionMemory {
         self.buffer.is_some() && chargeable_size(inbox).is_some_and(|size| size <= inbox.reserved())
     }
 
-    fn grants(&self) -> impl Iterator<Item = &Grant> {
+    fn grants(&self) -> impl Iterator<Item = &MemoryGrant> {
         self.buffer.iter().chain(self.decoded.values())
     }
 }
@@ -239,15 +239,15 @@ impl Connection {
         self.memory.free_buffer(&mut self.inbox);
         let sender = match request::peek(self.inbox.frame_so_far()) {
             Some((api_key, client_id)) => self.sender(api_key, client_id),
-            None => Sender::Client,
+            None => RequestSender::Client,
         };
-        self.memory.buffer = match self.broker.budget.charge(sender, Stage::Frame, size) {
+        self.memory.buffer = match self.broker.budget.charge(sender, ChargeStage::Frame, size) {
             Ok(grant) => Some(grant),
-            Err(pending) => Box::pin(self.wait_for_grant(pending, Stage::Frame)).await?,
+            Err(pending) => Box::pin(self.wait_for_grant(pending, ChargeStage::Frame)).await?,
         };
         if self.memory.buffer.is_some() {
             self.inbox.reserve(size);
-            self.memory.pace = Pace::default();
+            self.memory.pace = TransferPace::default();
         }
         Ok(())
     }
@@ -258,7 +258,7 @@ impl Connection {
         &mut self,
         request: &Checked,
         frame_size: usize,
-    ) -> Result<Option<Grant>, CloseReason> {
+    ) -> Result<Option<MemoryGrant>, CloseReason> {
         let header = request.header();
         // Only the records of a Produce go from the frame to the log without a copy.
         let is_copied = header.api_key != ApiKey::Produce || request.copies_frame();
@@ -278,18 +278,18 @@ impl Connection {
         }
         let client_id = header.client_id.as_deref().unwrap_or_default();
         let sender = self.sender(header.api_key, client_id.as_bytes());
-        match self.broker.budget.charge(sender, Stage::Decoded, size) {
+        match self.broker.budget.charge(sender, ChargeStage::Decoded, size) {
             Ok(grant) => Ok(Some(grant)),
-            Err(pending) => Box::pin(self.wait_for_grant(pending, Stage::Decoded)).await,
+            Err(pending) => Box::pin(self.wait_for_grant(pending, ChargeStage::Decoded)).await,
         }
     }
 
     /// Waits for a grant. Returns `None` if the broker stops while a frame waits. A request that is already read is still served.
     async fn wait_for_grant(
         &mut self,
-        mut pending: Turn,
-        stage: Stage,
-    ) -> Result<Option<Grant>, CloseReason> {
+        mut pending: PendingGrant,
+        stage: ChargeStage,
+    ) -> Result<Option<MemoryGrant>, CloseReason> {
         let stopping = self.broker.stopping();
         let since = Instant::now();
         tokio::pin!(stopping);
@@ -301,7 +301,7 @@ impl Connection {
                 biased;
                 grant = &mut pending => break Some(grant),
                 (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
-                () = &mut stopping, if stage == Stage::Frame => break None,
+                () = &mut stopping, if stage == ChargeStage::Frame => break None,
                 () = tokio::time::sleep(TICK), if !self.outbox.is_empty() => {
                     self.memory.tick_between_requests(&mut self.inbox);
                 }
@@ -316,22 +316,22 @@ impl Connection {
     }
 
     /// Classifies the sender of a request for the budget. A peer without CLUSTER_ACTION is a client, whatever it claims to be.
-    fn sender(&self, api_key: ApiKey, client_id: &[u8]) -> Sender {
+    fn sender(&self, api_key: ApiKey, client_id: &[u8]) -> RequestSender {
         let at_controller = self.role == Role::Controller;
         let is_named_node = NodeClient::claimed_by(client_id).is_some();
         let claimed = match api_key {
             ApiKey::Fetch | ApiKey::OffsetForLeaderEpoch if is_named_node || at_controller => {
-                Sender::Replication
+                RequestSender::Replication
             }
-            ApiKey::Envelope | ApiKey::WriteTxnMarkers => Sender::Node,
+            ApiKey::Envelope | ApiKey::WriteTxnMarkers => RequestSender::Node,
             _ if at_controller && versions::OF_CONTROLLERS_ALONE.contains(&api_key) => {
-                Sender::Replication
+                RequestSender::Replication
             }
-            _ if is_named_node => Sender::Node,
-            _ => return Sender::Client,
+            _ if is_named_node => RequestSender::Node,
+            _ => return RequestSender::Client,
         };
         let access = self.broker.access(&self.principal, self.peer.ip(), api_key);
-        if access.has_cluster(Operation::CLUSTER_ACTION) { claimed } else { Sender::Client }
+        if access.has_cluster(Operation::CLUSTER_ACTION) { claimed } else { RequestSender::Client }
     }
 }
 
@@ -361,7 +361,7 @@ mod tests {
     fn a_buffer_is_kept_until_another_request_waits_for_it() {
         let budget = Budget::new(32 * SIZE);
         let mut inbox = Inbox::default();
-        let charge = || budget.charge(Sender::Client, Stage::Frame, SIZE);
+        let charge = || budget.charge(RequestSender::Client, ChargeStage::Frame, SIZE);
         let mut memory = ConnectionMemory { buffer: charge().ok(), ..ConnectionMemory::default() };
         inbox.reserve(SIZE);
         memory.begin(ApiKey::Produce);
@@ -384,7 +384,7 @@ mod tests {
         for tick in [ConnectionMemory::tick_serving, ConnectionMemory::tick_between_requests] {
             let budget = Budget::new(1);
             let mut inbox = Inbox::default();
-            let charge = || budget.charge(Sender::Client, Stage::Decoded, SIZE);
+            let charge = || budget.charge(RequestSender::Client, ChargeStage::Decoded, SIZE);
             let mut memory = ConnectionMemory::default();
             memory.hold(charge().expect("the first charge is granted"));
             (0..1000).for_each(|_| tick(&mut memory, &mut inbox));

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 
 use super::{CloseReason, Connection, half_closed, memory};
 use crate::{
-    broker::budget::{Pace, TICK},
+    broker::budget::{TICK, TransferPace},
     request::quotas::Throttling,
     server::{
         files::{self, SendProgress},
@@ -51,7 +51,7 @@ impl Connection {
         if awaits_members {
             self.memory.release_to_group(&mut self.inbox);
         }
-        let mut pace = Pace::default();
+        let mut pace = TransferPace::default();
         while !self.outbox.is_empty() {
             let silence = async {
                 let mut left = self.idle_max;
@@ -161,7 +161,7 @@ impl Connection {
                 Reply::None | Reply::Close(_) | Reply::Charged(..) => Ok(()),
             }
         });
-        let mut pace = Pace::default();
+        let mut pace = TransferPace::default();
         let mut now = began;
         loop {
             let until = if self.memory.is_empty() { deadline } else { deadline.min(now + TICK) };
