@@ -76,8 +76,6 @@ const ABORTABLE: i16 = 11;
 /// First version in which a write adds the partition to the transaction (KIP-890).
 const ADDING: i16 = 12;
 
-const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
-
 /// The client id that Kafka's administration tools use.
 const ADMIN_CLIENT: &str = "__admin_client";
 
@@ -154,8 +152,20 @@ struct Request {
 struct TopicData {
     name: TopicName,
     id: Uuid,
-    found: Result<Arc<TopicPartitions>, fn() -> Error>,
+    found: Result<Arc<TopicPartitions>, TopicError>,
     batches: Vec<Batch>,
+}
+
+/// The reason why all partitions of a topic fail. Unlike an [`Error`], it can be copied to each of them.
+#[derive(Debug, Clone, Copy)]
+enum TopicError {
+    /// The request has transactional records, but no transactional id that the client may use.
+    NoTransactionalId,
+    Forbidden,
+    UnknownId,
+    UnknownName,
+    /// The topic is an internal one that this client may not write to.
+    Internal,
 }
 
 /// One partition of the request, before its append.
@@ -196,7 +206,7 @@ pub(crate) fn start(
     let forbidden = !may_use_id && topic_data.iter().any(is_transactional);
     let topics = topic_data.into_iter().map(|topic| {
         let found = if forbidden {
-            Err((|| Error::NoTransactionalId) as fn() -> Error)
+            Err(TopicError::NoTransactionalId)
         } else {
             find_topic(broker, ctx, &topic.name, topic.topic_id)
         };
@@ -530,39 +540,49 @@ fn find_topic(
     ctx: &Context,
     name: &TopicName,
     id: Uuid,
-) -> Result<Arc<TopicPartitions>, fn() -> Error> {
-    let may_write = |name: &str| {
-        let authorized = ctx.access.topic(Operation::WRITE, name);
-        authorized.map_err(|_| (|| Error::Forbidden(TOPIC)) as fn() -> Error)
-    };
+) -> Result<Arc<TopicPartitions>, TopicError> {
+    let may_write =
+        |name: &str| ctx.access.topic(Operation::WRITE, name).map_err(|_| TopicError::Forbidden);
     let topic = if TOPIC_IDS <= ctx.version {
-        let topic = broker.partitions().topic_by_id(id);
-        let topic = topic.ok_or((|| Error::UnknownTopicId) as fn() -> Error)?;
+        let topic = broker.partitions().topic_by_id(id).ok_or(TopicError::UnknownId)?;
         may_write(topic.name())?;
         topic
     } else {
         // Authorization comes first, so that an unauthorized client does not learn whether the topic exists.
         may_write(name)?;
-        let topic = broker.partitions().topic(name);
-        topic.ok_or((|| Error::UnknownTopicOrPartition) as fn() -> Error)?
+        broker.partitions().topic(name).ok_or(TopicError::UnknownName)?
     };
     let by_admin_client = ctx.client_id.as_deref() == Some(ADMIN_CLIENT);
     let change = TopicChange::Produce { by_admin_client };
     if !broker.fixed_config().topic_allows(topic.name(), change) {
-        return Err(|| Error::InternalTopic);
+        return Err(TopicError::Internal);
     }
     Ok(topic)
+}
+
+impl From<TopicError> for Error {
+    fn from(err: TopicError) -> Self {
+        match err {
+            TopicError::NoTransactionalId => Self::NoTransactionalId,
+            TopicError::Forbidden => {
+                Self::Forbidden(Forbidden(ErrorCode::TopicAuthorizationFailed))
+            }
+            TopicError::UnknownId => Self::UnknownTopicId,
+            TopicError::UnknownName => Self::UnknownTopicOrPartition,
+            TopicError::Internal => Self::InternalTopic,
+        }
+    }
 }
 
 impl Batch {
     fn new(
         data: PartitionProduceData,
-        topic: &Result<Arc<TopicPartitions>, fn() -> Error>,
+        topic: &Result<Arc<TopicPartitions>, TopicError>,
         acks: Acks,
     ) -> Self {
         let partition = match topic {
             Ok(topic) => topic.get(data.index).map_err(Error::from),
-            Err(error) => Err(error()),
+            Err(err) => Err(Error::from(*err)),
         };
         let target = match (partition, acks) {
             (Ok(_), Acks::Other(acks)) => Err(Error::InvalidRequiredAcks(acks)),
