@@ -3,14 +3,14 @@
 #[macro_use]
 pub(crate) mod response;
 
-pub(crate) mod again;
+pub(crate) mod repeat_budget;
 pub(crate) mod committed_topics;
 pub(crate) mod config_resource;
-pub(crate) mod described;
+pub(crate) mod group_descriptions;
 pub(crate) mod guards;
 pub(crate) mod kraft;
 pub(crate) mod leader_hints;
-pub(crate) mod leaving;
+pub(crate) mod leave_delivery;
 pub(crate) mod loggers;
 pub(crate) mod merge;
 pub(crate) mod mutations;

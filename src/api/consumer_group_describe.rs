@@ -16,7 +16,7 @@ use protocol::error::ErrorCode;
 
 use super::{
     common::{
-        described::{FORBIDDEN_TOPICS, check_group, describe},
+        group_descriptions::{FORBIDDEN_TOPICS, check_group, describe},
         operations,
     },
     consumer_group_heartbeat::is_served,

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::leaving;
+use super::common::leave_delivery;
 use crate::{
     broker::Broker,
     request::{Context, Software},
@@ -64,7 +64,7 @@ pub(crate) async fn handle(
     };
     if ask.sent.body.member_epoch < 0 {
         let call_local = || broker.groups().call_group(&group_id, ask.clone());
-        let left = leaving::deliver(broker, ctx, &group_id, &ask.sent.body, call_local);
+        let left = leave_delivery::deliver(broker, ctx, &group_id, &ask.sent.body, call_local);
         return left.await.unwrap_or_else(refused);
     }
     match broker.groups().call_group(&group_id, ask).await {

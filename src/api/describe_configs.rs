@@ -34,7 +34,7 @@ use network::run_queue::yield_if_due;
 use security::acl::Operation;
 
 use super::common::{
-    again::{self, Room},
+    repeat_budget::{self, Room},
     config_resource::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     loggers,
 };
@@ -65,7 +65,7 @@ pub(crate) async fn handle(
             let why = "Too many resources that are named twice or have no configs of their own";
             results.push(
                 result
-                    .with_error_code(again::REFUSED.code())
+                    .with_error_code(repeat_budget::REFUSED.code())
                     .with_error_message(Some(StrBytes::from_static_str(why))),
             );
             continue;

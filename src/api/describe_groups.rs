@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::{described::describe, operations};
+use super::common::{group_descriptions::describe, operations};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

@@ -13,7 +13,7 @@ use replication::partition::Source;
 use security::acl::Operation;
 use storage::producers::Producer;
 
-use super::common::again::{self, Room};
+use super::common::repeat_budget::{self, Room};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -35,7 +35,7 @@ pub(crate) fn handle(
             if !is_new && !room.is_left() {
                 return PartitionResponse::default()
                     .with_partition_index(index)
-                    .with_error_code(again::REFUSED.code());
+                    .with_error_code(repeat_budget::REFUSED.code());
             }
             let result = result(index, producers(broker, ctx, &topic.name, index));
             if !is_new {

@@ -2,7 +2,7 @@
 //!
 //! - A group that is not there has no topics. That is no error.
 //! - What is not known is -1: the start offset before a member has asked for records, and a lag without it.
-//! - A partition that is named again is answered once. For a group that is named again see [`again`].
+//! - A partition that is named again is answered once. For a group that is named again see [`repeat_budget`].
 //!
 //! Versions: v1 the lag (KIP-1226).
 
@@ -30,7 +30,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::{
-    common::again::{self, Room},
+    common::repeat_budget::{self, Room},
     share_group_heartbeat::is_served,
 };
 use crate::{
@@ -55,7 +55,7 @@ pub(crate) async fn handle(
     for group in req.groups {
         let is_again = !seen.insert(group.group_id.clone());
         let described = match is_served {
-            true if is_again && !room.is_left() => Err(again::REFUSED),
+            true if is_again && !room.is_left() => Err(repeat_budget::REFUSED),
             true => describe(broker, ctx, &group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::again::{self, Room};
+use super::common::repeat_budget::{self, Room};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -26,7 +26,7 @@ pub(crate) async fn handle(
     for transactional_id in req.transactional_ids {
         let is_new = named.insert(transactional_id.clone());
         if !is_new && !room.is_left() {
-            states.push(refused(again::REFUSED).with_transactional_id(transactional_id));
+            states.push(refused(repeat_budget::REFUSED).with_transactional_id(transactional_id));
             continue;
         }
         if let Err(forbidden) = ctx.access.transactional_id(Operation::DESCRIBE, &transactional_id)

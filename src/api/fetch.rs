@@ -29,12 +29,12 @@
 //! Versions: v4 isolation level, v5 log start offset, v7 sessions, v9 leader epochs, v11 racks, v12 flexible, v13 topic ids (KIP-516), v15
 //! replica state, v16 current leader (KIP-951).
 
-mod limits;
+mod params;
 pub(crate) mod metadata_log;
-mod nearest;
-mod reading;
+mod read_replica;
+mod partition_read;
 mod remote;
-mod throttled;
+mod replication_throttle;
 
 use std::{
     collections::BTreeMap,
@@ -61,8 +61,8 @@ use tracing::error;
 use uuid::Uuid;
 
 use self::{
-    limits::{Limits, Readable},
-    reading::{PartitionRead, error_response},
+    params::{Limits, Readable},
+    partition_read::{PartitionRead, error_response},
 };
 use super::common::{leader_hints, producer_state};
 use crate::{
@@ -538,8 +538,8 @@ impl Waiting {
             requests += 1;
             failures += u64::from(data.error_code != 0);
             size += data.records.size();
-            if throttled::applies(&self.limits) {
-                throttled::sent(&self.broker, partition, data.records.size());
+            if replication_throttle::applies(&self.limits) {
+                replication_throttle::sent(&self.broker, partition, data.records.size());
             }
         }
         let (Some(topic), metrics) = (topic, self.broker.metrics()) else {

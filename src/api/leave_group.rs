@@ -2,7 +2,7 @@
 //! the end of their sessions.
 //!
 //! - Each member is answered on its own. Before version 3 there is one, and its error is the answer's.
-//! - Any broker passes the request on to the coordinator: see [`leaving`].
+//! - Any broker passes the request on to the coordinator: see [`leave_delivery`].
 //!
 //! Versions: v3 several members, and static ones by their instance ids (KIP-345), v5 reason (KIP-800).
 
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::leaving;
+use super::common::leave_delivery;
 use crate::{broker::Broker, request::Context};
 
 /// First version with several members.
@@ -47,7 +47,7 @@ async fn leave(
     let group_id = &req.group_id;
     ctx.access.group(Operation::READ, group_id)?;
     let call_local = || groups.call_named_group(group_id, ctx.sent(req.clone()));
-    leaving::deliver(broker, ctx, group_id, req, call_local).await
+    leave_delivery::deliver(broker, ctx, group_id, req, call_local).await
 }
 
 impl_response!(LeaveGroupResponse, quota: throttled, errors: [error_code, members.error_code]);

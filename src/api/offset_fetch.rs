@@ -25,7 +25,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::again::{self, Room};
+use super::common::repeat_budget::{self, Room};
 use crate::{broker::Broker, host::leader::Leader, process::lock, request::Context};
 
 /// First version whose answer has a code for itself.
@@ -170,7 +170,7 @@ async fn fetch(
     if asks_for_all && !is_new && !named.room.is_left() {
         return OffsetFetchResponseGroup::default()
             .with_group_id(group_id)
-            .with_error_code(again::REFUSED.code());
+            .with_error_code(repeat_budget::REFUSED.code());
     }
     // What has been committed with an offset is answered with it.
     let size_max = broker.config().groups.offset_metadata_max_bytes + PARTITION_SIZE;
@@ -245,7 +245,7 @@ fn too_often(
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
             .with_partition_indexes(unheard);
-        answers.push(refused(&rest, again::REFUSED.code()));
+        answers.push(refused(&rest, repeat_budget::REFUSED.code()));
         !topic.partition_indexes.is_empty()
     });
     answers

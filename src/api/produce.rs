@@ -8,7 +8,7 @@
 //! - Before a planned change of leader, a request with `acks=1` waits for the next leader: see [`handover`].
 //! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
 //! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
-//! - No batch of an idempotent producer overtakes one that was refused: see [`ordering`].
+//! - No batch of an idempotent producer overtakes one that was refused: see [`producer_order`].
 //! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
 //! - The first batch of a transaction in a partition is verified with the transaction coordinator. The connection serves no later request
 //!   until the coordinator has responded.
@@ -24,7 +24,7 @@
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
 mod handover;
-mod ordering;
+mod producer_order;
 mod response;
 mod space;
 mod validation;
@@ -55,7 +55,7 @@ use security::acl::{Operation, access::Forbidden};
 use storage::producers::{Origin, VerificationGuard};
 use uuid::Uuid;
 
-use self::{ordering::Order, validation::Schemas};
+use self::{producer_order::Order, validation::Schemas};
 use super::common::merge::merged;
 use crate::{
     broker::Broker,

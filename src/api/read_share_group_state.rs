@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::common::{
-    again::{self, Room},
+    repeat_budget::{self, Room},
     share_state::States,
 };
 use crate::{broker::Broker, request::Context};
@@ -32,7 +32,7 @@ pub(crate) async fn handle(
             let is_again = !seen.insert((topic.topic_id, partition.partition));
             let key = states.key(topic.topic_id, partition.partition);
             let asked = if is_again && !room.is_left() {
-                Err(again::REFUSED)
+                Err(repeat_budget::REFUSED)
             } else {
                 states.call(Request::Read(key, partition.leader_epoch)).await
             };

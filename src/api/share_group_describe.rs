@@ -14,7 +14,7 @@ use protocol::error::ErrorCode;
 
 use super::{
     common::{
-        described::{FORBIDDEN_TOPICS, check_group, describe},
+        group_descriptions::{FORBIDDEN_TOPICS, check_group, describe},
         operations,
     },
     share_group_heartbeat::is_served,

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::leaving;
+use super::common::leave_delivery;
 use crate::{broker::Broker, request::Context};
 
 /// First level of `share.version` with share groups.
@@ -45,7 +45,7 @@ pub(crate) async fn handle(
     }
     if req.member_epoch < 0 {
         let call_local = || ask(broker, ctx, req.clone());
-        let left = leaving::deliver(broker, ctx, &req.group_id, &req, call_local);
+        let left = leave_delivery::deliver(broker, ctx, &req.group_id, &req, call_local);
         return left.await.unwrap_or_else(refused);
     }
     let joins = req.member_epoch == 0;

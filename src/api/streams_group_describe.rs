@@ -13,7 +13,7 @@ use protocol::{
 
 use super::{
     common::{
-        described::{FORBIDDEN_TOPICS, check_group, describe_in, sort},
+        group_descriptions::{FORBIDDEN_TOPICS, check_group, describe_in, sort},
         merge::merged,
         operations,
     },

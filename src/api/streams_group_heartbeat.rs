@@ -18,7 +18,7 @@ use protocol::{
 };
 use security::acl::Operation;
 
-use super::common::leaving;
+use super::common::leave_delivery;
 use crate::{broker::Broker, request::Context};
 
 /// How many failures a member is told of.
@@ -51,7 +51,7 @@ pub(crate) async fn handle(
             let left = broker.groups().call_group(&group_id, ctx.sent(req.clone()));
             Ok(left.await?.response)
         };
-        let left = leaving::deliver(broker, ctx, &group_id, &req, call_local);
+        let left = leave_delivery::deliver(broker, ctx, &group_id, &req, call_local);
         return left.await.unwrap_or_else(|code| refused(code, None));
     }
     let sent = ctx.sent(req);

@@ -8,7 +8,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::{
-    again::{self, Room},
+    repeat_budget::{self, Room},
     merge::merged,
 };
 use crate::{broker::Broker, request::Context};
@@ -39,7 +39,7 @@ where
     for (partition, group_ids) in by_partition {
         let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
         let answers = describe_in(broker, partition, &once, request, refused).await;
-        let refused = |group_id: &Arc<str>| refused(group_id, again::REFUSED);
+        let refused = |group_id: &Arc<str>| refused(group_id, repeat_budget::REFUSED);
         described.extend(room.spread(&group_ids, answers, ctx.version, refused));
     }
     described

@@ -15,7 +15,7 @@ use replication::{
 };
 use storage::{aborted::Aborted, log::Slice};
 
-use super::{CURRENT_LEADER, Limits, remote::Remote, throttled};
+use super::{CURRENT_LEADER, Limits, remote::Remote, replication_throttle};
 use crate::{
     broker::{
         Broker,
@@ -117,7 +117,7 @@ impl PartitionRead {
             [] => None,
             _ => partition.follower_to_read(&limits.brokers_in_rack, position.offset, limits.now),
         };
-        let is_held_back = throttled::holds_back(broker, partition, limits);
+        let is_held_back = replication_throttle::holds_back(broker, partition, limits);
         let room = if self.preferred.is_some() || is_held_back {
             (0, false)
         } else {

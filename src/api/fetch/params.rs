@@ -11,7 +11,7 @@ use security::acl::{
     access::{Access, Forbidden},
 };
 
-use super::{nearest, replica};
+use super::{read_replica, replica};
 use crate::{broker::Broker, request::Context};
 
 /// First version in which consumers name their rack, and may fetch from a follower.
@@ -74,7 +74,7 @@ impl Limits {
                 _ => Source::Leader,
             },
             brokers_in_rack: match follower {
-                None => nearest::brokers_in_rack(broker, &ctx.listener, &req.rack_id),
+                None => read_replica::brokers_in_rack(broker, &ctx.listener, &req.rack_id),
                 Some(_) => Vec::new(),
             },
             readable: match follower {
