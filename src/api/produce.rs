@@ -1,106 +1,95 @@
 //! Produce (key 0), v3-v13: append record batches to partitions this broker leads.
 //!
+//! A request has two stages. [`start`] authorizes, validates and [appends](append) its batches. A [`DelayedProduce`] then waits until they
+//! are committed, and builds the response. The connection appends the next request while this one waits.
+//!
 //! - Each partition has its own result. An error in one does not fail the others.
-//! - With `acks=all` the response waits until the high watermark has passed the batch. With `acks=1` it follows the leader's append. With
-//!   `acks=0` there is no response.
-//! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
-//! - A broker that may have lost its leadership without knowing it waits for the high watermark with `acks=1` too.
-//! - Before a planned change of leader, a request with `acks=1` waits for the next leader: see [`handover`].
-//! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
-//! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
-//! - No batch of an idempotent producer overtakes one that was refused: see [`producer_order`].
-//! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
-//! - The first batch of a transaction in a partition is verified with the transaction coordinator. The connection serves no later request
-//!   until the coordinator has responded.
-//! - A batch whose validation is slow, or waits for the schema registry, delays only its own connection.
 //! - The client's batch is validated (CRC, structure and each record) and stored unchanged, except for its base offset and leader
 //!   epoch. The CRC covers neither. The records are copied twice: from the socket into the connection's buffer, and from there into the
 //!   page cache.
+//! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
+//! - No batch of an idempotent producer overtakes one that was refused: see [`producer_order`].
+//! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //!
-//! A request has two stages, append and wait. The connection appends the next request while this one waits.
+//! The response depends on `acks`:
+//!
+//! - With `acks=all` it waits until the high watermark has passed the batch.
+//! - With `acks=1` it follows the leader's append. A broker that may have lost its leadership without knowing it waits for the high
+//!   watermark too.
+//! - With `acks=0` there is none. An error closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
+//! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
+//!
+//! Four things can delay the append itself. The request is then a [`PendingAppend`], and holds up only its own connection:
+//!
+//! - the [`verification`] of a transaction's first batch in a partition, by the transaction coordinator;
+//! - a [`validation`] that is slow, or waits for the schema registry;
+//! - the removal of deleted files from a disk that is short of [`space`];
+//! - with `acks=1`, a planned change of leader: see [`handover`].
 //!
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
+mod append;
 mod handover;
 mod producer_order;
 mod response;
 mod space;
 mod validation;
+mod verification;
 
 use std::{
-    collections::{BTreeMap, HashSet},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use config::TopicChange;
-use coordinator::{Producer, transaction::state::Partitions};
 use kafka_protocol::{
     messages::{
-        ProduceRequest, ProduceResponse, TopicName, TransactionalId,
+        ProduceRequest, ProduceResponse, TopicName,
         produce_request::{PartitionProduceData, TopicProduceData},
     },
     protocol::StrBytes,
 };
-use protocol::{batch::Header, error::ErrorCode, topic_name};
+use protocol::{batch::Header, error::ErrorCode};
 use replication::{
     admission::Admitted,
     partition::{Appended, Partition, committing::GroupCommit},
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};
-use storage::producers::{Origin, VerificationGuard};
+use storage::producers::Origin;
 use uuid::Uuid;
 
-use self::{producer_order::Order, validation::Schemas};
+use self::validation::RegistryView;
 use super::common::merge::merged;
 use crate::{
     broker::Broker,
-    metrics::Counts,
     request::{Context, Error},
-    services::{
-        activity::connection::Activity,
-        coordinators::verification::{self, Client, Verification},
-    },
+    services::{activity::connection::Activity, coordinators::verification::Verification},
 };
 
-/// First version that names topics by id.
+/// The first version that names topics by id.
 const TOPIC_IDS: i16 = 13;
-
-/// First version whose clients know TRANSACTION_ABORTABLE.
-const ABORTABLE: i16 = 11;
-
-/// First version in which a write adds the partition to the transaction (KIP-890).
-const ADDING: i16 = 12;
 
 /// The client id that Kafka's administration tools use.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// The request's `acks`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Acks {
-    None,
-    Leader,
-    All,
-    /// An invalid value. Every partition gets INVALID_REQUIRED_ACKS.
-    Other(i16),
-}
-
-/// The state of a Produce after [`start`].
+/// The stage that a Produce has reached when [`start`] returns.
+// RENAME: ProduceStage
 pub(crate) enum Produced {
     Done(Outcome),
     /// Nothing is appended yet: a verification, a slow validation, the removal of deleted files or a handover comes first.
-    Preparing(Preparing),
+    Preparing(PendingAppend),
     /// Some appends still wait for replicas or for the disk.
-    Waiting(Waiting),
+    Waiting(DelayedProduce),
     /// The request has `acks=0`, and some appends wait for the disk.
-    Flushing(Waiting),
+    Flushing(DelayedProduce),
 }
 
-/// How a Produce ends on the connection.
+/// The end of a Produce, as its connection sees it.
+// RENAME: ProduceOutcome
 pub(crate) enum Outcome {
     Response(ProduceResponse),
     /// A request with `acks=0` has succeeded.
@@ -109,10 +98,17 @@ pub(crate) enum Outcome {
     Close(String),
 }
 
-/// The second stage: the appends that the response waits for.
-pub(crate) struct Waiting {
+/// A request that needs slow work before its append. Other connections must not wait for that work.
+pub(crate) struct PendingAppend {
+    request: ResolvedRequest,
+    /// The call to the transaction coordinator, if the request needs one.
+    verification: Option<Verification>,
+}
+
+/// A request whose batches are appended, and which waits for replicas or for the disk.
+pub(crate) struct DelayedProduce {
     topics: Vec<TopicWrites>,
-    /// Does the response wait for the high watermark?
+    /// Whether the response waits for the high watermark.
     awaits_replicas: bool,
     flushes: GroupCommit,
     deadline: Instant,
@@ -120,40 +116,37 @@ pub(crate) struct Waiting {
     listener: Arc<str>,
 }
 
-struct TopicWrites {
-    name: TopicName,
-    id: Uuid,
-    writes: Vec<PartitionWrite>,
-}
-
-/// One partition of the request, after its append.
-struct PartitionWrite {
-    index: i32,
-    partition: Option<Arc<Partition>>,
-    /// The size of the batch as the client sent it.
-    size: usize,
-    outcome: Result<Appended, Error>,
-}
-
 /// A request before its append, with its topics resolved and authorized.
-struct Request {
-    topics: Vec<TopicData>,
+struct ResolvedRequest {
+    topics: Vec<TopicBatches>,
     acks: Acks,
     deadline: Instant,
     version: i16,
+    /// The time at which the request arrived, in ms since the Unix epoch.
     now: i64,
     client_id: Option<StrBytes>,
     listener: Arc<str>,
-    schemas: Schemas,
-    /// The validation has stopped so that other connections get a turn.
+    registry_view: RegistryView,
+    /// The last pass of the validation has stopped early, so that other connections get a turn.
     has_yielded: bool,
 }
 
-struct TopicData {
+/// The request's `acks`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Acks {
+    None,
+    Leader,
+    All,
+    /// Every partition gets INVALID_REQUIRED_ACKS.
+    Invalid(i16),
+}
+
+/// One topic of the request, before its append.
+struct TopicBatches {
     name: TopicName,
     id: Uuid,
-    found: Result<Arc<TopicPartitions>, TopicError>,
-    batches: Vec<Batch>,
+    partitions: Result<Arc<TopicPartitions>, TopicError>,
+    batches: Vec<PartitionBatch>,
 }
 
 /// The reason why all partitions of a topic fail. Unlike an [`Error`], it can be copied to each of them.
@@ -169,65 +162,52 @@ enum TopicError {
 }
 
 /// One partition of the request, before its append.
-struct Batch {
+struct PartitionBatch {
     index: i32,
     records: Bytes,
     /// The partition and the origin of the append, or the error that prevents it.
     target: Result<(Arc<Partition>, Origin), Error>,
-    /// `None` until the records are validated.
+    /// The result of the validation, once it has run.
     validated: Option<Result<Admitted, Error>>,
 }
 
-/// A request that needs slow work before its append. Other connections must not wait for that work.
-pub(crate) struct Preparing {
-    request: Request,
-    /// `None` if the request needs none.
-    verification: Option<Verification>,
+/// One topic of the request, after its append.
+struct TopicWrites {
+    name: TopicName,
+    id: Uuid,
+    writes: Vec<PartitionWrite>,
 }
 
-/// The first stage: authorizes, validates and appends, which must happen in the order of the requests.
+/// One partition of the request, after its append.
+struct PartitionWrite {
+    index: i32,
+    partition: Option<Arc<Partition>>,
+    /// The size of the batch in bytes, as the client sent it.
+    size: usize,
+    outcome: Result<Appended, Error>,
+}
+
+/// Authorizes, validates and appends the batches, if that needs no wait. The connection calls this in the order of its requests.
 pub(crate) fn start(
     broker: &Broker,
     ctx: &Context,
-    req: ProduceRequest,
+    mut req: ProduceRequest,
     activity: Option<&Activity>,
 ) -> Produced {
-    let acks = match req.acks {
-        0 => Acks::None,
-        1 => Acks::Leader,
-        -1 => Acks::All,
-        other => Acks::Other(other),
-    };
-    let topic_data = deduplicate(req.topic_data);
+    req.topic_data = deduplicate(req.topic_data);
+
     // Apache Kafka authorizes the transactional id before any topic.
-    let may_write =
-        |id: &TransactionalId| ctx.access.transactional_id(Operation::WRITE, id).is_ok();
-    let may_use_id = req.transactional_id.as_ref().is_some_and(may_write);
-    let forbidden = !may_use_id && topic_data.iter().any(is_transactional);
-    let topics = topic_data.into_iter().map(|topic| {
-        let found = if forbidden {
-            Err(TopicError::NoTransactionalId)
-        } else {
-            find_topic(broker, ctx, &topic.name, topic.topic_id)
-        };
-        let batches = topic.partition_data.into_iter();
-        let batches = batches.map(|data| Batch::new(data, &found, acks));
-        TopicData { batches: batches.collect(), found, id: topic.topic_id, name: topic.name }
-    });
-    let timeout = Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
-    let mut request = Request {
-        topics: topics.collect(),
-        acks,
-        deadline: ctx.received_at + timeout,
-        version: ctx.version,
-        now: ctx.now,
-        client_id: ctx.client_id.clone(),
-        listener: Arc::clone(&ctx.listener),
-        schemas: Schemas::Local,
-        has_yielded: false,
-    };
-    let transactional_id = req.transactional_id.filter(|_| !forbidden);
-    let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));
+    let transactional_id = req.transactional_id.take();
+    let may_use_id = transactional_id
+        .as_ref()
+        .is_some_and(|id| ctx.access.transactional_id(Operation::WRITE, id).is_ok());
+    let refusal = (!may_use_id && req.topic_data.iter().any(is_transactional))
+        .then_some(TopicError::NoTransactionalId);
+
+    let mut request = ResolvedRequest::new(broker, ctx, req, refusal);
+    let verification = transactional_id
+        .filter(|_| refusal.is_none())
+        .and_then(|id| request.prepare_verification(broker, &id));
     if verification.is_none()
         && request.validate_quickly(broker)
         && !request.awaits_space(broker)
@@ -235,181 +215,10 @@ pub(crate) fn start(
     {
         return request.append(broker, activity);
     }
-    Produced::Preparing(Preparing { request, verification })
+    Produced::Preparing(PendingAppend { request, verification })
 }
 
-impl Request {
-    /// Gives each transactional batch its verification guard. Returns the partitions in which the transaction has not begun yet, if any.
-    fn prepare_verification(
-        &mut self,
-        broker: &Broker,
-        transactional_id: &str,
-    ) -> Option<Verification> {
-        let client = Client::of(self.version, ABORTABLE, ADDING);
-        let now = self.now;
-        let bumps = client.bumps();
-        let must_be_verified = bumps || broker.config().transactions.partition_verification_enable;
-        let mut producers = HashSet::new();
-        let mut unverified: Partitions = BTreeMap::new();
-        for topic in self.topics.iter_mut().filter(|topic| topic.found.is_ok()) {
-            for batch in &mut topic.batches {
-                // A batch without a producer id is not transactional, whatever its attributes say.
-                let header = Header::parse(&batch.records).ok();
-                let Some(header) =
-                    header.filter(|header| header.is_transactional() && header.has_producer())
-                else {
-                    continue;
-                };
-                producers.insert(Producer::new(header.producer_id, header.producer_epoch));
-                let Ok((partition, origin)) = &mut batch.target else {
-                    continue;
-                };
-                if !must_be_verified {
-                    let standing = VerificationGuard::Unverified;
-                    *origin = Origin::Transaction { standing, bumps };
-                    continue;
-                }
-                match partition.announce(&header, bumps, now) {
-                    Ok(guard) => {
-                        *origin = Origin::Transaction { standing: guard, bumps };
-                        if let VerificationGuard::Verified { .. } = guard {
-                            let name = Arc::clone(&partition.name().topic);
-                            unverified.entry(name).or_default().insert(batch.index);
-                        }
-                    }
-                    Err(err) => batch.target = Err(Error::Partition(err)),
-                }
-            }
-        }
-        if 1 < producers.len() {
-            for batch in self.batches().filter(|batch| batch.target.is_ok()) {
-                batch.target = Err(Error::UnknownTransactionalProducer);
-            }
-            return None;
-        }
-        let producer = producers.into_iter().next()?;
-        (!unverified.is_empty()).then(|| Verification {
-            client,
-            transactional_id: Arc::from(transactional_id),
-            producer,
-            partitions: unverified,
-        })
-    }
-
-    fn batches(&mut self) -> impl Iterator<Item = &mut Batch> {
-        self.topics.iter_mut().flat_map(|topic| &mut topic.batches)
-    }
-
-    /// Takes new guards for the partitions under verification. Returns whether a guard has changed.
-    fn refresh_guards(&mut self, producer: Producer, bumps: bool) -> bool {
-        let now = self.now;
-        let mut has_changed = false;
-        for batch in self.batches() {
-            let Ok((partition, Origin::Transaction { standing, .. })) = &mut batch.target else {
-                continue;
-            };
-            if !matches!(standing, VerificationGuard::Verified { .. }) {
-                continue;
-            }
-            match partition.verification_guard(producer.id, producer.epoch, bumps, now) {
-                Ok(current) => has_changed |= std::mem::replace(standing, current) != current,
-                Err(err) => batch.target = Err(Error::Partition(err)),
-            }
-        }
-        has_changed
-    }
-
-    /// Appends to all partitions before it waits for any, so that the waits overlap.
-    fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
-        let acks = self.acks;
-        let now = self.now;
-        let mut refused = None;
-        let topics = self.topics.into_iter().map(|topic| {
-            let writes = topic.batches.into_iter();
-            let writes: Vec<PartitionWrite> = writes
-                .map(|batch| {
-                    let found = topic.found.as_deref().ok();
-                    PartitionWrite::append(batch, found, acks, now, broker, activity)
-                })
-                .collect();
-            let name = match &topic.found {
-                Ok(partitions) => {
-                    let metrics = broker.metrics();
-                    metrics.count(partitions.name(), |counts| count(counts, &writes));
-                    if let Some(activity) = activity {
-                        let appended = writes.iter().filter(|write| write.outcome.is_ok());
-                        let size = appended.map(|write| write.size).sum();
-                        activity.count_append(partitions.id(), size, now);
-                    }
-                    &**partitions.name()
-                }
-                Err(_) => topic_name::shown(&topic.name),
-            };
-            for write in &writes {
-                if let Err(err) = &write.outcome {
-                    let client_id = self.client_id.as_deref();
-                    broker.tell_of_refusal(client_id, (name, write.index), err);
-                    if let Some(activity) = activity {
-                        activity.record_refusal((name, write.index), err, now);
-                        // These errors are ordinary only while the client's metadata is old.
-                        if matches!(
-                            err.code(),
-                            ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower
-                        ) && let Err(code) = broker.leader(name, write.index)
-                        {
-                            activity.record_unavailable((name, write.index), code);
-                        }
-                    }
-                    if acks == Acks::None && refused.is_none() {
-                        refused = Some(format!("{name}-{}: {err}", write.index));
-                    }
-                }
-            }
-            TopicWrites { writes, id: topic.id, name: topic.name }
-        });
-        let topics: Vec<TopicWrites> = topics.collect();
-
-        if let Some(reason) = refused {
-            return Produced::Done(Outcome::Close(format!(
-                "a produce with acks=0 failed for {reason}"
-            )));
-        }
-        // A handover may have begun during the append.
-        let has_handover = || {
-            let writes = topics.iter().flat_map(|topic| &topic.writes);
-            let mut appends = writes.filter_map(PartitionWrite::appended);
-            appends.any(|(partition, _)| partition.is_handed_over())
-        };
-        let awaits_replicas = acks == Acks::All
-            || acks == Acks::Leader && (broker.may_be_replaced() || has_handover());
-        let mut waiting = Waiting {
-            topics,
-            awaits_replicas,
-            flushes: GroupCommit::default(),
-            deadline: self.deadline,
-            version: self.version,
-            listener: self.listener,
-        };
-        let is_committed = waiting.writes().all(|write| write.is_committed(awaits_replicas));
-        if !is_committed {
-            waiting.flushes =
-                GroupCommit::begin(waiting.writes().filter_map(PartitionWrite::appended));
-        }
-        match (acks, is_committed) {
-            (Acks::None, true) => return Produced::Done(Outcome::NoResponse),
-            (Acks::None, false) => return Produced::Flushing(waiting),
-            (_, true) => return Produced::Done(Outcome::Response(waiting.response(broker))),
-            (_, false) => (),
-        }
-        // A name is a slice of the request's frame, and would keep the records in memory during the wait.
-        for topic in &mut waiting.topics {
-            topic.name = TopicName(topic.name.to_string().into());
-        }
-        Produced::Waiting(waiting)
-    }
-}
-
-impl Preparing {
+impl PendingAppend {
     /// Verifies and validates the batches, appends them, and waits as `acks` requires.
     pub(crate) async fn respond(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
         let mut request = self.request;
@@ -426,62 +235,15 @@ impl Preparing {
         request.wait_for_space(broker).await;
         request.wait_for_handovers().await;
         match request.append(broker, activity) {
-            Produced::Waiting(waiting) => Outcome::Response(waiting.respond(broker).await),
-            Produced::Flushing(waiting) => waiting.flush().await,
+            Produced::Waiting(delayed) => Outcome::Response(delayed.respond(broker).await),
+            Produced::Flushing(delayed) => delayed.flush().await,
             Produced::Done(outcome) => outcome,
             Produced::Preparing(_) => unreachable!("an append prepares nothing"),
         }
     }
 }
 
-impl Request {
-    /// Calls the coordinator, and fails the batches that it rejects.
-    async fn verify(&mut self, broker: &Broker, verification: Verification) {
-        let producer = verification.producer;
-        let bumps = verification.client.bumps();
-        let refresh = || self.refresh_guards(producer, bumps);
-        let verified = verification::verify(broker.transactions(), &verification, refresh);
-        let (refused, code) = match verified.await {
-            Ok(refused) => refused,
-            Err(code) => (verification.partitions, code),
-        };
-        for topic in &mut self.topics {
-            let found = topic.found.as_ref().ok();
-            let Some(indexes) = found.and_then(|found| refused.get(found.name())) else {
-                continue;
-            };
-            for batch in &mut topic.batches {
-                if indexes.contains(&batch.index) {
-                    batch.target = Err(verification_error(code));
-                }
-            }
-        }
-    }
-}
-
-/// Maps the coordinator's error code to the error that the producer gets.
-fn verification_error(code: ErrorCode) -> Error {
-    let name = match code {
-        ErrorCode::InvalidTxnState => {
-            let message = "Partition was not added to the transaction";
-            return Error::Transaction(code, Some(message.to_owned()));
-        }
-        ErrorCode::ConcurrentTransactions => "CONCURRENT_TRANSACTIONS",
-        ErrorCode::CoordinatorLoadInProgress => "COORDINATOR_LOAD_IN_PROGRESS",
-        ErrorCode::CoordinatorNotAvailable => "COORDINATOR_NOT_AVAILABLE",
-        ErrorCode::NotCoordinator => "NOT_COORDINATOR",
-        // The coordinator is on another broker, which has not responded.
-        ErrorCode::NetworkException => "NETWORK_EXCEPTION",
-        code => return Error::Transaction(code, None),
-    };
-    // Producers do not expect coordinator errors from Produce. On NOT_ENOUGH_REPLICAS they retry without a metadata refresh.
-    let message = format!(
-        "Unable to verify the partition has been added to the transaction. Underlying error: {name}"
-    );
-    Error::Transaction(ErrorCode::NotEnoughReplicas, Some(message))
-}
-
-impl Waiting {
+impl DelayedProduce {
     /// Waits for every append, and builds the response.
     pub(crate) async fn respond(mut self, broker: &Broker) -> ProduceResponse {
         self.wait().await;
@@ -500,12 +262,110 @@ impl Waiting {
     async fn wait(&mut self) {
         std::mem::take(&mut self.flushes).wait().await;
         for write in self.topics.iter_mut().flat_map(|topic| &mut topic.writes) {
-            write.committed(self.awaits_replicas, self.deadline).await;
+            write.wait_for_commit(self.awaits_replicas, self.deadline).await;
         }
     }
 
     fn writes(&self) -> impl Iterator<Item = &PartitionWrite> {
         self.topics.iter().flat_map(|topic| &topic.writes)
+    }
+}
+
+impl ResolvedRequest {
+    /// Looks up and authorizes each topic, unless `refusal` fails them all.
+    fn new(
+        broker: &Broker,
+        ctx: &Context,
+        req: ProduceRequest,
+        refusal: Option<TopicError>,
+    ) -> Self {
+        let acks = match req.acks {
+            0 => Acks::None,
+            1 => Acks::Leader,
+            -1 => Acks::All,
+            other => Acks::Invalid(other),
+        };
+        let resolve = |topic: TopicProduceData| {
+            let partitions = match refusal {
+                Some(err) => Err(err),
+                None => find_topic(broker, ctx, &topic.name, topic.topic_id),
+            };
+            let batches = topic
+                .partition_data
+                .into_iter()
+                .map(|data| PartitionBatch::new(data, &partitions, acks))
+                .collect();
+            TopicBatches { name: topic.name, id: topic.topic_id, partitions, batches }
+        };
+        let timeout = Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
+        Self {
+            topics: req.topic_data.into_iter().map(resolve).collect(),
+            acks,
+            deadline: ctx.received_at + timeout,
+            version: ctx.version,
+            now: ctx.now,
+            client_id: ctx.client_id.clone(),
+            listener: Arc::clone(&ctx.listener),
+            registry_view: RegistryView::Local,
+            has_yielded: false,
+        }
+    }
+
+    fn batches_mut(&mut self) -> impl Iterator<Item = &mut PartitionBatch> {
+        self.topics.iter_mut().flat_map(|topic| &mut topic.batches)
+    }
+
+    /// The partitions to which a batch may be appended.
+    fn target_partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.topics
+            .iter()
+            .flat_map(|topic| &topic.batches)
+            .filter_map(|batch| batch.target.as_ref().ok())
+            .map(|(partition, _)| partition)
+    }
+}
+
+impl PartitionBatch {
+    fn new(
+        data: PartitionProduceData,
+        topic: &Result<Arc<TopicPartitions>, TopicError>,
+        acks: Acks,
+    ) -> Self {
+        let partition = match topic {
+            Ok(topic) => topic.get(data.index).map_err(Error::from),
+            Err(err) => Err(Error::from(*err)),
+        };
+        let target = partition.and_then(|partition| match acks {
+            Acks::Invalid(acks) => Err(Error::InvalidRequiredAcks(acks)),
+            _ => Ok((partition, Origin::Client)),
+        });
+        Self {
+            index: data.index,
+            records: data.records.unwrap_or_default(),
+            target,
+            validated: None,
+        }
+    }
+}
+
+impl PartitionWrite {
+    /// The partition and the offsets of the batch, unless the write has failed.
+    fn appended(&self) -> Option<(&Arc<Partition>, &Appended)> {
+        self.partition.as_ref().zip(self.outcome.as_ref().ok())
+    }
+
+    /// Whether the write has nothing to wait for. A failed write never has.
+    fn is_committed(&self, awaits_replicas: bool) -> bool {
+        self.appended()
+            .is_none_or(|(partition, appended)| partition.is_committed(appended, awaits_replicas))
+    }
+
+    async fn wait_for_commit(&mut self, awaits_replicas: bool, deadline: Instant) {
+        if let (Some(partition), Ok(appended)) = (&self.partition, &self.outcome)
+            && let Err(err) = partition.committed(appended, awaits_replicas, deadline).await
+        {
+            self.outcome = Err(Error::Partition(err));
+        }
     }
 }
 
@@ -530,11 +390,14 @@ fn deduplicate(mut topics: Vec<TopicProduceData>) -> Vec<TopicProduceData> {
 }
 
 fn is_transactional(topic: &TopicProduceData) -> bool {
-    let records = topic.partition_data.iter();
-    let mut records = records.filter_map(|data| data.records.as_deref());
-    records.any(|records| Header::parse(records).is_ok_and(|header| header.is_transactional()))
+    topic
+        .partition_data
+        .iter()
+        .filter_map(|data| data.records.as_deref())
+        .any(|records| Header::parse(records).is_ok_and(|header| header.is_transactional()))
 }
 
+/// Finds a topic that the client may write to, by its name or its id, depending on the request's version.
 fn find_topic(
     broker: &Broker,
     ctx: &Context,
@@ -574,124 +437,4 @@ impl From<TopicError> for Error {
     }
 }
 
-impl Batch {
-    fn new(
-        data: PartitionProduceData,
-        topic: &Result<Arc<TopicPartitions>, TopicError>,
-        acks: Acks,
-    ) -> Self {
-        let partition = match topic {
-            Ok(topic) => topic.get(data.index).map_err(Error::from),
-            Err(err) => Err(Error::from(*err)),
-        };
-        let target = match (partition, acks) {
-            (Ok(_), Acks::Other(acks)) => Err(Error::InvalidRequiredAcks(acks)),
-            (partition, _) => partition.map(|partition| (partition, Origin::Client)),
-        };
-        Self {
-            index: data.index,
-            records: data.records.unwrap_or_default(),
-            target,
-            validated: None,
-        }
-    }
-}
-
-impl PartitionWrite {
-    fn append(
-        batch: Batch,
-        topic: Option<&TopicPartitions>,
-        acks: Acks,
-        now: i64,
-        broker: &Broker,
-        activity: Option<&Activity>,
-    ) -> Self {
-        let index = batch.index;
-        let mut order = Order::new(broker, activity);
-        let (partition, origin) = match batch.target {
-            Ok(target) => target,
-            Err(error) => {
-                let partition = topic.and_then(|it| it.get(index).ok());
-                order.note_refusal(partition.as_deref(), &batch.records, &error, now);
-                return Self { index, partition: None, size: 0, outcome: Err(error) };
-            }
-        };
-        let skipped = Err(Error::Nonsense("the batch has not been judged"));
-        let validated = batch.validated.unwrap_or(skipped);
-        if let Ok(admitted) = &validated
-            && let Some(records) = admitted.recompressed_records()
-        {
-            broker.metrics().recompressed(records);
-        }
-        let appended = validated.and_then(|admitted| {
-            let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now);
-            let appended = order.append((&partition, origin), admitted.batch.header(), append)?;
-            let timestamp = admitted.batch.header().max_timestamp;
-            broker.services.history.expired.note(&partition, timestamp, now);
-            Ok(appended)
-        });
-        if let Err(err) = &appended {
-            order.note_refusal(Some(&partition), &batch.records, err, now);
-        }
-        Self { index, outcome: appended, size: batch.records.len(), partition: Some(partition) }
-    }
-
-    fn is_committed(&self, replicated: bool) -> bool {
-        self.appended()
-            .is_none_or(|(partition, appended)| partition.is_committed(appended, replicated))
-    }
-
-    fn appended(&self) -> Option<(&Arc<Partition>, &Appended)> {
-        self.partition.as_ref().zip(self.outcome.as_ref().ok())
-    }
-
-    async fn committed(&mut self, replicated: bool, deadline: Instant) {
-        if let (Some(partition), Ok(appended)) = (&self.partition, &self.outcome)
-            && let Err(err) = partition.committed(appended, replicated, deadline).await
-        {
-            self.outcome = Err(Error::Partition(err));
-        }
-    }
-}
-
-/// Adds the appends of one topic to its metrics.
-fn count(counts: &Counts, writes: &[PartitionWrite]) {
-    for write in writes {
-        counts.produce_requests.fetch_add(1, Relaxed);
-        match &write.outcome {
-            Ok(appended) => {
-                let records = appended.end_offset - appended.base_offset;
-                counts.appended(records.unsigned_abs(), write.size);
-            }
-            Err(err) => {
-                counts.produce_failures.fetch_add(1, Relaxed);
-                if err.code() == ErrorCode::MessageTooLarge {
-                    counts.bytes_rejected.fetch_add(write.size as u64, Relaxed);
-                }
-            }
-        }
-    }
-}
-
 impl_response!(ProduceResponse, quota: produced, errors: [responses.partition_responses.error_code]);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn producers_retry_while_the_coordinator_is_unavailable() {
-        use ErrorCode as E;
-        let retriable = [
-            E::ConcurrentTransactions,
-            E::CoordinatorLoadInProgress,
-            E::CoordinatorNotAvailable,
-            E::NotCoordinator,
-            E::NetworkException,
-        ];
-        for code in retriable {
-            assert_eq!(verification_error(code).code(), E::NotEnoughReplicas, "{code:?}");
-        }
-        assert_eq!(verification_error(E::InvalidTxnState).code(), E::InvalidTxnState);
-    }
-}

@@ -19,6 +19,7 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::error::ErrorCode;
+use replication::partition::Error as PartitionError;
 use tracing::error;
 
 use crate::{
@@ -28,13 +29,13 @@ use crate::{
 
 const LOG: &str = "sordini::api::fetch_metadata";
 
-/// First version in which topics have ids instead of names.
+/// The first version in which topics have ids instead of names.
 const TOPIC_IDS: i16 = 13;
 
-/// First version with the leader's address (KIP-853).
+/// The first version with the leader's address (KIP-853).
 const ENDPOINTS: i16 = 17;
 
-/// The limit on the records of one response, whatever the request allows (`controller.quorum.fetch.max.bytes`).
+/// The limit in bytes on the records of one response, whatever the request allows (`controller.quorum.fetch.max.bytes`).
 const SIZE_MAX: usize = 1 << 20;
 
 pub(crate) async fn handle(
@@ -78,7 +79,7 @@ pub(crate) async fn handle(
         images.borrow_and_update();
         let data = partition_response(controller, requested, size_max);
         let is_ready = data.error_code != 0
-            || data.records.as_ref().is_some_and(|it| !it.is_empty())
+            || data.records.as_ref().is_some_and(|records| !records.is_empty())
             || data.snapshot_id != SnapshotId::default()
             || data.diverging_epoch != EpochEndOffset::default()
             || requested.high_watermark < data.high_watermark;
@@ -120,7 +121,7 @@ fn refused(code: ErrorCode) -> FetchResponse {
 /// The leader's endpoint for the listener on which the request arrived.
 fn endpoint(image: &Arc<ClusterImage>, ctx: &Context, leader: i32) -> Vec<NodeEndpoint> {
     let known = image.controllers.get(&leader);
-    let mut endpoints = known.into_iter().flat_map(|it| &it.end_points);
+    let mut endpoints = known.into_iter().flat_map(|registration| &registration.end_points);
     let found = endpoints.find(|endpoint| *endpoint.name == *ctx.listener);
     let endpoint = found.map(|endpoint| {
         NodeEndpoint::default()
@@ -148,11 +149,11 @@ fn partition_response(
         .with_log_start_offset(controller.decisions().log().start_offset())
         .with_records(Some(Default::default()));
     match read(controller, requested, size_max, &quorum) {
-        Ok(Found::Records(records)) => data.with_records(Some(records)),
-        Ok(Found::Snapshot(id)) => data.with_snapshot_id(
+        Ok(MetadataRead::Records(records)) => data.with_records(Some(records)),
+        Ok(MetadataRead::Snapshot(id)) => data.with_snapshot_id(
             SnapshotId::default().with_end_offset(id.end_offset).with_epoch(id.epoch),
         ),
-        Ok(Found::Divergence { epoch, end_offset }) => data.with_diverging_epoch(
+        Ok(MetadataRead::Divergence { epoch, end_offset }) => data.with_diverging_epoch(
             EpochEndOffset::default().with_epoch(epoch).with_end_offset(end_offset),
         ),
         Err(err) => {
@@ -164,7 +165,8 @@ fn partition_response(
     }
 }
 
-enum Found {
+/// The result of a read from the metadata log.
+enum MetadataRead {
     Records(bytes::Bytes),
     /// The follower must load this snapshot, and then fetch from its end offset.
     Snapshot(controller::metadata::snapshot::SnapshotId),
@@ -180,13 +182,12 @@ fn read(
     requested: &FetchPartition,
     size_max: usize,
     quorum: &Quorum,
-) -> Result<Found, Error> {
-    use replication::partition::Error as P;
+) -> Result<MetadataRead, Error> {
     if requested.current_leader_epoch < quorum.epoch {
-        return Err(P::FencedLeaderEpoch.into());
+        return Err(PartitionError::FencedLeaderEpoch.into());
     }
     if quorum.epoch < requested.current_leader_epoch {
-        return Err(P::UnknownLeaderEpoch.into());
+        return Err(PartitionError::UnknownLeaderEpoch.into());
     }
     let decisions = controller.decisions();
     let log = controller.decisions().log();
@@ -195,29 +196,27 @@ fn read(
         && decisions.has_unapplied_entries()
         && log.end_offset() < requested.fetch_offset;
     if !decisions.is_active() || may_be_ahead {
-        let leader = quorum.leader;
-        let epoch = quorum.epoch;
-        return Err(P::NotLeader { leader, epoch }.into());
+        return Err(PartitionError::NotLeader { leader: quorum.leader, epoch: quorum.epoch }.into());
     }
     let offset = requested.fetch_offset;
     // The log does not know the end offset of an epoch before its start, so it cannot rule out a divergence there.
     let start_epoch = decisions.log_start_epoch()?;
     let is_before_start = offset < log.start_offset()
-        || start_epoch.is_some_and(|it| requested.last_fetched_epoch < it);
+        || start_epoch.is_some_and(|start| requested.last_fetched_epoch < start);
     if let Some(newest) = decisions.newest_snapshot()?
         && (offset == 0 || is_before_start)
     {
-        return Ok(Found::Snapshot(newest));
+        return Ok(MetadataRead::Snapshot(newest));
     }
     if offset != 0 && log.start_offset() <= offset {
         let (epoch, end_offset) = log.end_offset_for_epoch(requested.last_fetched_epoch);
         if epoch != requested.last_fetched_epoch || end_offset < offset {
-            return Ok(Found::Divergence { epoch, end_offset });
+            return Ok(MetadataRead::Divergence { epoch, end_offset });
         }
     }
     Ok(match decisions.fetch(offset, size_max, quorum.high_watermark)? {
-        Fetched::Records(records) => Found::Records(records),
-        Fetched::Snapshot(id) => Found::Snapshot(id),
+        Fetched::Records(records) => MetadataRead::Records(records),
+        Fetched::Snapshot(id) => MetadataRead::Snapshot(id),
     })
 }
 

@@ -1,4 +1,4 @@
-//! What the sender of a Fetch may read, and how much of it.
+//! The parameters of a Fetch that hold for all of its partitions: the kind of sender, its permissions and its limits.
 
 use kafka_protocol::messages::FetchRequest;
 use protocol::{error::ErrorCode, extensions::tag};
@@ -14,49 +14,54 @@ use security::acl::{
 use super::{read_replica, replica};
 use crate::{broker::Broker, request::Context};
 
-/// First version in which consumers name their rack, and may fetch from a follower.
+/// The first version in which consumers name their rack, and may fetch from a follower.
 const RACKS: i16 = 11;
 
-pub(super) struct Limits {
+pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) isolation: Isolation,
     pub(super) follower: Option<Follower>,
     /// The sender is a follower from which consumers may read.
-    pub(super) follower_serves: bool,
+    pub(super) follower_serves_consumers: bool,
     /// The sender is another node, whose reads do not queue behind those of clients.
     pub(super) is_node: bool,
     /// The sender is a broker that repairs its own log.
     pub(super) is_repair: bool,
-    /// Where the batches end that such a broker copies.
-    pub(super) repair_end: Option<i64>,
+    /// The offset at which the batches end that a repairing broker copies.
+    pub(super) repair_end_offset: Option<i64>,
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
     pub(super) skips_empty_batches: bool,
+    /// The replicas that may serve the request.
     pub(super) source: Source,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     pub(super) brokers_in_rack: Vec<i32>,
-    pub(super) readable: Readable,
-    /// When the request arrived, in ms since the Unix epoch.
+    pub(super) readable: ReadableTopics,
+    /// The time at which the request arrived, in ms since the Unix epoch.
     pub(super) now: i64,
 }
 
-impl Limits {
-    pub(super) fn of(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
-        let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
+impl FetchParams {
+    pub(super) fn new(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
         let follower =
             replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
-        let max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
         // A response larger than the quota allows would be withheld every time.
         let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
         let quota_max = quota.and_then(|usage| usage.fetch_max());
-        let max_bytes = max_bytes.min(quota_max.unwrap_or(max_bytes));
-        let repair = req.unknown_tagged_fields.get(&tag::REPAIR);
-        let repair = repair.filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
+        let max_bytes = usize::try_from(req.max_bytes)
+            .unwrap_or(0)
+            .min(broker.config().fetch_max_bytes)
+            .min(quota_max.unwrap_or(usize::MAX));
+        let repair = req
+            .unknown_tagged_fields
+            .get(&tag::REPAIR)
+            .filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
         let is_repair = repair.is_some();
         Self {
             is_node: ctx.node.is_some(),
             is_repair,
-            repair_end: repair.and_then(|it| Some(i64::from_be_bytes(*it.first_chunk()?))),
+            repair_end_offset: repair
+                .and_then(|field| Some(i64::from_be_bytes(*field.first_chunk()?))),
             skips_empty_batches: follower.is_none()
                 && !is_repair
                 && !req.unknown_tagged_fields.contains_key(&tag::EMPTY_BATCHES),
@@ -68,7 +73,7 @@ impl Limits {
                 _ => Isolation::ReadCommitted,
             },
             follower,
-            follower_serves: follower.is_some() && broker.fixed_config().reads_in_rack,
+            follower_serves_consumers: follower.is_some() && broker.fixed_config().reads_in_rack,
             source: match follower {
                 None if RACKS <= ctx.version => Source::AnyReplica,
                 _ => Source::Leader,
@@ -78,11 +83,11 @@ impl Limits {
                 Some(_) => Vec::new(),
             },
             readable: match follower {
-                None if is_repair => Readable::All,
-                None => Readable::Some(ctx.access.clone()),
+                None if is_repair => ReadableTopics::All,
+                None => ReadableTopics::ByAcls(ctx.access.clone()),
                 Some(_) => match ctx.access.cluster(Operation::CLUSTER_ACTION) {
-                    Ok(()) => Readable::All,
-                    Err(_) => Readable::None,
+                    Ok(()) => ReadableTopics::All,
+                    Err(_) => ReadableTopics::None,
                 },
             },
             now: ctx.now,
@@ -90,21 +95,22 @@ impl Limits {
     }
 }
 
-/// Which topics the sender may read.
-pub(super) enum Readable {
+/// The topics that the sender may read.
+pub(super) enum ReadableTopics {
     /// The sender is a broker with the CLUSTER_ACTION permission.
     All,
     /// The sender names a replica id, and lacks that permission.
     None,
-    Some(Access),
+    /// The sender is a client, whose ACLs decide for each topic.
+    ByAcls(Access),
 }
 
-impl Readable {
+impl ReadableTopics {
     pub(super) fn check(&self, topic: &str) -> Result<(), Forbidden> {
         match self {
             Self::All => Ok(()),
             Self::None => Err(Forbidden(ErrorCode::TopicAuthorizationFailed)),
-            Self::Some(access) => access.topic(Operation::READ, topic),
+            Self::ByAcls(access) => access.topic(Operation::READ, topic),
         }
     }
 }

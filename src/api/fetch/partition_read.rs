@@ -3,9 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use protocol::fetch::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, PartitionData, Records,
-};
+use protocol::fetch::{AbortedTransaction, EpochEndOffset, PartitionData, Records};
 use replication::{
     partition::{
         Error as PartitionError, Partition, Read, Source,
@@ -15,7 +13,7 @@ use replication::{
 };
 use storage::{aborted::Aborted, log::Slice};
 
-use super::{CURRENT_LEADER, Limits, remote::Remote, replication_throttle};
+use super::{FetchParams, remote::RemoteFetch, replication_throttle};
 use crate::{
     broker::{
         Broker,
@@ -24,9 +22,11 @@ use crate::{
     request::Error,
 };
 
-/// A read for a consumer passes over this many runs of empty batches at most. A run ends with its segment.
+/// A read for a consumer skips at most this many runs of empty batches, and then returns the next run as it is. A run ends with its
+/// segment.
 const EMPTY_RUNS_MAX: usize = 16;
 
+/// One partition of the fetch, with the result of its last read.
 pub(super) struct PartitionRead {
     pub(super) entry: SessionEntry,
     pub(super) partition: Option<Arc<Partition>>,
@@ -35,19 +35,32 @@ pub(super) struct PartitionRead {
     /// The leader has recorded the follower's fetch offset, which happens once for a request.
     is_position_recorded: bool,
     outcome: Result<Read, Error>,
-    /// Set if the fetcher's log has diverged: the last epoch that both logs have, and its end offset in this one.
+    /// The last epoch that both logs have, and its end offset in this one, if the sender's log has diverged.
     divergence: Option<EpochEndOffset>,
     /// The preferred read replica, to which the consumer is redirected.
-    pub(super) preferred: Option<i32>,
+    pub(super) preferred_replica: Option<i32>,
     /// The records, if they are small enough to be copied into the response.
     pub(super) inline: Option<Bytes>,
-    /// The offset is in remote storage. `outcome` then has no records.
-    remote: Option<Box<Remote>>,
+    /// The read from remote storage, if the offset is there. `outcome` then has no records.
+    remote: Option<Box<RemoteFetch>>,
+}
+
+/// The room that the response has for the records of one partition.
+#[derive(Clone, Copy)]
+pub(super) struct ReadLimit {
+    pub(super) max_bytes: usize,
+    /// The first batch is returned even if it is larger than `max_bytes`.
+    pub(super) min_one_batch: bool,
+}
+
+impl ReadLimit {
+    /// A read with this limit returns only the partition's offsets.
+    const NO_RECORDS: Self = Self { max_bytes: 0, min_one_batch: false };
 }
 
 impl PartitionRead {
-    pub(super) fn new(found: Result<Arc<Partition>, Error>, entry: SessionEntry) -> Self {
-        let (partition, err) = match found {
+    pub(super) fn new(partition: Result<Arc<Partition>, Error>, entry: SessionEntry) -> Self {
+        let (partition, err) = match partition {
             Ok(partition) => (Some(partition), Error::NotReadYet),
             Err(err) => (None, err),
         };
@@ -58,25 +71,28 @@ impl PartitionRead {
             is_position_recorded: false,
             outcome: Err(err),
             divergence: None,
-            preferred: None,
+            preferred_replica: None,
             inline: None,
             remote: None,
         }
     }
 
     /// Subscribes the session to the partition's next change, and discards the last read.
-    pub(super) fn listen(&mut self, limits: &Limits, changes: &Arc<Changes>) {
+    pub(super) fn listen(&mut self, params: &FetchParams, changes: &Arc<Changes>) {
         let Some(partition) = &self.partition else {
             return;
         };
-        let known = self.entry.interest.take();
         let number = self.entry.number;
-        let interest =
-            known.filter(|it| it.is_for(partition, limits.isolation)).unwrap_or_else(|| {
-                Arc::new(if limits.follower_serves {
+        let interest = self
+            .entry
+            .interest
+            .take()
+            .filter(|interest| interest.is_for(partition, params.isolation))
+            .unwrap_or_else(|| {
+                Arc::new(if params.follower_serves_consumers {
                     Interest::of_serving_follower(partition, changes, number)
                 } else {
-                    Interest::new(partition, limits.isolation, changes, number)
+                    Interest::new(partition, params.isolation, changes, number)
                 })
             });
         interest.listen();
@@ -85,8 +101,8 @@ impl PartitionRead {
         self.is_listening = true;
     }
 
-    /// Would another read return nothing new until the partition changes?
-    pub(super) fn is_idle(&self, limits: &Limits) -> bool {
+    /// Whether another read would return nothing new until the partition changes.
+    pub(super) fn is_idle(&self, params: &FetchParams) -> bool {
         let (Some(partition), Ok(read), None) = (&self.partition, &self.outcome, &self.divergence)
         else {
             return false;
@@ -94,18 +110,18 @@ impl PartitionRead {
         let is_in_sync =
             |follower: Follower| self.is_position_recorded && follower.is_in_sync(partition);
         read.slice.is_none()
-            && self.preferred.is_none()
+            && self.preferred_replica.is_none()
             && read.end_offset <= self.entry.position.offset
-            && limits.follower.is_none_or(is_in_sync)
+            && params.follower.is_none_or(is_in_sync)
     }
 
-    /// Replaces the last read, and returns the size of the records. With `min_one` the first batch may exceed `max_bytes`.
+    /// Replaces the last read, and returns the size of the records. With `min_one_batch` the first batch may exceed `max_bytes`.
     pub(super) fn read_log(
         &mut self,
         broker: &Arc<Broker>,
         max_bytes: usize,
-        min_one: bool,
-        limits: &Limits,
+        min_one_batch: bool,
+        params: &FetchParams,
     ) -> usize {
         let Some(partition) = &self.partition else {
             return 0;
@@ -113,37 +129,37 @@ impl PartitionRead {
         self.inline = None;
         self.remote = None;
         let position = &self.entry.position;
-        self.preferred = match limits.brokers_in_rack[..] {
+        self.preferred_replica = match params.brokers_in_rack[..] {
             [] => None,
-            _ => partition.follower_to_read(&limits.brokers_in_rack, position.offset, limits.now),
+            _ => partition.follower_to_read(&params.brokers_in_rack, position.offset, params.now),
         };
-        let is_held_back = replication_throttle::holds_back(broker, partition, limits);
-        let room = if self.preferred.is_some() || is_held_back {
-            (0, false)
+        let is_held_back = replication_throttle::holds_back(broker, partition, params);
+        let limit = if self.preferred_replica.is_some() || is_held_back {
+            ReadLimit::NO_RECORDS
         } else {
-            (max_bytes, min_one)
+            ReadLimit { max_bytes, min_one_batch }
         };
-        let source = match limits.source {
+        let source = match params.source {
             // A fenced follower may be stale, so it serves no consumers.
             Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
             source => source,
         };
-        let mut outcome = read_local(partition, position, room, source, limits);
-        if limits.follower.is_none() && outcome.as_ref().is_err_and(Error::is_not_local) {
-            let remote = Remote::poll(broker, partition, position, room, limits.isolation);
+        let mut outcome = read_local(partition, position, limit, source, params);
+        if params.follower.is_none() && outcome.as_ref().is_err_and(Error::is_not_local) {
+            let remote = RemoteFetch::poll(broker, partition, position, limit, params.isolation);
             outcome = remote.and_then(|remote| {
                 self.remote = Some(Box::new(remote));
-                read_local(partition, position, (0, false), source, limits)
+                read_local(partition, position, ReadLimit::NO_RECORDS, source, params)
             });
         }
         (self.outcome, self.divergence) = match outcome {
             Ok((read, divergence)) => (Ok(read), divergence),
             Err(err) => (Err(err), None),
         };
-        if let Some(follower) = &limits.follower
+        if let Some(follower) = &params.follower
             && !self.is_position_recorded
         {
-            self.record_follower_position(broker, follower, limits.now);
+            self.record_follower_position(broker, follower, params.now);
         }
         self.size()
     }
@@ -156,7 +172,7 @@ impl PartitionRead {
         }
     }
 
-    /// Is there more to read than fits into the response?
+    /// Whether there is more to read than fits into the response.
     pub(super) fn has_more(&self) -> bool {
         match &self.remote {
             Some(remote) => 0 < remote.size(),
@@ -164,9 +180,9 @@ impl PartitionRead {
         }
     }
 
-    /// How long the fetch may wait for remote records, if it needs any.
+    /// The time that the fetch may wait for remote records, if it needs any.
     pub(super) fn remote_wait(&self) -> Option<Duration> {
-        self.remote.as_deref().map(Remote::max_wait)
+        self.remote.as_deref().map(RemoteFetch::max_wait)
     }
 
     /// Records the fetch offset as the follower's log end offset, unless the read has failed or the logs have diverged.
@@ -190,25 +206,23 @@ impl PartitionRead {
         }
     }
 
-    /// Must the response be sent without waiting for records?
+    /// Whether the response must be sent without waiting for records.
     pub(super) fn is_urgent(&self) -> bool {
-        self.outcome.is_err() || self.divergence.is_some() || self.preferred.is_some()
+        self.outcome.is_err() || self.divergence.is_some() || self.preferred_replica.is_some()
     }
 
-    /// Is the high watermark above the one in the session's last response?
+    /// Whether the high watermark is above the one in the session's last response.
     pub(super) fn has_new_high_watermark(&self) -> bool {
-        let known = self.entry.sent_high_watermark;
-        self.outcome
-            .as_ref()
-            .is_ok_and(|read| known.is_some_and(|known| known < read.high_watermark))
+        let sent = self.entry.sent_high_watermark;
+        self.outcome.as_ref().is_ok_and(|read| sent.is_some_and(|sent| sent < read.high_watermark))
     }
 
-    /// Whether the records can be sent without a disk read. Copies them into `inline` if they are smaller than `inline_max`.
-    pub(super) fn is_in_memory(&mut self, inline_max: usize) -> bool {
+    /// Whether the records can be sent without a disk read. Copies them into `inline` if they are smaller than `sendfile_min_bytes`.
+    pub(super) fn is_in_memory(&mut self, sendfile_min_bytes: usize) -> bool {
         let Some(slice) = self.slice() else {
             return true;
         };
-        if inline_max <= slice.size() {
+        if sendfile_min_bytes <= slice.size() {
             return slice.is_checked() && slice.resident();
         }
         if self.inline.is_some() {
@@ -227,7 +241,8 @@ impl PartitionRead {
         self.outcome.as_mut().ok()?.slice.as_mut()
     }
 
-    pub(super) fn status(&self, limits: &Limits) -> PartitionStatus {
+    /// The result of the read, as the session records it.
+    pub(super) fn status(&self, params: &FetchParams) -> PartitionStatus {
         match &self.outcome {
             Ok(read) => PartitionStatus {
                 high_watermark: read.high_watermark,
@@ -235,7 +250,7 @@ impl PartitionRead {
                 has_records: 0 < self.size(),
                 is_error: false,
                 is_urgent: self.is_urgent(),
-                is_settled: self.is_listening && self.is_idle(limits),
+                is_settled: self.is_listening && self.is_idle(params),
             },
             Err(_) => PartitionStatus {
                 high_watermark: -1,
@@ -251,8 +266,8 @@ impl PartitionRead {
     /// The partition's part of the response. Records that are sent from their file are added to `slices`.
     pub(super) fn response(
         &mut self,
-        inline_max: usize,
-        limits: &Limits,
+        sendfile_min_bytes: usize,
+        params: &FetchParams,
         slices: &mut Vec<Slice>,
     ) -> Result<PartitionData, Error> {
         let mut read = std::mem::replace(&mut self.outcome, Err(Error::NotReadYet))?;
@@ -260,7 +275,7 @@ impl PartitionRead {
             self.inline = Some(records.bytes);
             read.aborted = read.aborted.and(Some(records.aborted));
         }
-        let storage = |err| Error::Partition(PartitionError::Storage(err));
+        let storage_error = |err| Error::Partition(PartitionError::Storage(err));
         let mut from_file = |slice: Slice| {
             let index = slices.len();
             let size = slice.size();
@@ -268,30 +283,31 @@ impl PartitionRead {
             Records::File { index, size }
         };
         let records = match (read.slice, self.inline.take()) {
-            (Some(slice), _) if limits.skips_empty_batches && slice.may_have_empty_batches() => {
-                from_file(slice.without_empty_batches().map_err(storage)?)
+            (Some(slice), _) if params.skips_empty_batches && slice.may_have_empty_batches() => {
+                from_file(slice.without_empty_batches().map_err(storage_error)?)
             }
             (_, Some(bytes)) => Records::Bytes(bytes),
             (None, None) => Records::Empty,
-            (Some(slice), None) if slice.size() < inline_max => {
-                Records::Bytes(slice.read().map_err(storage)?)
+            (Some(slice), None) if slice.size() < sendfile_min_bytes => {
+                Records::Bytes(slice.read().map_err(storage_error)?)
             }
-            (Some(slice), None) => from_file(slice.sound().map_err(storage)?),
+            (Some(slice), None) => from_file(slice.sound().map_err(storage_error)?),
         };
         let transaction = |aborted: Aborted| AbortedTransaction {
             producer_id: aborted.producer_id,
             first_offset: aborted.first_offset,
         };
-        // A consumer that is redirected gets no list.
-        let aborted = read.aborted.filter(|_| self.preferred.is_none());
+        // A consumer that is redirected gets no list of aborted transactions.
+        let aborted = read.aborted.filter(|_| self.preferred_replica.is_none());
         Ok(PartitionData {
             partition_index: self.entry.key.index,
             high_watermark: read.high_watermark,
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
             diverging_epoch: self.divergence.take().unwrap_or_default(),
-            preferred_read_replica: self.preferred.unwrap_or(-1),
-            aborted_transactions: aborted.map(|it| it.into_iter().map(transaction).collect()),
+            preferred_read_replica: self.preferred_replica.unwrap_or(-1),
+            aborted_transactions: aborted
+                .map(|aborted| aborted.into_iter().map(transaction).collect()),
             records,
             ..PartitionData::default()
         })
@@ -302,22 +318,23 @@ fn leads(broker: &Broker, partition: &Partition) -> bool {
     partition.leadership().leader == broker.node_id()
 }
 
+/// Checks the sender's epochs, and reads from the local log. The second value is the diverging epoch, if the logs have diverged.
 fn read_local(
     partition: &Partition,
     position: &FetchPosition,
-    (max_bytes, min_one): (usize, bool),
+    ReadLimit { max_bytes, min_one_batch }: ReadLimit,
     source: Source,
-    limits: &Limits,
+    params: &FetchParams,
 ) -> Result<(Read, Option<EpochEndOffset>), Error> {
     partition.check_epoch_at(position.leader_epoch, source)?;
-    if let Some(follower) = &limits.follower {
+    if let Some(follower) = &params.follower {
         follower.check(partition, position.leader_epoch)?;
     }
-    if limits.is_repair {
-        partition.note_repair_read(limits.now);
+    if params.is_repair {
+        partition.note_repair_read(params.now);
     }
-    let reader = (limits.isolation, source);
-    let now = limits.now;
+    let reader = (params.isolation, source);
+    let now = params.now;
     let divergence = match position.last_fetched_epoch {
         ..0 => None,
         last_fetched => partition.divergence(position.offset, last_fetched)?,
@@ -327,61 +344,21 @@ fn read_local(
         let read = partition.read(end_offset, 0, false, reader, now)?;
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
-    let mut read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
-    if let Some(end) = limits.repair_end {
-        let wanted = read.slice.take().map(|it| it.before(end)).transpose();
+    let mut read = partition.read(position.offset, max_bytes, min_one_batch, reader, now)?;
+    if let Some(end) = params.repair_end_offset {
+        let wanted = read.slice.take().map(|slice| slice.before(end)).transpose();
         read.slice = wanted.map_err(PartitionError::Storage)?;
     }
     for _ in 0..EMPTY_RUNS_MAX {
-        let Some(slice) = read.slice.as_ref().filter(|_| limits.skips_empty_batches) else {
+        let Some(slice) = read.slice.as_ref().filter(|_| params.skips_empty_batches) else {
             break;
         };
-        let next = slice.offset_after_empty_batches();
-        match next.map_err(PartitionError::Storage)? {
+        match slice.offset_after_empty_batches().map_err(PartitionError::Storage)? {
             Some(next) if next < read.end_offset => {
-                read = partition.read(next, max_bytes, min_one, reader, now)?;
+                read = partition.read(next, max_bytes, min_one_batch, reader, now)?;
             }
             _ => break,
         }
     }
     Ok((read, None))
-}
-
-pub(super) fn error_response(
-    index: i32,
-    err: &Error,
-    version: i16,
-    partition: Option<&Partition>,
-) -> PartitionData {
-    let mut data = PartitionData {
-        partition_index: index,
-        error_code: err.fetch_code(version).code(),
-        high_watermark: -1,
-        last_stable_offset: -1,
-        log_start_offset: -1,
-        ..PartitionData::default()
-    };
-    if !matches!(err, Error::UnknownTopicOrPartition | Error::UnknownTopicId) {
-        // Apache Kafka sends an empty list for an unknown topic or partition, and null with other errors.
-        data.aborted_transactions = None;
-    }
-    let current_leader = match (err, partition) {
-        _ if version < CURRENT_LEADER => None,
-        (
-            Error::Partition(
-                PartitionError::NotLeader { leader, epoch }
-                | PartitionError::NotAReplica { leader, epoch },
-            ),
-            _,
-        ) => Some((*leader, *epoch)),
-        (Error::Partition(PartitionError::FencedLeaderEpoch), Some(partition)) => {
-            let leadership = partition.leadership();
-            Some((leadership.leader, leadership.leader_epoch))
-        }
-        _ => None,
-    };
-    if let Some((leader_id, leader_epoch)) = current_leader {
-        data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
-    }
-    data
 }

@@ -7,29 +7,29 @@ use cluster::ResourceKind;
 use network::clock;
 use replication::partition::Partition;
 
-use super::Limits;
+use super::FetchParams;
 use crate::broker::Broker;
 
-/// Must the sender wait for the partition's records?
-pub(super) fn holds_back(broker: &Broker, partition: &Partition, limits: &Limits) -> bool {
-    if !applies(limits) {
+/// Whether the sender must wait for the partition's records.
+pub(super) fn holds_back(broker: &Broker, partition: &Partition, params: &FetchParams) -> bool {
+    if !applies(params) {
         return false;
     }
     let Some(limit) = broker.config().fetching.leader_throttled_rate else {
         return false;
     };
-    !limits.follower.is_some_and(|it| it.is_in_sync(partition))
+    !params.follower.is_some_and(|follower| follower.is_in_sync(partition))
         && is_throttled(broker, partition)
         && record(broker, 0, limit)
 }
 
 /// Whether the sender is a follower, or a broker that copies records for a repair.
-pub(super) fn applies(limits: &Limits) -> bool {
-    limits.follower.is_some() || limits.repair_end.is_some()
+pub(super) fn applies(params: &FetchParams) -> bool {
+    params.follower.is_some() || params.repair_end_offset.is_some()
 }
 
 /// Counts records that are sent to another replica.
-pub(super) fn sent(broker: &Broker, partition: &Partition, size: usize) {
+pub(super) fn record_sent(broker: &Broker, partition: &Partition, size: usize) {
     if let Some(limit) = broker.config().fetching.leader_throttled_rate
         && 0 < size
         && is_throttled(broker, partition)
@@ -38,7 +38,7 @@ pub(super) fn sent(broker: &Broker, partition: &Partition, size: usize) {
     }
 }
 
-/// Returns whether the rate is above the limit.
+/// Adds `size` bytes to the rate, and returns whether the rate is above the limit.
 fn record(broker: &Broker, size: usize, limit: u64) -> bool {
     let mut throttle = broker.lock_leader_throttle();
     throttle.record(size as u64, limit, clock::steady_now()).is_some()

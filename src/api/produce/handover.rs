@@ -7,19 +7,18 @@ use std::sync::Arc;
 
 use replication::partition::Partition;
 
-use super::{Acks, Request};
+use super::{Acks, ResolvedRequest};
 
-impl Request {
-    /// A partition whose handover this request must wait for. It costs one atomic load for each partition.
+impl ResolvedRequest {
+    /// Returns a partition whose handover this request must wait for. This costs one atomic load for each partition.
     pub(super) fn awaited_handover(&self) -> Option<&Arc<Partition>> {
         if self.acks != Acks::Leader {
             return None;
         }
-        let batches = self.topics.iter().flat_map(|topic| &topic.batches);
-        let targets = batches.filter_map(|batch| batch.target.as_ref().ok());
-        targets.map(|(partition, _)| partition).find(|partition| partition.is_handed_over())
+        self.target_partitions().find(|partition| partition.is_handed_over())
     }
 
+    /// Waits until no partition of the request is being handed over, or until the request times out.
     pub(super) async fn wait_for_handovers(&mut self) {
         while let Some(partition) = self.awaited_handover().cloned() {
             let ended = partition.wait_for_handover();

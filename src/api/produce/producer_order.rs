@@ -6,8 +6,9 @@
 //!
 //! **A batch behind a gap gets a retriable error while the missing batch may still come. Otherwise the log decides, as in Apache Kafka.**
 //!
-//! The missing batch may come if it was refused with an error after which producers send it again: by this partition, or where the
-//! partition cannot know of it. It no longer may when the producer has retried without it.
+//! The missing batch may come if it was refused with an error after which producers send it again. Either this partition has refused it, or
+//! it may have gone to another leader, or have arrived before this broker had the partition. The batch is no longer expected once the
+//! producer has retried without it.
 //!
 //! A batch in sequence costs nothing here, unless it begins a transaction.
 
@@ -32,26 +33,27 @@ use crate::{broker::Broker, request::Error, services::activity::connection::Acti
 /// thread 0.3 s. Sarama and the console producer retry three times, and need the last retry for a new epoch if the gap stays.
 const KNOWN_PRODUCER_RETRIES: u8 = 2;
 
-/// An unknown producer has usually just expired, and may allow itself only one retry.
+/// The retries that an unknown producer gets. Its state has usually just expired, and it may allow itself only one retry.
 const UNKNOWN_PRODUCER_RETRIES: u8 = 1;
 
 /// Keeps one batch in its producer's order.
-pub(super) struct Order<'a> {
+pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
     connection: Option<&'a Activity>,
-    /// As [`RefusedBatch::retries`]. It is 0 unless the batch is out of order.
+    /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless the batch is out of order.
     retries: u8,
 }
 
-impl<'a> Order<'a> {
+impl<'a> ProducerOrder<'a> {
     pub(super) fn new(broker: &'a Broker, connection: Option<&'a Activity>) -> Self {
         Self { broker, connection, retries: 0 }
     }
 
-    /// Appends a batch by `append`, unless it would overtake an earlier one.
+    /// Appends a batch by calling `append`, unless it would overtake an earlier one.
     pub(super) fn append(
         &mut self,
-        (partition, origin): (&Partition, Origin),
+        partition: &Partition,
+        origin: Origin,
         header: &Header,
         append: impl Fn(Checks) -> Result<Appended, PartitionError>,
     ) -> Result<Appended, Error> {
@@ -64,11 +66,11 @@ impl<'a> Order<'a> {
         let mut refused = None;
         if may_follow_abort {
             refused = self.take_refused(partition, header);
-            match refused.filter(|it| follows(header, *it)) {
-                Some(it) if it.code == ErrorCode::UnknownProducerId => {
+            match refused.filter(|earlier| follows(header, *earlier)) {
+                Some(earlier) if earlier.code == ErrorCode::UnknownProducerId => {
                     return Err(Error::SequenceReused);
                 }
-                Some(it) if it.may_return => return Err(Error::Overtaking),
+                Some(earlier) if earlier.may_return => return Err(Error::Overtaking),
                 _ => (),
             }
         }
@@ -83,21 +85,22 @@ impl<'a> Order<'a> {
         if is_known && self.may_have_a_successor(partition) {
             return Err(Error::MayBeReplaced);
         }
-        let may_come = match refused.or_else(|| self.take_refused(partition, header)) {
+        let may_still_arrive = match refused.or_else(|| self.take_refused(partition, header)) {
             Some(refused) => refused.may_return,
             // A gap only makes a known transactional producer abort, which loses and repeats nothing.
             None if is_known && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
         let retries_max = if is_known { KNOWN_PRODUCER_RETRIES } else { UNKNOWN_PRODUCER_RETRIES };
-        if may_come && self.retries < retries_max {
+        if may_still_arrive && self.retries < retries_max {
             return Err(Error::Overtaking);
         }
+        // The missing batch is not expected any more, so the log decides by the rules of Apache Kafka.
         Ok(append(origin.into())?)
     }
 
-    /// Notes that these records were not appended. `partition` is `None` if this broker lacks it, or if the client may not write to it.
-    pub(super) fn note_refusal(
+    /// Records that this batch was not appended. `partition` is `None` if this broker lacks it, or if the client may not write to it.
+    pub(super) fn record_refusal(
         &self,
         partition: Option<&Partition>,
         records: &[u8],
@@ -119,8 +122,7 @@ impl<'a> Order<'a> {
             refused_at: now,
         };
         if let Some(partition) = partition {
-            let mut batches = partition.lock_refused_batches();
-            batches.insert(header.producer_id, refused);
+            partition.lock_refused_batches().insert(header.producer_id, refused);
         } else if let Some(connection) = self.connection.filter(|_| refused.may_return) {
             connection.has_missed_partition.store(true, Relaxed);
         }
@@ -129,7 +131,7 @@ impl<'a> Order<'a> {
     /// Returns the producer's last refused batch, if this batch follows it or is a retry.
     fn take_refused(&mut self, partition: &Partition, header: &Header) -> Option<RefusedBatch> {
         let refused = partition.lock_refused_batches().remove(header.producer_id);
-        let refused = refused.filter(|it| it.producer_epoch == header.producer_epoch)?;
+        let refused = refused.filter(|refused| refused.producer_epoch == header.producer_epoch)?;
         if is_repeated(header, refused.last_sequence) {
             self.retries = refused.retries.saturating_add(1);
         } else if follows(header, refused) {
@@ -144,33 +146,38 @@ impl<'a> Order<'a> {
     fn may_have_missed_a_refusal(&self, partition: &Partition) -> bool {
         let has_had_another_leader =
             0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len();
-        let came_early = self.connection.is_some_and(|it| it.has_missed_partition.load(Relaxed));
+        let came_early =
+            self.connection.is_some_and(|connection| connection.has_missed_partition.load(Relaxed));
         // A full table cannot count the retries, so they would never end.
         (has_had_another_leader || came_early) && !partition.lock_refused_batches().is_full()
     }
 
-    /// Without a lease, the missing batch may be at the next leader. The producer must go there.
+    /// Whether another broker may lead by now, because this one has no lease. The missing batch may be there, so the producer must go
+    /// there too.
     fn may_have_a_successor(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }
 }
 
-/// The sequences of a new epoch begin at 0, and reuse nothing.
+/// Whether the log knows the producer in the batch's epoch. The sequences of a new epoch begin at 0, and reuse nothing.
 fn has_same_epoch(partition: &Partition, header: &Header) -> bool {
-    let known = partition.log().producer_epoch(header.producer_id, clock::now());
-    known.is_ok_and(|it| it == Some(header.producer_epoch))
+    partition
+        .log()
+        .producer_epoch(header.producer_id, clock::now())
+        .is_ok_and(|epoch| epoch == Some(header.producer_epoch))
 }
 
+/// Whether the batch begins right after the refused one.
 fn follows(header: &Header, refused: RefusedBatch) -> bool {
     distance(refused.last_sequence, header.base_sequence) == 1
 }
 
-/// Does the batch begin at or before the sequence `last`, which is -1 if there is none?
+/// Whether the batch begins at or before the sequence `last`, which is -1 if there is none.
 fn is_repeated(header: &Header, last: i32) -> bool {
     0 <= last && distance(header.base_sequence, last) < i32::MAX / 2
 }
 
-/// Sequences wrap from `i32::MAX` to 0.
+/// The number of steps from one sequence to another. Sequences wrap from `i32::MAX` to 0.
 fn distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
 }

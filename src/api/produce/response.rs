@@ -9,26 +9,27 @@ use kafka_protocol::messages::{
 };
 use replication::partition::Error as PartitionError;
 
-use super::{PartitionWrite, Waiting};
+use super::{DelayedProduce, PartitionWrite, TopicWrites};
 use crate::{api::common::leader_hints, broker::Broker, request::Error};
 
-/// First version that names the current leader (KIP-951).
+/// The first version that names the current leader (KIP-951).
 const CURRENT_LEADER: i16 = 10;
 
-impl Waiting {
+impl DelayedProduce {
     pub(super) fn response(self, broker: &Broker) -> ProduceResponse {
-        let topics = self.topics.into_iter().map(|topic| {
-            let writes = topic.writes.iter();
+        let topic_response = |topic: TopicWrites| {
+            let partitions =
+                topic.writes.iter().map(|write| write.response(self.version)).collect();
             TopicProduceResponse::default()
                 .with_name(topic.name)
                 .with_topic_id(topic.id)
-                .with_partition_responses(
-                    writes.map(|write| write.response(self.version)).collect(),
-                )
-        });
-        let topics: Vec<TopicProduceResponse> = topics.collect();
-        let partitions = topics.iter().flat_map(|topic| &topic.partition_responses);
-        let leaders = partitions.map(|partition| partition.current_leader.leader_id.0);
+                .with_partition_responses(partitions)
+        };
+        let topics: Vec<_> = self.topics.into_iter().map(topic_response).collect();
+        let leaders = topics
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .map(|partition| partition.current_leader.leader_id.0);
         let endpoints =
             leader_hints::endpoints(broker, &self.listener, leaders, |leader, endpoint| {
                 NodeEndpoint::default()
@@ -63,10 +64,9 @@ impl PartitionWrite {
         if let Error::Partition(PartitionError::NotLeader { leader, epoch }) = err
             && CURRENT_LEADER <= version
         {
-            let current = LeaderIdAndEpoch::default();
-            response = response.with_current_leader(
-                current.with_leader_id((*leader).into()).with_leader_epoch(*epoch),
-            );
+            response.current_leader = LeaderIdAndEpoch::default()
+                .with_leader_id((*leader).into())
+                .with_leader_epoch(*epoch);
         }
         if let Some(partition) = &self.partition {
             if err.is_from_within_the_log() {

@@ -4,22 +4,18 @@ use std::time::{Duration, Instant};
 
 use storage::directory::Directory;
 
-use super::Request;
+use super::ResolvedRequest;
 use crate::broker::Broker;
 
-/// A disk that takes longer may hang. The append then goes ahead, and may be refused.
+/// The longest wait for space. A disk that takes longer may hang, so the append then goes ahead, and may be refused.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-impl Request {
-    /// Usually costs one atomic load for each log directory.
+impl ResolvedRequest {
+    /// Whether a batch is for a disk that is being freed. This usually costs one atomic load for each log directory.
     pub(super) fn awaits_space(&self, broker: &Broker) -> bool {
-        let is_freeing = |it: &Directory| it.file_system().is_some_and(|it| it.is_freeing());
-        let mut directories = broker.partitions().directories().iter();
-        let batches = self.topics.iter().flat_map(|topic| &topic.batches);
-        let mut targets = batches.filter_map(|batch| batch.target.as_ref().ok());
-        directories.any(|it| is_freeing(it))
-            && targets.any(|(partition, _)| is_freeing(&partition.home().directory))
+        broker.partitions().directories().iter().any(|directory| is_freeing(directory))
+            && self.target_partitions().any(|partition| is_freeing(&partition.home().directory))
     }
 
     pub(super) async fn wait_for_space(&mut self, broker: &Broker) {
@@ -28,4 +24,8 @@ impl Request {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
+}
+
+fn is_freeing(directory: &Directory) -> bool {
+    directory.file_system().is_some_and(|file_system| file_system.is_freeing())
 }

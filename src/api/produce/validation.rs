@@ -25,7 +25,7 @@ use replication::{
 };
 use tokio::sync::Semaphore;
 
-use super::Request;
+use super::ResolvedRequest;
 use crate::{
     broker::Broker,
     process::workers::block_in_place,
@@ -48,31 +48,33 @@ const RECOMPRESSION_TURN: Duration = Duration::from_millis(1);
 /// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
-/// The permits for large batches of topics without schema validation, which so do not wait for those with it.
-static DECOMPRESSING: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
+/// Limits how many requests validate large batches of topics without schema validation at a time. Topics with schema validation have
+/// their own queue, and so delay none of these.
+static DECOMPRESSION_PERMITS: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
 
 /// A request's view of the schema registry.
-pub(super) enum Schemas {
-    /// The broker's state, which may be old.
+pub(super) enum RegistryView {
+    /// The request uses the broker's state, which may be stale.
     Local,
     /// The broker's state lacks the schema of a record.
     Behind,
+    /// The broker has caught up with the registry's log for this request.
     CaughtUp(Arc<Snapshot>),
     /// Catching up has failed.
     Unavailable(ErrorCode),
 }
 
 /// One pass over the batches that are not validated yet.
-struct Pass<'a> {
+struct ValidationPass<'a> {
     broker: &'a Broker,
-    schemas: &'a mut Schemas,
+    registry_view: &'a mut RegistryView,
     effort: Effort,
     /// The deadline of schema validation. The first batch that needs it sets it, so other requests never read the clock.
     deadline: Option<Instant>,
 }
 
 /// The results of checking the records of one batch.
-struct Inspection<'a> {
+struct SchemaCheck<'a> {
     validator: Validator<'a>,
     deadline: Instant,
     effort: Effort,
@@ -83,7 +85,7 @@ struct Inspection<'a> {
     is_incomplete: bool,
 }
 
-impl Request {
+impl ResolvedRequest {
     /// Validates the batches that are cheap enough for the connection's task. Returns whether all batches are done.
     pub(super) fn validate_quickly(&mut self, broker: &Broker) -> bool {
         self.validate(broker, Effort::Quick, |_| true)
@@ -95,9 +97,10 @@ impl Request {
         // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once. A pass
         // that yields has validated a batch.
         loop {
-            if let Schemas::Behind = self.schemas {
+            if let RegistryView::Behind = self.registry_view {
                 let caught_up = registry.catch_up().await;
-                self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
+                self.registry_view =
+                    caught_up.map_or_else(RegistryView::Unavailable, RegistryView::CaughtUp);
                 self.validate_quickly(broker);
             }
             if self.has_yielded {
@@ -105,33 +108,37 @@ impl Request {
                 self.validate_quickly(broker);
                 continue;
             }
-            let Some(first) = self.first_skipped() else {
+            let Some(first) = self.first_unvalidated() else {
                 return;
             };
-            let has_schemas = |it: &Partition| it.rules().schema_validation.is_on();
+            let has_schemas = |partition: &Partition| partition.rules().schema_validation.is_on();
             if has_schemas(&first) {
                 let topic = &first.name().topic;
                 let _turn = registry.validating.take(topic).await;
                 block_in_place(|| {
-                    self.validate(broker, Effort::Unlimited, |it| it.name().topic == *topic)
+                    self.validate(broker, Effort::Unlimited, |partition| {
+                        partition.name().topic == *topic
+                    })
                 });
             } else {
                 // `acquire` fails only on a closed semaphore, and this one is never closed.
-                let _permit = DECOMPRESSING.acquire().await;
-                block_in_place(|| self.validate(broker, Effort::Unlimited, |it| !has_schemas(it)));
+                let _permit = DECOMPRESSION_PERMITS.acquire().await;
+                block_in_place(|| {
+                    self.validate(broker, Effort::Unlimited, |partition| !has_schemas(partition))
+                });
             }
         }
     }
 
     /// The partition of the first batch that is not validated yet.
-    fn first_skipped(&mut self) -> Option<Arc<Partition>> {
-        self.batches().find_map(|batch| match (&batch.target, &batch.validated) {
+    fn first_unvalidated(&mut self) -> Option<Arc<Partition>> {
+        self.batches_mut().find_map(|batch| match (&batch.target, &batch.validated) {
             (Ok((partition, _)), None) => Some(Arc::clone(partition)),
             _ => None,
         })
     }
 
-    /// Returns whether the batches of the wanted partitions are done.
+    /// Runs one pass over the batches of the wanted partitions. Returns whether all of them are done.
     fn validate(
         &mut self,
         broker: &Broker,
@@ -139,11 +146,15 @@ impl Request {
         is_wanted: impl Fn(&Partition) -> bool,
     ) -> bool {
         let mut quick = Quick::default();
-        let now = self.now;
-        let mut pass = Pass { broker, schemas: &mut self.schemas, effort, deadline: None };
+        let mut pass = ValidationPass {
+            broker,
+            registry_view: &mut self.registry_view,
+            effort,
+            deadline: None,
+        };
         let mut is_done = true;
-        let mut began = None;
-        let mut is_due = false;
+        let mut recompression_start = None;
+        let mut should_yield = false;
         self.has_yielded = false;
         for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
@@ -152,20 +163,20 @@ impl Request {
             if !is_wanted(partition) {
                 continue;
             }
-            // Not after a skipped batch, which each further pass would try again.
-            if is_due && is_done {
+            // The pass does not yield after a skipped batch, because each further pass would try that batch again.
+            if should_yield && is_done {
                 self.has_yielded = true;
                 return false;
             }
             let records = batch.records.clone();
             let rules = partition.rules();
             if effort == Effort::Quick && rules.compression.is_some() {
-                began.get_or_insert_with(Instant::now);
+                recompression_start.get_or_insert_with(Instant::now);
             }
             let admit = |inspect: Option<Inspect<'_>>| match effort {
-                Effort::Quick => quick.admit_inspecting(records, &rules, now, inspect),
+                Effort::Quick => quick.admit_inspecting(records, &rules, self.now, inspect),
                 Effort::Unlimited => {
-                    Some(admission::admit_inspecting(records, &rules, now, inspect))
+                    Some(admission::admit_inspecting(records, &rules, self.now, inspect))
                 }
             };
             batch.validated = if rules.schema_validation.is_on() {
@@ -174,14 +185,14 @@ impl Request {
                 admit(None).map(|validated| validated.map_err(admission_error))
             };
             is_done &= batch.validated.is_some();
-            is_due = matches!(&batch.validated, Some(Ok(it)) if it.recompressed_records().is_some())
-                && began.is_some_and(|it| RECOMPRESSION_TURN <= it.elapsed());
+            should_yield = matches!(&batch.validated, Some(Ok(admitted)) if admitted.recompressed_records().is_some())
+                && recompression_start.is_some_and(|start| RECOMPRESSION_TURN <= start.elapsed());
         }
         is_done
     }
 }
 
-impl Pass<'_> {
+impl ValidationPass<'_> {
     /// Validates a batch of a topic with schema validation. `None` leaves the batch to a later pass.
     fn validate_schemas(
         &mut self,
@@ -199,15 +210,15 @@ impl Pass<'_> {
             return (self.effort == Effort::Unlimited).then_some(Err(Error::ValidationTimedOut));
         }
         let local = self.broker.services.registry.state();
-        let state = match &*self.schemas {
-            Schemas::CaughtUp(state) => state,
-            Schemas::Local | Schemas::Unavailable(_) => &*local,
+        let state = match &*self.registry_view {
+            RegistryView::CaughtUp(state) => state,
+            RegistryView::Local | RegistryView::Unavailable(_) => &*local,
             // Another pass follows in any case.
-            Schemas::Behind => return None,
+            RegistryView::Behind => return None,
         };
         let is_contract =
             |part| is_contract(self.broker.fixed_config(), &self.broker.image(), topic, part);
-        let mut inspection = Inspection {
+        let mut schema_check = SchemaCheck {
             validator: Validator::new(state, topic, validation, self.effort)
                 .with_contracts(is_contract),
             deadline,
@@ -216,41 +227,46 @@ impl Pass<'_> {
             faults: Vec::new(),
             is_incomplete: false,
         };
-        let admitted = match admit(Some(&mut |record| inspection.check(record)))? {
+        let admitted = match admit(Some(&mut |record| schema_check.check(record)))? {
             Ok(admitted) => admitted,
             Err(refusal) => return Some(Err(admission_error(refusal))),
         };
-        let Inspection { faults, is_incomplete, .. } = inspection;
+        let SchemaCheck { faults, is_incomplete, .. } = schema_check;
 
         if faults.iter().any(|(_, fault)| matches!(fault, Fault::Unregistered(..))) {
-            match *self.schemas {
-                Schemas::CaughtUp(_) => (),
-                Schemas::Unavailable(code) => return Some(Err(Error::RegistryUnavailable(code))),
-                Schemas::Local | Schemas::Behind => {
-                    *self.schemas = Schemas::Behind;
+            match *self.registry_view {
+                RegistryView::CaughtUp(_) => (),
+                RegistryView::Unavailable(code) => {
+                    return Some(Err(Error::RegistryUnavailable(code)));
+                }
+                RegistryView::Local | RegistryView::Behind => {
+                    *self.registry_view = RegistryView::Behind;
                     return None;
                 }
             }
         }
-        match (is_incomplete, faults.is_empty()) {
-            (true, _) if self.effort == Effort::Quick => None,
-            (_, false) => Some(Err(Error::SchemaViolations(faults))),
-            (true, true) => Some(Err(Error::ValidationTimedOut)),
-            (false, true) => Some(Ok(admitted)),
+        if is_incomplete && self.effort == Effort::Quick {
+            None
+        } else if !faults.is_empty() {
+            Some(Err(Error::SchemaViolations(faults)))
+        } else if is_incomplete {
+            Some(Err(Error::ValidationTimedOut))
+        } else {
+            Some(Ok(admitted))
         }
     }
 }
 
-impl Inspection<'_> {
+impl SchemaCheck<'_> {
     fn check(&mut self, record: &View<'_>) {
         let index = self.next_index;
         self.next_index += 1;
         if self.is_incomplete || self.faults.len() == INVALID_RECORDS_MAX {
             return;
         }
-        let is_due =
+        let reads_clock =
             self.effort == Effort::Unlimited || self.next_index % RECORDS_PER_CLOCK_READ == 0;
-        if is_due && self.deadline < Instant::now() {
+        if reads_clock && self.deadline < Instant::now() {
             self.is_incomplete = true;
             return;
         }
@@ -264,7 +280,7 @@ impl Inspection<'_> {
 
 fn half_of_the_cpus() -> Semaphore {
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
-    // Each may fill a decompressor's window, and a small container may see many CPUs.
+    // Each validation may fill a decompressor's window, and a small container may see many CPUs.
     Semaphore::new(memory::scaled(cpus.div_ceil(2)))
 }
 

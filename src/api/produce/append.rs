@@ -1,0 +1,183 @@
+//! The append of a request's batches to their partitions, with its metrics and its log of refusals.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use protocol::{error::ErrorCode, topic_name};
+use replication::{partition::committing::GroupCommit, partitions::TopicPartitions};
+
+use super::{
+    Acks, DelayedProduce, Outcome, PartitionBatch, PartitionWrite, Produced, ResolvedRequest,
+    TopicBatches, TopicWrites, producer_order::ProducerOrder,
+};
+use crate::{
+    broker::Broker, metrics::Counts, request::Error, services::activity::connection::Activity,
+};
+
+/// Appends the batches of one request.
+struct Appender<'a> {
+    broker: &'a Broker,
+    activity: Option<&'a Activity>,
+    client_id: Option<&'a str>,
+    acks: Acks,
+    now: i64,
+    /// The first error of a request with `acks=0`, for which the connection is closed.
+    close_reason: Option<String>,
+}
+
+impl ResolvedRequest {
+    /// Appends to all partitions before it waits for any, so that the waits overlap.
+    pub(super) fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
+        let mut appender = Appender {
+            broker,
+            activity,
+            client_id: self.client_id.as_deref(),
+            acks: self.acks,
+            now: self.now,
+            close_reason: None,
+        };
+        let topics: Vec<TopicWrites> =
+            self.topics.into_iter().map(|topic| appender.append_topic(topic)).collect();
+        if let Some(reason) = appender.close_reason {
+            let reason = format!("a produce with acks=0 failed for {reason}");
+            return Produced::Done(Outcome::Close(reason));
+        }
+
+        // A handover may have begun during the append.
+        let awaits_replicas = self.acks == Acks::All
+            || self.acks == Acks::Leader && (broker.may_be_replaced() || has_handover(&topics));
+        let mut delayed = DelayedProduce {
+            topics,
+            awaits_replicas,
+            flushes: GroupCommit::default(),
+            deadline: self.deadline,
+            version: self.version,
+            listener: self.listener,
+        };
+        if delayed.writes().all(|write| write.is_committed(awaits_replicas)) {
+            return Produced::Done(match self.acks {
+                Acks::None => Outcome::NoResponse,
+                _ => Outcome::Response(delayed.response(broker)),
+            });
+        }
+
+        delayed.flushes = GroupCommit::begin(delayed.writes().filter_map(PartitionWrite::appended));
+        if self.acks == Acks::None {
+            return Produced::Flushing(delayed);
+        }
+        // A name is a slice of the request's frame, and would keep the records in memory during the wait.
+        for topic in &mut delayed.topics {
+            topic.name.0 = topic.name.to_string().into();
+        }
+        Produced::Waiting(delayed)
+    }
+}
+
+impl Appender<'_> {
+    fn append_topic(&mut self, topic: TopicBatches) -> TopicWrites {
+        let partitions = topic.partitions.as_deref().ok();
+        let writes: Vec<PartitionWrite> =
+            topic.batches.into_iter().map(|batch| self.append_batch(batch, partitions)).collect();
+        let name = match partitions {
+            Some(partitions) => {
+                self.record_metrics(partitions, &writes);
+                &**partitions.name()
+            }
+            None => topic_name::shown(&topic.name),
+        };
+        for write in &writes {
+            if let Err(err) = &write.outcome {
+                self.report_refusal(name, write.index, err);
+            }
+        }
+        TopicWrites { name: topic.name, id: topic.id, writes }
+    }
+
+    fn append_batch(
+        &self,
+        batch: PartitionBatch,
+        topic: Option<&TopicPartitions>,
+    ) -> PartitionWrite {
+        let Self { broker, activity, acks, now, .. } = *self;
+        let PartitionBatch { index, records, target, validated } = batch;
+        let mut order = ProducerOrder::new(broker, activity);
+        let (partition, origin) = match target {
+            Ok(target) => target,
+            Err(err) => {
+                let partition = topic.and_then(|topic| topic.get(index).ok());
+                order.record_refusal(partition.as_deref(), &records, &err, now);
+                return PartitionWrite { index, partition: None, size: 0, outcome: Err(err) };
+            }
+        };
+        let validated =
+            validated.unwrap_or(Err(Error::Nonsense("the batch has not been validated")));
+        let outcome = validated.and_then(|admitted| {
+            if let Some(record_count) = admitted.recompressed_records() {
+                broker.metrics().recompressed(record_count);
+            }
+            let header = admitted.batch.header();
+            let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now);
+            let appended = order.append(&partition, origin, header, append)?;
+            broker.services.history.expired.note(&partition, header.max_timestamp, now);
+            Ok(appended)
+        });
+        if let Err(err) = &outcome {
+            order.record_refusal(Some(&partition), &records, err, now);
+        }
+        PartitionWrite { index, partition: Some(partition), size: records.len(), outcome }
+    }
+
+    fn record_metrics(&self, topic: &TopicPartitions, writes: &[PartitionWrite]) {
+        self.broker.metrics().count(topic.name(), |counts| count(counts, writes));
+        if let Some(activity) = self.activity {
+            let appended = writes.iter().filter(|write| write.outcome.is_ok());
+            activity.count_append(topic.id(), appended.map(|write| write.size).sum(), self.now);
+        }
+    }
+
+    /// Logs a refused batch, and records it for the console.
+    fn report_refusal(&mut self, topic: &str, index: i32, err: &Error) {
+        self.broker.tell_of_refusal(self.client_id, (topic, index), err);
+        if let Some(activity) = self.activity {
+            activity.record_refusal((topic, index), err, self.now);
+            // Stale metadata makes these errors ordinary. They matter if a refresh would not lead the client to a leader either.
+            if matches!(
+                err.code(),
+                ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower
+            ) && let Err(code) = self.broker.leader(topic, index)
+            {
+                activity.record_unavailable((topic, index), code);
+            }
+        }
+        if self.acks == Acks::None && self.close_reason.is_none() {
+            self.close_reason = Some(format!("{topic}-{index}: {err}"));
+        }
+    }
+}
+
+/// Whether a partition that has taken a batch is being handed over to its next leader.
+fn has_handover(topics: &[TopicWrites]) -> bool {
+    topics
+        .iter()
+        .flat_map(|topic| &topic.writes)
+        .filter_map(PartitionWrite::appended)
+        .any(|(partition, _)| partition.is_handed_over())
+}
+
+/// Adds the appends of one topic to its metrics.
+fn count(counts: &Counts, writes: &[PartitionWrite]) {
+    for write in writes {
+        counts.produce_requests.fetch_add(1, Relaxed);
+        match &write.outcome {
+            Ok(appended) => {
+                let records = appended.end_offset - appended.base_offset;
+                counts.appended(records.unsigned_abs(), write.size);
+            }
+            Err(err) => {
+                counts.produce_failures.fetch_add(1, Relaxed);
+                if err.code() == ErrorCode::MessageTooLarge {
+                    counts.bytes_rejected.fetch_add(write.size as u64, Relaxed);
+                }
+            }
+        }
+    }
+}
