@@ -1,8 +1,8 @@
 //! One file per API key, named as Kafka names it. A handler takes the decoded request and returns the
-//! response; `server::dispatch` does everything around it. What several handlers share is in [`common`].
+//! response; `server::dispatch` does everything around it. The code that several handlers share is in [`common`].
 //!
 //! - A handler authorizes before it looks anything up. It gets a partition from `partition_for` or a group from `call_group_for`, which
-//!   authorize first, or it checks `ctx.access` itself. `tests/broker/rights.rs` calls every API with each single permission, and fails
+//!   authorize first, or it checks `ctx.access` itself. A test in `tests/broker/` calls every API with each single permission, and fails
 //!   for an API that it does not know.
 //! - Errors of lower layers get their codes in `request::error`. A handler names an `ErrorCode` itself where the code is a rule of its
 //!   API.

@@ -1,6 +1,6 @@
-//! AddOffsetsToTxn (key 25), v0-v4: make what a group commits part of a producer's transaction.
+//! AddOffsetsToTxn (key 25), v0-v4: add a group's offset commits to a producer's transaction.
 //!
-//! What is added is the partition that keeps the group. Any group may be named, also one that is not there.
+//! The request adds the partition of the offsets topic that holds the group. The group need not exist.
 //!
 //! Versions: v2 PRODUCER_FENCED, v4 TRANSACTION_ABORTABLE.
 
@@ -16,7 +16,7 @@ use security::acl::Operation;
 
 use crate::{broker::Broker, request::Context};
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
 
 pub(crate) async fn handle(

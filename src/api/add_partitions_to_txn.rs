@@ -1,10 +1,10 @@
-//! AddPartitionsToTxn (key 24), v0-v5: make partitions part of a producer's transaction, which begins with the first.
+//! AddPartitionsToTxn (key 24), v0-v5: add partitions to a producer's transaction, which begins with the first of them.
 //!
-//! - Producers send v0-v3, for one transaction. Leaders of partitions send v4 and v5, for many, also only to learn
-//!   whether a partition is part of one.
-//! - All partitions of a transaction are added or none: if one does not exist, or is of a topic that belongs to the
-//!   brokers, the others are answered OPERATION_NOT_ATTEMPTED.
-//! - While the markers of the transaction before are on their way the producer has to come again.
+//! - Producers send v0-v3, for one transaction. Partition leaders send v4 and v5, for many transactions, and may only want to verify that a
+//!   partition is part of one.
+//! - All partitions of a transaction are added, or none. If one does not exist or belongs to an internal topic, the others get
+//!   OPERATION_NOT_ATTEMPTED.
+//! - The producer must retry while the markers of its previous transaction are being written.
 //!
 //! Versions: v2 PRODUCER_FENCED, v4 batches (KIP-890), v5 TRANSACTION_ABORTABLE.
 
@@ -35,10 +35,10 @@ use security::acl::{Operation, access::Forbidden};
 
 use crate::{broker::Broker, request::Context};
 
-/// First version in which leaders ask for many transactions.
+/// The first version in which leaders send many transactions in one request.
 const BATCHES: i16 = 4;
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
 
 pub(crate) async fn handle(
@@ -55,9 +55,9 @@ pub(crate) async fn handle(
         for transaction in req.transactions {
             let id = transaction.transactional_id.clone();
             results.push(
-                AddPartitionsToTxnResult::default()
-                    .with_transactional_id(id)
-                    .with_topic_results(answer(broker, ctx, transaction, BUMPING).await),
+                AddPartitionsToTxnResult::default().with_transactional_id(id).with_topic_results(
+                    add_to_transaction(broker, ctx, transaction, BUMPING).await,
+                ),
             );
         }
         return AddPartitionsToTxnResponse::default().with_results_by_transaction(results);
@@ -68,11 +68,11 @@ pub(crate) async fn handle(
         .with_producer_epoch(req.v3_and_below_producer_epoch)
         .with_topics(req.v3_and_below_topics);
     AddPartitionsToTxnResponse::default()
-        .with_results_by_topic_v3_and_below(answer(broker, ctx, transaction, 0).await)
+        .with_results_by_topic_v3_and_below(add_to_transaction(broker, ctx, transaction, 0).await)
 }
 
-/// One transaction's share of the answer.
-async fn answer(
+/// Returns the part of the response for one transaction.
+async fn add_to_transaction(
     broker: &Broker,
     ctx: &Context,
     transaction: AddPartitionsToTxnTransaction,
@@ -99,11 +99,11 @@ async fn answer(
     let image = broker.image();
     let mut forbidden = HashSet::new();
     if is_client {
-        let asked = topics.iter().map(|topic| &topic.name);
+        let names = topics.iter().map(|topic| &topic.name);
         let is_forbidden = |name: &&TopicName| ctx.access.topic(Operation::WRITE, name).is_err();
-        forbidden.extend(asked.filter(is_forbidden).cloned());
+        forbidden.extend(names.filter(is_forbidden).cloned());
     }
-    let may_not = |topic: &TopicName, index: i32| {
+    let error_of = |topic: &TopicName, index: i32| {
         if forbidden.contains(topic) {
             Some(ErrorCode::TopicAuthorizationFailed)
         } else {
@@ -112,15 +112,16 @@ async fn answer(
     };
     let refused = |topic: &AddPartitionsToTxnTopic| {
         let mut indexes = topic.partitions.iter();
-        indexes.any(|&index| may_not(&topic.name, index).is_some())
+        indexes.any(|&index| error_of(&topic.name, index).is_some())
     };
     if topics.iter().any(refused) {
         let not_attempted = Some(ErrorCode::OperationNotAttempted);
-        return results(&topics, |topic, index| may_not(topic, index).or(not_attempted));
+        return results(&topics, |topic, index| error_of(topic, index).or(not_attempted));
     }
     let producer = Producer::new(producer_id.0, producer_epoch);
-    let asked = ask(broker, &transactional_id, producer, &topics, verify_only, client_version);
-    match asked.await {
+    let call =
+        call_coordinator(broker, &transactional_id, producer, &topics, verify_only, client_version);
+    match call.await {
         Ok(missing) => results(&topics, |topic, index| {
             let is_missing = missing.get(&***topic).is_some_and(|indexes| indexes.contains(&index));
             is_missing.then_some(ErrorCode::TransactionAbortable)
@@ -132,8 +133,8 @@ async fn answer(
     }
 }
 
-/// Why the partition cannot be part of the transaction. A producer's offsets are made part of it by the broker that keeps
-/// them, and by no client.
+/// Returns the reason why the partition cannot join the transaction. Only the group coordinator may add a partition of the offsets topic,
+/// and no client.
 fn check(
     config: &Config,
     image: &ClusterImage,
@@ -150,8 +151,8 @@ fn check(
     }
 }
 
-/// Returns the partitions that were to be part of the transaction and are not.
-async fn ask(
+/// Calls the coordinator, and returns the partitions that should be part of the transaction and are not.
+async fn call_coordinator(
     broker: &Broker,
     transactional_id: &TransactionalId,
     producer: Producer,

@@ -1,13 +1,13 @@
 //! AlterClientQuotas (key 49), v0-v1: set or remove limits for users, client ids and addresses (KIP-546).
 //!
-//! Each entity is answered on its own. A limit holds when the answer is sent, for the broker that was asked.
+//! Each entity has its own result. A limit is in effect on the broker that got the request when the response is sent.
 //!
 //! Versions: v1 flexible.
 
 use controller::decisions::quotas::Alteration;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
-    alter_client_quotas_request::EntryData as Asked,
+    alter_client_quotas_request::EntryData as RequestEntry,
     alter_client_quotas_response::{EntityData, EntryData},
 };
 use security::acl::Operation;
@@ -36,18 +36,20 @@ pub(crate) async fn handle(
             broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
             let entries = req.entries.into_iter().zip(outcomes);
             entries
-                .map(|(entry, outcome)| answer(entry, outcome.err().map(Error::from).as_ref()))
+                .map(|(entry, outcome)| {
+                    entry_response(entry, outcome.err().map(Error::from).as_ref())
+                })
                 .collect()
         }
         Err(err) => {
             let entries = req.entries.into_iter();
-            entries.map(|entry| answer(entry, Some(&err))).collect()
+            entries.map(|entry| entry_response(entry, Some(&err))).collect()
         }
     };
     AlterClientQuotasResponse::default().with_entries(entries)
 }
 
-fn alteration(entry: &Asked) -> Alteration {
+fn alteration(entry: &RequestEntry) -> Alteration {
     let parts = entry.entity.iter().map(|part| {
         let name = part.entity_name.as_ref();
         (part.entity_type.to_string(), name.map(ToString::to_string))
@@ -56,7 +58,7 @@ fn alteration(entry: &Asked) -> Alteration {
     Alteration { entity: parts.collect(), limits: limits.collect() }
 }
 
-fn answer(entry: Asked, err: Option<&Error>) -> EntryData {
+fn entry_response(entry: RequestEntry, err: Option<&Error>) -> EntryData {
     let parts = entry.entity.into_iter().map(|part| {
         EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
     });

@@ -1,10 +1,9 @@
 //! AlterConfigs (key 33), v0-v2: replace the configs of a resource.
 //!
-//! What the request does not name goes back to its default; who wants to change one config and keep the
-//! others uses IncrementalAlterConfigs. A resource is altered as a whole or not at all, and each is
-//! answered on its own.
+//! A config that the request does not name goes back to its default. IncrementalAlterConfigs changes one config and keeps the others. A
+//! resource is altered as a whole or not at all, and each has its own result.
 //!
-//! A resource that occurs twice is refused twice. (A real broker never answers such a request.)
+//! A resource that occurs twice is refused twice. (Apache Kafka never responds to such a request.)
 
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse,
@@ -21,7 +20,7 @@ pub(crate) async fn handle(
     req: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let changes = req.resources.iter().map(change).collect();
-    // Levels of loggers can only be altered one by one. Here they are not even a resource.
+    // The levels of loggers can only be altered one by one, so this API does not know their resource type.
     let no_loggers = |_| invalid(&format!("Unknown resource type {BROKER_LOGGER}"));
     let altered = config_resource::alter(broker, ctx, changes, no_loggers, |it, accepted| {
         it.replace_configs(accepted, req.validate_only)

@@ -1,10 +1,10 @@
-//! AlterPartition (key 56), v2-v3: the leader of partitions wants other in-sync sets.
+//! AlterPartition (key 56), v2-v3: a leader proposes new ISRs for its partitions.
 //!
 //! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead. With another,
 //! a leader requests its [handovers](controller::decisions::handovers).
 //!
-//! Versions: v3 says with which epoch each member fetches, so that one that has been restarted since is not taken for
-//! what it was (KIP-903).
+//! Versions: v3 the broker epoch with which each member fetches, so that a broker that has restarted since is not taken for its earlier
+//! self (KIP-903).
 
 use controller::decisions::{
     handovers::PartitionIds,
@@ -12,7 +12,7 @@ use controller::decisions::{
     leader_epochs::Raise,
 };
 use kafka_protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request as asked,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request,
     alter_partition_response::{PartitionData, TopicData},
 };
 use protocol::extensions::tag;
@@ -52,11 +52,11 @@ pub(crate) async fn handle(
     let mut granted = granted.into_iter();
     let topics = req.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut granted);
-        let partitions = partitions.map(|(asked, granted)| {
-            let answer = PartitionData::default().with_partition_index(asked.partition_index);
+        let partitions = partitions.map(|(requested, granted)| {
+            let response = PartitionData::default().with_partition_index(requested.partition_index);
             match granted {
-                Ok(granted) => stands(answer, granted),
-                Err(refusal) => answer.with_error_code(Error::from(refusal).code().code()),
+                Ok(granted) => with_partition_state(response, granted),
+                Err(refusal) => response.with_error_code(Error::from(refusal).code().code()),
             }
         });
         TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
@@ -102,24 +102,24 @@ fn refused(err: &Error) -> AlterPartitionResponse {
     AlterPartitionResponse::default().with_error_code(err.code().code())
 }
 
-fn proposal(topic_id: Uuid, asked: &asked::PartitionData) -> IsrProposal {
-    let with_epochs = asked
+fn proposal(topic_id: Uuid, requested: &alter_partition_request::PartitionData) -> IsrProposal {
+    let with_epochs = requested
         .new_isr_with_epochs
         .iter()
         .map(|member| Member { broker_id: member.broker_id.0, broker_epoch: member.broker_epoch });
-    let without = asked.new_isr.iter().map(|id| Member { broker_id: id.0, broker_epoch: -1 });
+    let without = requested.new_isr.iter().map(|id| Member { broker_id: id.0, broker_epoch: -1 });
     IsrProposal {
         topic_id,
-        index: asked.partition_index,
-        leader_epoch: asked.leader_epoch,
-        partition_epoch: asked.partition_epoch,
+        index: requested.partition_index,
+        leader_epoch: requested.leader_epoch,
+        partition_epoch: requested.partition_epoch,
         isr: with_epochs.chain(without).collect(),
-        recovering: asked.leader_recovery_state == RECOVERING,
+        recovering: requested.leader_recovery_state == RECOVERING,
     }
 }
 
-fn stands(answer: PartitionData, granted: LeaderAndIsr) -> PartitionData {
-    answer
+fn with_partition_state(response: PartitionData, granted: LeaderAndIsr) -> PartitionData {
+    response
         .with_leader_id(BrokerId(granted.leader))
         .with_leader_epoch(granted.leader_epoch)
         .with_isr(granted.isr.into_iter().map(BrokerId).collect())

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (key 45), v0-v1: partitions move to other brokers, or such a move is taken back (KIP-455).
+//! AlterPartitionReassignments (key 45), v0-v1: move partitions to other brokers, or cancel such a move (KIP-455).
 //!
 //! Versions: v1 may forbid that a partition gets more or fewer replicas.
 //!
@@ -43,11 +43,12 @@ pub(crate) async fn handle(
         };
     }
     if let Err(forbidden) = ctx.access.cluster(Operation::ALTER) {
-        // Unlike other refusals, Apache Kafka tells this one of every partition, too.
+        // Unlike other refusals, Apache Kafka repeats this one for every partition.
         let err = Error::from(forbidden);
         let topics = req.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter();
-            let partitions = partitions.map(|asked| refused_one(asked.partition_index, &err));
+            let partitions =
+                partitions.map(|requested| refused_one(requested.partition_index, &err));
             ReassignableTopicResponse::default()
                 .with_partitions(partitions.collect())
                 .with_name(topic.name)
@@ -75,8 +76,8 @@ pub(crate) async fn handle(
     let mut outcomes = outcomes.into_iter();
     let topics = req.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut outcomes);
-        let partitions =
-            partitions.map(|(partition, outcome)| answer(partition.partition_index, outcome));
+        let partitions = partitions
+            .map(|(partition, outcome)| partition_response(partition.partition_index, outcome));
         ReassignableTopicResponse::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)
@@ -85,7 +86,7 @@ pub(crate) async fn handle(
 }
 
 async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<Status, Error> {
-    /// Holds the names of some 4,000 topics of the greatest length.
+    /// The limit on the size of a call to the balancer. It holds the names of some 4,000 topics of the greatest length.
     const CALL_BYTES_MAX: usize = 1 << 20;
     if CALL_BYTES_MAX < field.len() {
         return Err(Error::InvalidRequest("The call to the balancer names too many topics."));
@@ -102,7 +103,7 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
     if is_change {
         let principal = &ctx.principal;
         let client_id = ctx.client_id.as_deref();
-        info!(target: LOG, %principal, client_address = %ctx.peer, client_id, "a client has asked the balancer to {described}");
+        info!(target: LOG, %principal, client_address = %ctx.peer, client_id, "a client has told the balancer to {described}");
     }
     Ok(status)
 }
@@ -119,7 +120,7 @@ fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     wanted
 }
 
-fn answer(index: i32, outcome: Result<(), Refusal>) -> ReassignablePartitionResponse {
+fn partition_response(index: i32, outcome: Result<(), Refusal>) -> ReassignablePartitionResponse {
     match outcome.map_err(Error::from) {
         Ok(()) => ReassignablePartitionResponse::default()
             .with_partition_index(index)

@@ -1,11 +1,10 @@
 //! AlterReplicaLogDirs (key 34), v1-v2: move replicas to another log directory of this broker (KIP-113).
 //!
-//! - The answer only says that the move has begun. The replica is copied in the background and keeps
-//!   serving; DescribeLogDirs shows how far the copy is.
-//! - Who names the directory the replica is in calls off a move that is under way.
+//! - The response only says that the move has begun. The replica is copied in the background and keeps serving. DescribeLogDirs shows the
+//!   progress of the copy.
+//! - A request that names the replica's current directory cancels a move that is under way.
 //! - A replica that would take the directory below its reserve is refused with KAFKA_STORAGE_ERROR.
-//! - The directory is looked at before the partition: an unknown one is LOG_DIR_NOT_FOUND for whatever is
-//!   to be moved there.
+//! - The directory is checked before the partition, so every partition for an unknown directory gets LOG_DIR_NOT_FOUND.
 //! - A tagged field carries the calls of `sordini scrub`.
 
 use std::{path, sync::Arc};
@@ -54,7 +53,7 @@ pub(crate) fn handle(
                 .with_partitions(partitions)
         })
     });
-    // A topic may be named under several directories, and is answered once.
+    // A topic may be named under several directories, but the response has it once.
     let results = merged(
         results,
         |result| result.topic_name.clone(),
@@ -78,8 +77,7 @@ fn scrub(broker: &Broker, call: &[u8]) -> Result<Progress, ErrorCode> {
     Ok(broker.services.scrub.progress(topic_id))
 }
 
-/// `None` if no directory has this path. It is byte for byte the one that DescribeLogDirs answers: a real broker does
-/// not find a directory by a path that only means the same.
+/// Finds a log directory by the exact path that DescribeLogDirs returns. Apache Kafka does not accept an equivalent path either.
 fn directory<'a>(broker: &'a Broker, path: &str) -> Option<&'a Arc<Directory>> {
     let is_meant =
         |known: &path::Path| path::absolute(known).is_ok_and(|known| known.as_os_str() == path);
@@ -99,7 +97,7 @@ fn relocate(
     }
     let partition = match broker.partition(topic, index) {
         // A reassignment may be about to bring it. The tools retry after this error, and after no other.
-        Err(Missing::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable),
+        Err(Missing::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable), // A released name.
         found => found?,
     };
     if broker.image().has_cordoned(broker.node_id(), to.id()) {

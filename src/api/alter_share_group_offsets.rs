@@ -1,7 +1,7 @@
-//! AlterShareGroupOffsets (key 91), v0: a share group without members is to go on elsewhere (KIP-932).
+//! AlterShareGroupOffsets (key 91), v0: set the start offsets of a share group without members (KIP-932).
 //!
-//! - Its states begin anew. What members had acknowledged after the new offset comes back.
-//! - A group that is not there is there afterwards.
+//! - The group's states begin anew. Records after the new offset are delivered again, even if members had acknowledged them.
+//! - A group that does not exist is created.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

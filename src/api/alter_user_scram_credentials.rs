@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials (key 51), v0: new passwords of SCRAM users, and users that are to go.
+//! AlterUserScramCredentials (key 51), v0: set or delete the passwords of SCRAM users.
 //!
 //! The client sends salt and salted password, never the password itself.
 

@@ -1,18 +1,18 @@
 //! ApiVersions (key 18), v0-v5: which APIs this broker serves, in which versions, and the cluster's
 //! features. It is the first request of every client.
 //!
-//! - A request of a version above ours is answered in the form of v0 with UNSUPPORTED_VERSION and the
-//!   range of this one key, and the connection lives on: the client asks again in a version we share.
+//! - A request of a version above ours gets a v0 response with UNSUPPORTED_VERSION and the range of this one key. The connection stays
+//!   open, and the client retries with a version that both sides have.
 //! - A client that gives its software's name must give a well-formed one (KIP-511), because it ends up in
 //!   the names of metrics.
-//! - A client may say which broker of which cluster it means to talk to (KIP-1242). If that is somebody
-//!   else it is sent back to its bootstrap servers.
+//! - A client may say which broker of which cluster it means to talk to (KIP-1242). If that is not this broker, the client is sent back to
+//!   its bootstrap servers.
 //! - A refusal carries neither keys nor features.
 //! - sordini's own tools and nodes are also told which program this is (`protocol::program`).
 //! - A broker's multiplexer is told that its calls are served at the same time.
 //!
-//! Versions: v3 the client's software, features as tagged fields (KIP-584); v4 also features that may be
-//! at level 0, which clients of v3 take for an error (KAFKA-17011); v5 whom the client means.
+//! Versions: v3 the client's software, features as tagged fields (KIP-584); v4 also features that may be at level 0, which clients of v3
+//! take for an error (KAFKA-17011); v5 the broker that the client means.
 
 use bytes::Bytes;
 use config::features;
@@ -37,13 +37,13 @@ use crate::{
     request::{Context, NodeClient},
 };
 
-/// First version with the name and version of the client's software, and with features.
+/// The first version with the name and version of the client's software, and with features.
 const CLIENT_SOFTWARE: i16 = 3;
 
-/// A client that does not say which broker it means.
+/// The node id of a client that does not say which broker it means.
 const NO_NODE: i32 = -1;
 
-/// First version that shows features whose lowest level is 0.
+/// The first version that shows features whose lowest level is 0.
 const FEATURES_FROM_ZERO: i16 = 4;
 
 const KRAFT_VERSION: &str = "kraft.version";
@@ -120,11 +120,11 @@ pub(crate) fn handle(
         )
 }
 
-/// Is it us whom the client means, if it says so?
+/// Checks that this is the broker that the client means, if it names one.
 fn check_destination(broker: &Broker, req: &ApiVersionsRequest) -> Result<(), ErrorCode> {
     match (&req.cluster_id, req.node_id) {
         (None, NO_NODE) => Ok(()),
-        // One says nothing without the other.
+        // The cluster id and the node id mean nothing without each other.
         (None, _) | (_, NO_NODE) => Err(ErrorCode::InvalidRequest),
         (Some(cluster), node)
             if **cluster == *broker.image().cluster_id && node == broker.node_id() =>
@@ -146,7 +146,7 @@ fn row(key: ApiKey, range: Range) -> ApiVersion {
         .with_max_version(range.max)
 }
 
-/// Letters and digits, and between them also dots and dashes.
+/// Whether the name has only letters and digits, with dots and dashes between them.
 fn is_well_formed(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     match name.as_bytes() {

@@ -29,7 +29,7 @@ pub(crate) async fn handle(
     {
         response = response.with_unknown_tagged_field(tag::WITNESS_REPORTS, Bytes::new());
     }
-    let status = answer(controller, &req, &mut response).await;
+    let status = apply_heartbeat(controller, &req, &mut response).await;
     if req.unknown_tagged_fields.contains_key(&tag::LEASE) {
         response = response.with_unknown_tagged_field(tag::LEASE, grant(controller).encode());
     }
@@ -45,7 +45,7 @@ pub(crate) async fn handle(
     }
 }
 
-async fn answer(
+async fn apply_heartbeat(
     controller: &ActiveController,
     req: &BrokerHeartbeatRequest,
     response: &mut BrokerHeartbeatResponse,
@@ -54,7 +54,7 @@ async fn answer(
     let epoch = req.broker_epoch;
     let decisions = controller.decisions();
     let image = controller.image();
-    // Both are said again with each heartbeat, and decided once.
+    // Each heartbeat repeats the offline and the cordoned directories, but only a change is decided.
     if let Some(known) = image.brokers.get(&id) {
         let is_online = |one: &&Uuid| !req.offline_log_dirs.contains(one);
         let online: Vec<Uuid> = known.log_dirs.iter().filter(is_online).copied().collect();

@@ -1,4 +1,4 @@
-//! BrokerRegistration (key 62), v0-v4: a broker that comes up tells the active controller what it is.
+//! BrokerRegistration (key 62), v0-v4: a starting broker registers with the active controller.
 //!
 //! Versions: v2 log directories (KIP-858), v3 how it stopped before (KIP-966), v4 features that may be at level 0.
 //!
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     match controller.register(registration(req), intact).await {
         Ok(epoch) => BrokerRegistrationResponse::default().with_broker_epoch(epoch),
         Err(err) => {
-            // While controllers elect, brokers look for the active one. Of duplicates the controller tells itself.
+            // NOT_CONTROLLER is ordinary while brokers look for the active controller, and the controller logs duplicates itself.
             let is_told = [ErrorCode::NotController, ErrorCode::DuplicateBrokerRegistration];
             if !is_told.contains(&err.code()) {
                 warn!(broker, err = err.explained(), "refused to register a broker");

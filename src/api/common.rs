@@ -1,9 +1,8 @@
-//! What the handlers of several API keys share.
+//! The code that the handlers of several API keys share.
 
 #[macro_use]
 pub(crate) mod response;
 
-pub(crate) mod repeat_budget;
 pub(crate) mod committed_topics;
 pub(crate) mod config_resource;
 pub(crate) mod group_descriptions;
@@ -17,5 +16,6 @@ pub(crate) mod mutations;
 pub(crate) mod operations;
 pub(crate) mod payload_checks;
 pub(crate) mod producer_state;
+pub(crate) mod repeat_budget;
 pub(crate) mod share_state;
 pub(crate) mod tokens;

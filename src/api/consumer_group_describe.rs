@@ -1,6 +1,6 @@
-//! ConsumerGroupDescribe (key 69), v0-v1: groups of the consumer protocol, with what each member has and is to have.
+//! ConsumerGroupDescribe (key 69), v0-v1: groups of the consumer protocol, with each member's current and target assignment.
 //!
-//! - A group that is not there, or is one of the classic protocol, is answered with GROUP_ID_NOT_FOUND.
+//! - An unknown group, or one of the classic protocol, gets GROUP_ID_NOT_FOUND.
 //!
 //! Versions: v1 which protocol a member speaks (KIP-1099).
 
@@ -46,7 +46,7 @@ pub(crate) async fn handle(
     ConsumerGroupDescribeResponse::default().with_groups(described)
 }
 
-/// May the client know of all topics that the member reads, or is to read?
+/// Whether the client may describe all topics that the member reads, or is to read.
 fn sees_topics(ctx: &Context, member: &Member) -> bool {
     let subscribed = member.subscribed_topic_names.iter();
     let assignments = [&member.assignment, &member.target_assignment].into_iter();

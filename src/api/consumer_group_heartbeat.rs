@@ -1,9 +1,9 @@
-//! ConsumerGroupHeartbeat (key 68), v0-v1: a member of a group of the consumer protocol joins, lives and leaves (KIP-848),
-//! and is told what to read.
+//! ConsumerGroupHeartbeat (key 68), v0-v1: a member of a group of the consumer protocol joins, stays or leaves, and gets its assignment
+//! (KIP-848).
 //!
-//! - What comes of it is in `coordinator::group::consumer`.
-//! - A regular expression is compiled first, where nobody else waits for it.
-//! - librdkafka hears what it is to read a moment after it has changed its subscription: see [`SETTLING`].
+//! - The rules are in `coordinator::group::consumer`.
+//! - A regular expression is compiled first, on a thread where it delays no other request.
+//! - librdkafka gets its assignment a moment after it has changed its subscription: see [`ASSIGNMENT_DELAY`].
 //! - The protocol has to be finalized, as `group.version`, and not left out of `group.coordinator.rebalance.protocols`.
 //!
 //! Versions: v1 subscriptions by regular expression, and member ids chosen by clients.
@@ -21,13 +21,13 @@ use crate::{
     request::{Context, Software},
 };
 
-/// How long an answer with an assignment is held back from librdkafka if its subscription has just changed.
+/// The time for which a response with an assignment is held back from librdkafka, if its subscription has just changed.
 ///
-/// An application may subscribe to something else and unsubscribe right after it. If librdkafka (seen with 2.12 and 2.16)
-/// has heard between the two what it is to revoke, it leaves the group in the midst of the revocation. Then it joins again
-/// with a request that is refused, or never. Apache Kafka takes some milliseconds to answer, and the two calls are a few
-/// microseconds apart: this is the least that a timer can do.
-const SETTLING: Duration = Duration::from_millis(1);
+/// An application may change its subscription and unsubscribe right after that. If librdkafka (seen with 2.12 and 2.16) learns between the
+/// two calls which partitions to revoke, it leaves the group in the midst of the revocation. It then joins again with a request that is
+/// refused, or never. Apache Kafka takes some milliseconds to respond, and the two calls are a few microseconds apart, so the shortest
+/// delay that a timer has is enough.
+const ASSIGNMENT_DELAY: Duration = Duration::from_millis(1);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -53,24 +53,25 @@ pub(crate) async fn handle(
     let is_expression = |it: &str| !it.is_empty();
     let compiles = req.subscribed_topic_regex.as_deref().is_some_and(is_expression);
     let sent = ctx.sent(req);
-    let ask = if compiles {
+    let heartbeat = if compiles {
         let compile = move || ConsumerHeartbeat::new(sent);
         match broker.services.regex_resolver.run(compile).await {
-            Some(ask) => ask,
+            Some(heartbeat) => heartbeat,
             None => return refused(ErrorCode::UnknownServerError),
         }
     } else {
         ConsumerHeartbeat::new(sent)
     };
-    if ask.sent.body.member_epoch < 0 {
-        let call_local = || broker.groups().call_group(&group_id, ask.clone());
-        let left = leave_delivery::deliver(broker, ctx, &group_id, &ask.sent.body, call_local);
+    if heartbeat.sent.body.member_epoch < 0 {
+        let call_local = || broker.groups().call_group(&group_id, heartbeat.clone());
+        let left =
+            leave_delivery::deliver(broker, ctx, &group_id, &heartbeat.sent.body, call_local);
         return left.await.unwrap_or_else(refused);
     }
-    match broker.groups().call_group(&group_id, ask).await {
+    match broker.groups().call_group(&group_id, heartbeat).await {
         Ok(response) => {
             if subscribes && ctx.software == Software::Librdkafka && response.assignment.is_some() {
-                tokio::time::sleep(SETTLING).await;
+                tokio::time::sleep(ASSIGNMENT_DELAY).await;
             }
             response
         }
@@ -78,7 +79,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Does this cluster have the consumer protocol?
+/// Whether this cluster has the consumer protocol.
 pub(super) fn is_served(broker: &Broker) -> bool {
     broker.config().groups.consumer_protocol && broker.image().feature("group.version") >= 1
 }

@@ -37,7 +37,7 @@ async fn register(
     let registration = RegisterControllerRecord {
         controller_id: req.controller_id,
         incarnation_id: req.incarnation_id,
-        // As in Apache Kafka 4, whatever the request says.
+        // Apache Kafka 4 ignores the request's value too.
         zk_migration_ready: false,
         end_points: endpoints.collect(),
         features: features.collect(),

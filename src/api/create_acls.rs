@@ -1,7 +1,7 @@
-//! CreateAcls (key 30), v1-v3: say who may, or may not, do something.
+//! CreateAcls (key 30), v1-v3: add ACLs, which allow or deny operations.
 //!
-//! - Every entry is answered on its own. One that is there already is a success.
-//! - The answer comes when this broker decides by the new entries. Other brokers do moments later.
+//! - Each entry has its own result. An entry that exists already is a success.
+//! - The response is sent when this broker authorizes by the new entries. Other brokers follow moments later.
 //!
 //! Versions: v2 flexible, v3 users as resources.
 

@@ -1,4 +1,4 @@
-//! CreateDelegationToken (key 38), v1-v3: a password for a program, which ends by itself.
+//! CreateDelegationToken (key 38), v1-v3: create a token, which is a password for a program and expires by itself.
 //!
 //! Versions: v3 for another owner than the client itself (KIP-373).
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::common::tokens::{self, error_code};
 use crate::{broker::Broker, request::Context};
 
-/// The first version that says who has asked for a token.
+/// The first version that names the requester of a token.
 pub(super) const REQUESTER: i16 = 3;
 
 /// The only type of principal that can renew a token.
@@ -24,22 +24,22 @@ pub(crate) async fn handle(
     req: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
     let owner = owner(ctx, &req);
-    let mut answer = CreateDelegationTokenResponse::default()
+    let mut response = CreateDelegationTokenResponse::default()
         .with_principal_type(owner.kind().to_owned().into())
         .with_principal_name(owner.name().to_owned().into());
     if REQUESTER <= ctx.version {
-        answer.token_requester_principal_type = ctx.principal.kind().to_owned().into();
-        answer.token_requester_principal_name = ctx.principal.name().to_owned().into();
+        response.token_requester_principal_type = ctx.principal.kind().to_owned().into();
+        response.token_requester_principal_name = ctx.principal.name().to_owned().into();
     }
     match create(broker, ctx, &owner, req).await {
-        Ok((token, hmac)) => answer
+        Ok((token, hmac)) => response
             .with_issue_timestamp_ms(token.issue_timestamp)
             .with_expiry_timestamp_ms(token.expiration_timestamp)
             .with_max_timestamp_ms(token.max_timestamp)
             .with_token_id(token.token_id.into())
             .with_hmac(hmac.into()),
-        // As in Kafka, times that are not there are -1.
-        Err(code) => answer
+        // Missing times are -1, as in Apache Kafka.
+        Err(code) => response
             .with_error_code(code.code())
             .with_issue_timestamp_ms(-1)
             .with_expiry_timestamp_ms(-1)

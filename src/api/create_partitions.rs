@@ -1,8 +1,8 @@
-//! CreatePartitions (key 37), v0-v3: more partitions for topics that are there.
+//! CreatePartitions (key 37), v0-v3: add partitions to existing topics.
 //!
-//! - `count` is how many there shall be in all. There is no way back to fewer.
-//! - A topic that occurs more than once in a request is refused, and answered once, after the others.
-//! - Like CreateTopics, the answer waits until this broker has the new partitions that it leads.
+//! - `count` is the new total. The number of partitions cannot shrink.
+//! - A topic that occurs more than once in a request is refused. The response has it once, after the others.
+//! - Like that of CreateTopics, the response waits until this broker has the new partitions that it leads.
 
 use config::TopicChange;
 use controller::{decisions::topics::MorePartitions, error::Refusal};
@@ -14,13 +14,13 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 
-use super::common::{merge::set_repeated_apart, mutations::Mutations};
+use super::common::{merge::set_repeated_apart, mutations::MutationQuota};
 use crate::{
     broker::Broker,
     request::{Context, Error},
 };
 
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 3;
 
 pub(crate) async fn handle(
@@ -32,8 +32,7 @@ pub(crate) async fn handle(
     repeated.sort();
 
     let may_not = |topic: &mut CreatePartitionsTopic| {
-        let asked = ctx.access.topic(Operation::ALTER, &topic.name);
-        asked.is_err()
+        ctx.access.topic(Operation::ALTER, &topic.name).is_err()
     };
     let forbidden: Vec<_> = once.extract_if(.., may_not).collect();
     let mut fixed = Vec::new();
@@ -46,7 +45,7 @@ pub(crate) async fn handle(
         fixed.push(result(topic.name.clone(), Some(&refusal.into())));
         false
     });
-    let mut limit = Mutations::new(broker, ctx, QUOTAS);
+    let mut limit = MutationQuota::new(broker, ctx, QUOTAS);
     let image = broker.image();
     let (once, throttled) = limit.split(once, |topic| {
         let known = image.topic(&topic.name).map(|topic| topic.partitions.len());

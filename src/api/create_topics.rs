@@ -1,15 +1,14 @@
 //! CreateTopics (key 19), v2-v7: create topics, each on its own.
 //!
-//! - A name that occurs more than once in a request is refused, and answered once, after all others.
-//! - A request for more than 10,000 partitions is refused as a whole: what it would write is one batch
-//!   of the metadata log.
-//! - `validate_only` answers what a real run would answer, and creates nothing.
-//! - The answer is sent when the topics are in the metadata log and this broker has the partitions it
-//!   leads, so that a client may use at once what it has created. A real broker leaves that gap open.
+//! - A name that occurs more than once in a request is refused. The response has it once, after all others.
+//! - A request for more than 10,000 partitions is refused as a whole, because its records would be one batch of the metadata log.
+//! - `validate_only` gets the response of a real run, and creates nothing.
+//! - The response is sent when the topics are in the metadata log and this broker has the partitions that it leads, so that a client can
+//!   use its new topics at once. Apache Kafka leaves that gap open.
 //! - A time-out that leaves no time is refused before anything is done.
 //! - A request with one of sordini's tagged fields is a call of [`undelete`].
 //!
-//! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the answer (KIP-525), v7 topic ids.
+//! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the response (KIP-525), v7 topic ids.
 
 pub(crate) mod undelete;
 
@@ -30,7 +29,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::access::Forbidden;
 
-use super::common::{merge::set_repeated_apart, mutations::Mutations, payload_checks::Started};
+use super::common::{merge::set_repeated_apart, mutations::MutationQuota, payload_checks::Started};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -38,10 +37,10 @@ use crate::{
 
 const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
 
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 6;
 
-/// First version whose answer has the topic's configuration.
+/// The first version whose response has the topic's configuration.
 const CONFIGS: i16 = 5;
 
 pub(crate) async fn handle(
@@ -58,7 +57,7 @@ pub(crate) async fn handle(
     let started = Started::by_creation(broker, &topics);
     let uncheckable = started.refusals(broker, ctx).await;
     topics.retain(|topic| !uncheckable.contains_key(&**topic.name));
-    let mut limit = Mutations::new(broker, ctx, QUOTAS);
+    let mut limit = MutationQuota::new(broker, ctx, QUOTAS);
     let (topics, throttled) = limit.split(topics, |topic| new_partitions(broker, topic));
     let mut results: Vec<CreatableTopicResult> =
         match create(broker, ctx, &topics, req.timeout_ms, req.validate_only).await {
@@ -93,7 +92,7 @@ pub(crate) async fn handle(
         .with_topics(results)
 }
 
-/// What counts for the client's quota.
+/// The number of partitions that count toward the client's quota.
 fn new_partitions(broker: &Broker, topic: &CreatableTopic) -> usize {
     let count = match partition_count(topic) {
         _ if broker.image().topic(&topic.name).is_some() => 0,
@@ -103,7 +102,7 @@ fn new_partitions(broker: &Broker, topic: &CreatableTopic) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
 
-/// An outcome for each topic, or what keeps all of them from being tried.
+/// Returns an outcome for each topic, or the error that keeps all of them from being tried.
 async fn create(
     broker: &Broker,
     ctx: &Context,
@@ -111,8 +110,8 @@ async fn create(
     timeout_ms: i32,
     validate_only: bool,
 ) -> Result<Vec<Result<Created, Error>>, Error> {
-    let asked_for: i64 = topics.iter().map(partition_count).sum();
-    if PARTITIONS_MAX < asked_for {
+    let requested_partitions: i64 = topics.iter().map(partition_count).sum();
+    if PARTITIONS_MAX < requested_partitions {
         return Err(Refusal::new(
             Reason::PolicyViolation,
             "Excessively large number of partitions per request.",

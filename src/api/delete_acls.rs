@@ -1,7 +1,6 @@
-//! DeleteAcls (key 31), v1-v3: take back what was said of who may do something.
+//! DeleteAcls (key 31), v1-v3: delete the ACLs that match filters.
 //!
-//! Every filter is answered with the entries that it has found, which are gone then. A request that would remove more than
-//! 10,000 removes none.
+//! The response has the deleted entries of each filter. A request that would delete more than 10,000 entries deletes none.
 //!
 //! Versions: v2 flexible, v3 users as resources.
 
@@ -49,16 +48,16 @@ async fn delete(
     Ok(broker.controller()?.delete_acls(filters).await??)
 }
 
-fn filter(asked: &DeleteAclsFilter) -> Filter {
+fn filter(requested: &DeleteAclsFilter) -> Filter {
     let text = |text: Option<&str>| text.map(str::to_owned);
     Filter {
-        resource_type: ResourceType(asked.resource_type_filter),
-        pattern_type: PatternType(asked.pattern_type_filter),
-        name: text(asked.resource_name_filter.as_deref()),
-        principal: text(asked.principal_filter.as_deref()),
-        host: text(asked.host_filter.as_deref()),
-        operation: Operation(asked.operation),
-        permission: Permission(asked.permission_type),
+        resource_type: ResourceType(requested.resource_type_filter),
+        pattern_type: PatternType(requested.pattern_type_filter),
+        name: text(requested.resource_name_filter.as_deref()),
+        principal: text(requested.principal_filter.as_deref()),
+        host: text(requested.host_filter.as_deref()),
+        operation: Operation(requested.operation),
+        permission: Permission(requested.permission_type),
     }
 }
 

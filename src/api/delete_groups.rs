@@ -1,7 +1,7 @@
 //! DeleteGroups (key 42), v0-v3: delete groups without members, with all that they have committed.
 //!
-//! - Every group is answered on its own, a group that is named twice once. The order is not the request's, as with a
-//!   real broker: groups that one partition keeps go together.
+//! - Each group has its own result, and a group that is named twice has one. As in Apache Kafka, the order is not the request's: the groups
+//!   of one partition stand together.
 //! - The empty group id is a group like others.
 //!
 //! Versions: v2 flexible, v3 room for an error message, in which a real broker says nothing.
@@ -43,7 +43,7 @@ pub(crate) async fn handle(
         }
     }
     for (index, mut group_ids) in by_partition {
-        // What the share coordinator has of them goes first: without the group nobody knows that it is there.
+        // The share coordinator's states are deleted first, because nothing refers to them once the group is gone.
         let mut left = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {
             match share::persister::forget(broker.shares(), broker.groups(), index, &group_id).await
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
             }
         }
         group_ids = left;
-        // Some at a time, and of one with many offsets some of these.
+        // Each call deletes some of the groups, or some offsets of a group that has many.
         while !group_ids.is_empty() {
             let groups = DeleteGroups(group_ids.clone());
             match broker.groups().call_groups(index, groups).await {

@@ -1,12 +1,12 @@
-//! DeleteRecords (key 21), v0-v2: move the start of partitions, so that what is before it may go.
+//! DeleteRecords (key 21), v0-v2: advance the log start offset of partitions, so that the records before it can be deleted.
 //!
-//! - Offset -1 means the high watermark: everything that is committed. Below the start there is nothing
-//!   to do, which is a success; past the watermark is OFFSET_OUT_OF_RANGE.
-//! - The new start is on disk before the client is answered. Apache Kafka writes it once a minute, and a
-//!   broker that is killed before has the deleted records again.
+//! - Offset -1 means the high watermark. An offset below the log start offset succeeds and changes nothing. An offset above the high
+//!   watermark gets OFFSET_OUT_OF_RANGE.
+//! - The new log start offset is on disk before the response is sent. Apache Kafka writes it once a minute, and a broker that is killed
+//!   before that has the deleted records again.
 //! - A topic that is only compacted keeps the newest record of each key for good: POLICY_VIOLATION. The
 //!   coordinators' topics are not for clients to cut, nor is `__remote_log_metadata` while it is [in use](super::common::guards).
-//! - The client is answered when all replicas on living brokers have the new start on disk, or with REQUEST_TIMED_OUT.
+//! - The response is sent when all replicas on live brokers have the new log start offset on disk, or else with REQUEST_TIMED_OUT.
 //! - The files go when whole segments are below the new start, at the next round of retention.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -27,13 +27,13 @@ use crate::{
     request::{Context, Error},
 };
 
-/// What `low_watermark` says when nothing was moved.
+/// The `low_watermark` of a partition whose deletion has failed.
 const NO_WATERMARK: i64 = -1;
 
 /// A partition whose records are deleted here.
-struct Deleted {
+struct LocalDeletion {
     partition: Arc<Partition>,
-    /// Where the client wants it to begin, or where it began already.
+    /// The log start offset that the client has requested, or the one that the log had already.
     start: i64,
 }
 
@@ -44,13 +44,13 @@ pub(crate) async fn handle(
 ) -> DeleteRecordsResponse {
     let deadline =
         ctx.received_at + Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
-    let asked = Arc::new(req.topics);
-    let guarded = guarded_topics(broker, ctx, &asked, req.timeout_ms).await;
+    let requested = Arc::new(req.topics);
+    let guarded = guarded_topics(broker, ctx, &requested, req.timeout_ms).await;
     let deleted = {
         let broker = Arc::clone(broker);
         let ctx = ctx.clone();
-        let asked = Arc::clone(&asked);
-        task::spawn_blocking(move || delete_all(&broker, &ctx, &asked, &guarded))
+        let requested = Arc::clone(&requested);
+        task::spawn_blocking(move || delete_all(&broker, &ctx, &requested, &guarded))
     };
     // It only fails when the broker stops: then there is no outcome.
     let deleted = deleted.await.unwrap_or_default();
@@ -61,7 +61,7 @@ pub(crate) async fn handle(
     let mut outcomes = Vec::with_capacity(deleted.len());
     for deleted in deleted {
         outcomes.push(match deleted {
-            Ok(Deleted { partition, start }) => {
+            Ok(LocalDeletion { partition, start }) => {
                 let everywhere = partition.deleted(start, is_alive, deadline).await;
                 everywhere.map_err(Error::Partition)
             }
@@ -69,10 +69,10 @@ pub(crate) async fn handle(
         });
     }
     let mut outcomes = outcomes.into_iter();
-    let topics = asked.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| {
+    let topics = requested.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let outcome = outcomes.next().unwrap_or(Err(Error::ShuttingDown));
-            result(asked.partition_index, outcome)
+            result(requested.partition_index, outcome)
         });
         DeleteRecordsTopicResult::default()
             .with_name(topic.name.clone())
@@ -81,7 +81,7 @@ pub(crate) async fn handle(
     DeleteRecordsResponse::default().with_topics(topics.collect())
 }
 
-/// For each internal topic of the request, whether it refuses the deletion.
+/// Returns whether each internal topic of the request refuses the deletion.
 async fn guarded_topics(
     broker: &Broker,
     ctx: &Context,
@@ -101,18 +101,18 @@ async fn guarded_topics(
     guarded
 }
 
-/// Deletes here what is asked for, in the order of the request. Waits for the disk.
+/// Deletes the records on this broker, in the order of the request. This waits for the disk.
 fn delete_all(
     broker: &Broker,
     ctx: &Context,
     topics: &[DeleteRecordsTopic],
     guarded: &HashMap<TopicName, bool>,
-) -> Vec<Result<Deleted, Error>> {
+) -> Vec<Result<LocalDeletion, Error>> {
     let partitions = topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|asked| delete(broker, ctx, &topic.name, asked, guarded))
+        partitions.map(|requested| delete(broker, ctx, &topic.name, requested, guarded))
     });
-    let deleted: Vec<Result<Deleted, Error>> = partitions.collect();
+    let deleted: Vec<Result<LocalDeletion, Error>> = partitions.collect();
     let changed = deleted.iter().flatten();
     let changed: Vec<_> = changed.map(|it| Arc::clone(&it.partition)).collect();
     let mut written = checkpoint_start_offsets(&changed).into_iter();
@@ -131,22 +131,23 @@ fn delete(
     broker: &Broker,
     ctx: &Context,
     topic: &TopicName,
-    asked: &DeleteRecordsPartition,
+    requested: &DeleteRecordsPartition,
     guarded: &HashMap<TopicName, bool>,
-) -> Result<Deleted, Error> {
-    let partition = broker.partition_for(ctx, Operation::DELETE, topic, asked.partition_index)?;
+) -> Result<LocalDeletion, Error> {
+    let partition =
+        broker.partition_for(ctx, Operation::DELETE, topic, requested.partition_index)?;
     if guarded.get(topic) == Some(&true) {
         return Err(Error::InternalTopic);
     }
     if !partition.log().config().delete {
         return Err(Error::DeletionIsNotThePolicy);
     }
-    let start = partition.delete_records(asked.offset)?;
-    let start = match asked.offset {
-        0.. => asked.offset.min(start),
+    let start = partition.delete_records(requested.offset)?;
+    let start = match requested.offset {
+        0.. => requested.offset.min(start),
         _ => start,
     };
-    Ok(Deleted { partition, start })
+    Ok(LocalDeletion { partition, start })
 }
 
 fn result(index: i32, outcome: Result<i64, Error>) -> DeleteRecordsPartitionResult {

@@ -1,4 +1,4 @@
-//! DeleteShareGroupState (key 86), v0: the state of a share group is forgotten (KIP-932).
+//! DeleteShareGroupState (key 86), v0: delete the stored state of a share group's partitions (KIP-932).
 
 use coordinator::share::request::Request;
 use kafka_protocol::messages::{
@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     delete_share_group_state_response::{DeleteStateResult, PartitionResult},
 };
 
-use super::common::share_state::States;
+use super::common::share_state::ShareStates;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -14,7 +14,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: DeleteShareGroupStateRequest,
 ) -> DeleteShareGroupStateResponse {
-    let states = States::of(&req.group_id, broker, ctx);
+    let states = ShareStates::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());

@@ -1,8 +1,8 @@
 //! DeleteTopics (key 20), v1-v6: delete topics, by name or by id.
 //!
 //! - A topic that is named twice in a request, in whatever way, is refused and stays.
-//! - The answer is sent when the deletion is in the metadata log and this broker serves the topic no
-//!   more; its files go after `sordini.deleted.topic.retention.ms`, or else `file.delete.delay.ms`.
+//! - The response is sent when the deletion is in the metadata log and this broker no longer serves the topic. Its files are deleted after
+//!   `sordini.deleted.topic.retention.ms`, or else `file.delete.delay.ms`.
 //! - The active controller logs the client of each deletion.
 //! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case, and
 //!   `__remote_log_metadata` while it is [in use](super::common::guards).
@@ -26,19 +26,19 @@ use storage::properties::encode_uuid;
 use tracing::info;
 use uuid::Uuid;
 
-use super::common::{guards, mutations::Mutations};
+use super::common::{guards, mutations::MutationQuota};
 use crate::{
     broker::Broker,
     request::{Context, Error},
 };
 
-/// First version that may name a topic by its id.
+/// The first version that may name a topic by its id.
 const TOPIC_IDS: i16 = 6;
 
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
+/// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 5;
 
-/// First version with a code for `delete.topic.enable=false`.
+/// The first version with a code for `delete.topic.enable=false`.
 const DELETION_DISABLED: i16 = 3;
 
 pub(crate) async fn handle(
@@ -46,7 +46,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
-    let asked = if ctx.version < TOPIC_IDS {
+    let requested = if ctx.version < TOPIC_IDS {
         let by_name = |name| DeleteTopicState::default().with_name(Some(name));
         req.topic_names.into_iter().map(by_name).collect()
     } else {
@@ -61,15 +61,15 @@ pub(crate) async fn handle(
             _ => Error::TopicDeletionDisabled,
         };
         return response(
-            asked.iter().map(|topic| result(topic.name.clone(), topic.topic_id, Err(&err))),
+            requested.iter().map(|topic| result(topic.name.clone(), topic.topic_id, Err(&err))),
         );
     }
 
-    let mut results = Vec::with_capacity(asked.len());
-    let mut targets = Vec::with_capacity(asked.len());
+    let mut results = Vec::with_capacity(requested.len());
+    let mut targets = Vec::with_capacity(requested.len());
     let image = broker.image();
     let may_all = ctx.access.has_cluster(Operation::DELETE);
-    for topic in Named::sort(&image, asked) {
+    for topic in RequestedTopic::sort(&image, requested) {
         if let Some(refusal) = topic.refusal {
             results.push(result(topic.name, topic.id, Err(&refusal.into())));
             continue;
@@ -91,7 +91,7 @@ pub(crate) async fn handle(
                 }
             }
             Err(forbidden) => {
-                // Who may see the topic is told its name.
+                // Only a client that may describe the topic gets its name.
                 let seen = known.filter(|name| ctx.access.sees_topic(name));
                 let name = seen.map(|name| TopicName(name.to_owned().into()));
                 let name = topic.name.or(name);
@@ -99,13 +99,13 @@ pub(crate) async fn handle(
             }
         }
     }
-    let mut limit = Mutations::new(broker, ctx, QUOTAS);
+    let mut limit = MutationQuota::new(broker, ctx, QUOTAS);
     let image = broker.image();
     let (targets, throttled) = limit.split(targets, |topic| topic.partition_count(&image));
     results.extend(
         throttled.into_iter().map(|topic| result(topic.name, topic.id, Err(&Error::Throttled))),
     );
-    let refs = targets.iter().map(Named::reference).collect();
+    let refs = targets.iter().map(RequestedTopic::reference).collect();
     let was_active = broker.controller().is_ok();
     let deleted =
         ctx.within(req.timeout_ms, async { broker.controller()?.delete_topics(refs).await }).await;
@@ -130,7 +130,7 @@ pub(crate) async fn handle(
                     ctx,
                     &topic.name,
                     topic.id,
-                    "a client has asked to delete a topic, and the controllers have not confirmed it",
+                    "a client has requested the deletion of a topic, and the controllers have not confirmed it",
                 );
             }
             results
@@ -146,26 +146,26 @@ fn log(ctx: &Context, topic: &str, id: Uuid, message: &str) {
     info!(topic, topic_id = encode_uuid(id), %principal, client_address = %ctx.peer, client_id, "{message}");
 }
 
-/// A topic as the client named it, and why that will not do.
-struct Named {
+/// A topic as the client has named it, with the reason for its refusal, if any.
+struct RequestedTopic {
     name: Option<TopicName>,
     id: Uuid,
     refusal: Option<Refusal>,
 }
 
-impl Named {
-    /// One item for each topic that is meant: those that were named more than once are refused once.
-    fn sort(image: &ClusterImage, asked: Vec<DeleteTopicState>) -> Vec<Named> {
+impl RequestedTopic {
+    /// Returns one item for each distinct topic. A topic that is named more than once is refused once.
+    fn sort(image: &ClusterImage, requested: Vec<DeleteTopicState>) -> Vec<RequestedTopic> {
         let mut by_name: HashMap<TopicName, usize> = HashMap::new();
         let mut by_id: HashMap<Uuid, usize> = HashMap::new();
-        for topic in &asked {
+        for topic in &requested {
             match &topic.name {
                 Some(name) => *by_name.entry(name.clone()).or_default() += 1,
                 None => *by_id.entry(topic.topic_id).or_default() += 1,
             }
         }
         let mut seen = HashSet::new();
-        asked
+        requested
             .into_iter()
             .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
             .filter_map(|DeleteTopicState { name, topic_id: id, .. }| {
@@ -180,7 +180,7 @@ impl Named {
                     Some(_) if known.is_some_and(|id| by_id.contains_key(&id)) => {
                         Some("The provided topic name maps to an ID that was already supplied.")
                     }
-                    // The same topic by its name: that one is answered for both.
+                    // The request also has this topic by its name, and that item gets the result for both.
                     None if Self::is_named(image, id, &by_name) => return None,
                     _ => None,
                 };
@@ -191,7 +191,7 @@ impl Named {
                     _ => id,
                 };
                 let refusal = why.map(Refusal::invalid_request);
-                Some(Named { name, id, refusal })
+                Some(RequestedTopic { name, id, refusal })
             })
             .collect()
     }

@@ -1,4 +1,4 @@
-//! DescribeAcls (key 29), v1-v3: who may, or may not, do something.
+//! DescribeAcls (key 29), v1-v3: the ACLs that match a filter.
 //!
 //! Versions: v2 flexible, v3 users as resources.
 

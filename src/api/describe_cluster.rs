@@ -1,10 +1,10 @@
-//! DescribeCluster (key 60), v0-v2: the cluster's id, its brokers, and whom to ask for changes.
+//! DescribeCluster (key 60), v0-v2: the cluster's id, its brokers, and the node that takes changes.
 //!
 //! - Brokers are given the address of the listener the client came in by. One without such a listener
 //!   is left out: there is no way to it from where the client is.
 //! - To clients of brokers `controller_id` is a broker, this one: they cannot reach the controller, and any broker passes
 //!   their changes on. A controller's listener names the active controller.
-//! - A controller's listener describes controllers, all others brokers. Who asks for the other has come to the wrong one.
+//! - A controller's listener describes controllers, and all others describe brokers. A request for the other type is refused.
 //! - Another node can request a [call back](crate::broker::call_back) in a tagged field.
 //!
 //! Versions: v1 endpoint types (KIP-919), v2 fenced brokers (KIP-1073).
@@ -60,7 +60,7 @@ pub(crate) async fn handle(
     }
 
     if ctx.role == Role::Controller
-        // Brokers ask which cluster it is before they join it. Apache Kafka's do not.
+        // sordini's brokers request the cluster id before they join. Apache Kafka's do not.
         && !ctx.access.has_cluster(Operation::ALTER)
         && let Err(forbidden) = broker.admit_node(ctx)
     {

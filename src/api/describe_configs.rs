@@ -1,10 +1,9 @@
-//! DescribeConfigs (key 32), v1-v4: what is configured for topics, brokers, groups and client metrics,
-//! and where each value comes from.
+//! DescribeConfigs (key 32), v1-v4: the configs of topics, brokers, groups and client metrics, with the source of each value.
 //!
 //! - No keys in the request (null or none) means all keys; one that does not exist is not mentioned.
 //! - A broker describes itself, and what is set for all brokers (the empty name), but no other broker.
 //! - A topic must exist. A group or a subscription to client metrics need not: it has its defaults.
-//! - What is named twice is answered twice, until that comes to a few megabytes.
+//! - A resource that is named twice is described twice, until the repetitions come to a few megabytes.
 //! - The levels of a broker's loggers are in [`super::common::loggers`].
 //!
 //! Versions: v3 types and documentation (KIP-569), v4 flexible.
@@ -34,9 +33,9 @@ use network::run_queue::yield_if_due;
 use security::acl::Operation;
 
 use super::common::{
-    repeat_budget::{self, Room},
     config_resource::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     loggers,
+    repeat_budget::{self, RepeatBudget},
 };
 use crate::{
     broker::Broker,
@@ -51,7 +50,7 @@ pub(crate) async fn handle(
     let image = broker.image();
     let config = Arc::clone(&broker.config());
     let mut named = HashSet::new();
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     let defaults = OnceLock::new();
     let mut results = Vec::with_capacity(req.resources.len());
     for resource in &req.resources {
@@ -61,7 +60,7 @@ pub(crate) async fn handle(
             // "No error" is an empty text here, not a missing one.
             .with_error_message(Some(StrBytes::new()));
         let is_new = is_known(&image, resource) && named.insert(identity(resource));
-        if !is_new && !room.is_left() {
+        if !is_new && !budget.is_left() {
             let why = "Too many resources that are named twice or have no configs of their own";
             results.push(
                 result
@@ -85,8 +84,8 @@ pub(crate) async fn handle(
                 Ok(configs) => {
                     let mut result = result.with_configs(configs);
                     if !is_new {
-                        // Of everything, as everything has been made.
-                        room.take(&result, ctx.version);
+                        // The whole description counts, because all of it was built, also the keys that were not requested.
+                        budget.take(&result, ctx.version);
                     }
                     narrow(
                         &mut result.configs,
@@ -106,7 +105,7 @@ pub(crate) async fn handle(
                 }
             },
         );
-        // A resource takes up to some milliseconds, and all topics of a cluster may be asked for.
+        // A resource takes up to some milliseconds, and a request may name all topics of a cluster.
         yield_if_due().await;
     }
     DescribeConfigsResponse::default().with_results(results)
@@ -136,14 +135,14 @@ fn with_overrides(
     configs
 }
 
-/// Leaves what was asked for.
+/// Keeps only the requested configs.
 fn narrow(
     configs: &mut Vec<DescribeConfigsResourceResult>,
-    asked: &[StrBytes],
+    requested: &[StrBytes],
     req: &DescribeConfigsRequest,
 ) {
-    if !asked.is_empty() {
-        configs.retain(|config| asked.contains(&config.name));
+    if !requested.is_empty() {
+        configs.retain(|config| requested.contains(&config.name));
     }
     for config in configs {
         if !req.include_synonyms {
@@ -155,8 +154,7 @@ fn narrow(
     }
 }
 
-/// Whether it is one of those that the cluster has. Groups and subscriptions are described without being there, and of
-/// such names there is no end.
+/// Whether the cluster has this resource. Groups and subscriptions are described even if they do not exist, so their names are unbounded.
 fn is_known(image: &ClusterImage, resource: &DescribeConfigsResource) -> bool {
     let has_configs = |kind| image.config(kind, &resource.resource_name).is_some();
     match resource.resource_type {

@@ -1,6 +1,6 @@
-//! DescribeDelegationToken (key 41), v1-v3: the tokens that the client owns, has asked for, may renew, or has the right to see.
+//! DescribeDelegationToken (key 41), v1-v3: the tokens that the client owns, has requested, may renew, or is authorized to describe.
 //!
-//! Versions: v3 who has asked for each token (KIP-373).
+//! Versions: v3 the requester of each token (KIP-373).
 
 use config::DelegationTokens;
 use controller::decisions::tokens::is_owner_or_renewer;

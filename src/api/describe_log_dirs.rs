@@ -1,14 +1,14 @@
 //! DescribeLogDirs (key 35), v1-v5: the log directories of this broker, and what is in them.
 //!
-//! - Every directory is answered, whatever partitions were asked for (none, or null for all): this is also
-//!   how clients learn where a replica could be moved to. Partitions that are not here are left out.
+//! - The response has every directory, whichever partitions the request names (none, or null for all). Clients also learn this way where
+//!   they can move a replica. Partitions that are not on this broker are left out.
 //! - The free space is the last measurement, less what the broker has written since. The request never waits for a disk.
-//! - A directory that has failed is answered with KAFKA_STORAGE_ERROR and nothing in it.
+//! - A directory that has failed gets KAFKA_STORAGE_ERROR and has no replicas.
 //! - A replica that is on its way to another directory is in both; in the new one it is a "future" replica,
 //!   and its lag is what has still to be copied.
 //!
-//! Versions: v3 a code for the whole answer, v4 size and free space of the directory's file system (KIP-827), v5
-//! whether it is cordoned (KIP-1066).
+//! Versions: v3 a code for the whole response, v4 size and free space of the directory's file system (KIP-827), v5 whether it is cordoned
+//! (KIP-1066).
 
 use std::{
     collections::{HashMap, HashSet},
@@ -46,18 +46,21 @@ pub(crate) fn handle(
             ..DescribeLogDirsResponse::default()
         };
     }
-    let asked = req.topics.map(asked_for);
-    let is_asked = |replica: &Replica| match &asked {
+    let requested = req.topics.map(requested_partitions);
+    let is_requested = |replica: &ReplicaInDirectory| match &requested {
         None => true,
-        Some(asked) => asked
+        Some(requested) => requested
             .get(&*replica.name.topic)
             .is_some_and(|indexes| indexes.contains(&replica.name.index)),
     };
     let partitions = broker.partitions();
     let image = broker.image();
-    let current = partitions.all().into_iter().map(|partition| Replica::current(&partition));
-    let future = partitions.relocations().into_iter().map(|underway| Replica::future(&underway));
-    let mut replicas: Vec<Replica> = current.chain(future).filter(is_asked).collect();
+    let current =
+        partitions.all().into_iter().map(|partition| ReplicaInDirectory::current(&partition));
+    let future =
+        partitions.relocations().into_iter().map(|underway| ReplicaInDirectory::future(&underway));
+    let mut replicas: Vec<ReplicaInDirectory> =
+        current.chain(future).filter(is_requested).collect();
     replicas.sort_by(|a, b| (&a.name.topic, a.name.index).cmp(&(&b.name.topic, b.name.index)));
     let results = partitions.directories().iter().map(|directory| DescribeLogDirsResult {
         is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
@@ -71,7 +74,7 @@ pub(crate) fn handle(
 }
 
 /// A replica in a directory: the one that serves, or one that is on its way there.
-struct Replica {
+struct ReplicaInDirectory {
     name: Name,
     directory: Arc<Directory>,
     size: u64,
@@ -79,10 +82,10 @@ struct Replica {
     is_future: bool,
 }
 
-impl Replica {
-    fn current(partition: &Partition) -> Replica {
+impl ReplicaInDirectory {
+    fn current(partition: &Partition) -> ReplicaInDirectory {
         let home = partition.home();
-        Replica {
+        ReplicaInDirectory {
             name: partition.name().clone(),
             directory: Arc::clone(&home.directory),
             size: home.log.size(),
@@ -91,9 +94,9 @@ impl Replica {
         }
     }
 
-    fn future(underway: &Relocation) -> Replica {
+    fn future(underway: &Relocation) -> ReplicaInDirectory {
         let (size, lag) = underway.progress();
-        Replica {
+        ReplicaInDirectory {
             name: underway.partition().name().clone(),
             directory: Arc::clone(underway.directory()),
             size,
@@ -103,16 +106,16 @@ impl Replica {
     }
 }
 
-fn asked_for(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
-    let mut asked: HashMap<String, HashSet<i32>> = HashMap::new();
+fn requested_partitions(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
+    let mut requested: HashMap<String, HashSet<i32>> = HashMap::new();
     for topic in topics {
-        asked.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
+        requested.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
     }
-    asked
+    requested
 }
 
-/// `replicas` are in the order of the answer.
-fn describe(directory: &Arc<Directory>, replicas: &[Replica]) -> DescribeLogDirsResult {
+/// `replicas` are in the order of the response.
+fn describe(directory: &Arc<Directory>, replicas: &[ReplicaInDirectory]) -> DescribeLogDirsResult {
     if directory.is_offline() {
         return failed(directory.path());
     }

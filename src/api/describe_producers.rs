@@ -1,7 +1,7 @@
-//! DescribeProducers (key 61), v0: who writes to a partition idempotently, and how far they are (KIP-664).
+//! DescribeProducers (key 61), v0: the idempotent producers of partitions, with their state (KIP-664).
 //!
 //! Operators send it to find a hanging transaction: the one with an old `current_txn_start_offset`. Followers respond too, since
-//! `find-hanging --broker-id` asks one broker about all its replicas.
+//! `find-hanging --broker-id` queries one broker about all its replicas.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use replication::partition::Source;
 use security::acl::Operation;
 use storage::producers::Producer;
 
-use super::common::repeat_budget::{self, Room};
+use super::common::repeat_budget::{self, RepeatBudget};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -28,18 +28,18 @@ pub(crate) fn handle(
     req: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut named = HashSet::new();
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     let topics = req.topics.into_iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let is_new = named.insert((topic.name.clone(), index));
-            if !is_new && !room.is_left() {
+            if !is_new && !budget.is_left() {
                 return PartitionResponse::default()
                     .with_partition_index(index)
                     .with_error_code(repeat_budget::REFUSED.code());
             }
             let result = result(index, producers(broker, ctx, &topic.name, index));
             if !is_new {
-                room.take(&result, ctx.version);
+                budget.take(&result, ctx.version);
             }
             result
         });

@@ -1,5 +1,5 @@
-//! DescribeQuorum (key 55), v0-v2: who leads the controllers' quorum, and how far each member's copy of
-//! the metadata log goes (KIP-595).
+//! DescribeQuorum (key 55), v0-v2: the leader of the controllers' quorum, and the end offset of each member's copy of the metadata log
+//! (KIP-595).
 //!
 //! A request is about `__cluster_metadata-0` and nothing else. With anything beside it, a real broker
 //! refuses every partition of the request, and so do we.
@@ -30,7 +30,7 @@ use crate::{
     request::{Context, Error},
 };
 
-/// First version with the controllers' addresses.
+/// The first version with the controllers' addresses.
 const ADDRESSES: i16 = 2;
 
 pub(crate) async fn handle(
@@ -44,18 +44,19 @@ pub(crate) async fn handle(
             .with_error_code(err.code().code())
             .with_error_message(err.explained().map(Into::into));
     }
-    let asks_for_it_alone = match &req.topics[..] {
+    let is_only_metadata_log = match &req.topics[..] {
         [topic] => {
             *topic.topic_name == *controller::metadata::log::TOPIC
                 && matches!(&topic.partitions[..], [only] if only.partition_index == 0)
         }
         _ => false,
     };
-    // Success is told with an empty text, not with none: a quirk clients have got used to.
+    // A success has an empty message and not null, a quirk that clients have got used to.
     let response = DescribeQuorumResponse::default().with_error_message(Some("".into()));
-    if !asks_for_it_alone {
+    if !is_only_metadata_log {
         let topics = req.topics.into_iter().map(|topic| {
-            let refused = topic.partitions.iter().map(|asked| refused(asked.partition_index));
+            let refused =
+                topic.partitions.iter().map(|requested| refused(requested.partition_index));
             TopicData::default()
                 .with_topic_name(topic.topic_name)
                 .with_partitions(refused.collect())
@@ -105,7 +106,7 @@ fn partition(
         let by_raft = Observer {
             directory: voter.directory,
             end_offset: voter.end_offset,
-            fetched_at: voter.answered.map_or(-1, time),
+            fetched_at: voter.answered.map_or(-1, time), // A released name.
             caught_up_at: voter.caught_up.map(time),
         };
         // A node with a voter's id and another disk is an observer.

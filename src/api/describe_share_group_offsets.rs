@@ -1,8 +1,8 @@
 //! DescribeShareGroupOffsets (key 90), v0-v1: how far share groups have come, and how many records wait for them (KIP-932).
 //!
 //! - A group that is not there has no topics. That is no error.
-//! - What is not known is -1: the start offset before a member has asked for records, and a lag without it.
-//! - A partition that is named again is answered once. For a group that is named again see [`repeat_budget`].
+//! - An unknown value is -1: the start offset before a member has fetched records, and the lag without a start offset.
+//! - The response has a partition once, however often it is named. For a group that is named again, see [`repeat_budget`].
 //!
 //! Versions: v1 the lag (KIP-1226).
 
@@ -30,7 +30,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::{
-    common::repeat_budget::{self, Room},
+    common::repeat_budget::{self, RepeatBudget},
     share_group_heartbeat::is_served,
 };
 use crate::{
@@ -51,16 +51,16 @@ pub(crate) async fn handle(
     let is_served = is_served(broker);
     let mut groups = Vec::with_capacity(req.groups.len());
     let mut seen = HashSet::new();
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     for group in req.groups {
         let is_again = !seen.insert(group.group_id.clone());
         let described = match is_served {
-            true if is_again && !room.is_left() => Err(repeat_budget::REFUSED),
+            true if is_again && !budget.is_left() => Err(repeat_budget::REFUSED),
             true => describe(broker, ctx, &group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };
         if is_again {
-            room.take_bytes(size(described.as_deref().unwrap_or_default()));
+            budget.take_bytes(size(described.as_deref().unwrap_or_default()));
         }
         groups.push(OffsetsOfGroup {
             error_code: described.as_ref().err().map_or(0, ErrorCode::code),
@@ -94,15 +94,15 @@ async fn describe(
         Err(code) => return Err(code),
     };
     let image = broker.image();
-    // By name, with the partitions that are asked for.
-    let mut asked: BTreeMap<String, (Uuid, BTreeSet<i32>)> = BTreeMap::new();
+    // The requested partitions, by the name of their topic.
+    let mut requested: BTreeMap<String, (Uuid, BTreeSet<i32>)> = BTreeMap::new();
     match &group.topics {
         None => {
             for (topic_id, indexes) in initialized {
                 if let Some(topic) = image.topic_by_id(topic_id)
                     && ctx.access.sees_topic(&topic.name)
                 {
-                    asked.insert(topic.name.to_string(), (topic_id, indexes));
+                    requested.insert(topic.name.to_string(), (topic_id, indexes));
                 }
             }
         }
@@ -110,12 +110,12 @@ async fn describe(
             for topic in topics {
                 let topic_id = image.topic(&topic.topic_name).map_or(Uuid::nil(), |it| it.id);
                 let indexes = topic.partitions.iter().copied().collect();
-                asked.insert(topic.topic_name.to_string(), (topic_id, indexes));
+                requested.insert(topic.topic_name.to_string(), (topic_id, indexes));
             }
         }
     }
-    let mut topics = Vec::with_capacity(asked.len());
-    for (name, (topic_id, indexes)) in asked {
+    let mut topics = Vec::with_capacity(requested.len());
+    for (name, (topic_id, indexes)) in requested {
         if let Err(Forbidden(code)) = ctx.access.topic(Operation::DESCRIBE, &name) {
             topics.push(forbidden(name, &indexes, code));
             continue;
@@ -158,7 +158,7 @@ fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsO
     }
 }
 
-/// What the share coordinator knows. Trouble there shows as a state that nobody knows.
+/// Reads the summary from the share coordinator. If that fails, the state is shown as unknown.
 async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
     match share::persister::call_with_retries(broker.shares(), Request::Summarize(key)).await {
         Ok(Response::Summary(summary)) => summary,

@@ -1,11 +1,10 @@
 //! DescribeTopicPartitions (key 75), v0: topics and their partitions, a page at a time (KIP-966).
 //!
-//! - Topics are answered in the order of their names, each once, however they were asked for. An empty
-//!   list means all of them.
+//! - The response has each topic once, in the order of their names, whatever the request's order is. An empty list means all topics.
 //! - A page has at most `response_partition_limit` partitions, never more than
 //!   `max.request.partition.size.limit`, and at least one. If it ends early, its cursor says which
 //!   partition the next page begins with, and the client sends it back.
-//! - The cursor's topic must be one of those asked for; it may have been deleted since.
+//! - The cursor's topic must be one of the requested topics. It may have been deleted since.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +43,7 @@ pub(crate) fn handle(
             .map(|topic| StrBytes::from(topic.name.to_string()))
             .collect()
     } else {
-        asked_for(&req)
+        requested_topics(&req)
     };
     if !everything && start.is_some_and(|start| !names.contains(&start.topic_name.0))
         || start.is_some_and(|start| start.partition_index < 0)
@@ -54,7 +53,7 @@ pub(crate) fn handle(
     page(&image, ctx, &names, start, limit, everything)
 }
 
-fn asked_for(req: &DescribeTopicPartitionsRequest) -> BTreeSet<StrBytes> {
+fn requested_topics(req: &DescribeTopicPartitionsRequest) -> BTreeSet<StrBytes> {
     req.topics.iter().map(|topic| topic.name.0.clone()).collect()
 }
 
@@ -79,8 +78,7 @@ fn page(
             continue;
         }
         let Some(topic) = image.topic(name) else {
-            // It was there when the list of all topics was made, and a client that asked for all
-            // topics does not want to hear of one that is gone.
+            // The topic was deleted after the list of all topics was made. A client that requests all topics expects no error for it.
             if !everything {
                 response.topics.push(unknown(name));
             }

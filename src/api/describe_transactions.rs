@@ -1,6 +1,6 @@
-//! DescribeTransactions (key 65), v0: what transactional ids are doing (KIP-664).
+//! DescribeTransactions (key 65), v0: the state of transactional ids (KIP-664).
 //!
-//! Every id is answered on its own, by its coordinator.
+//! Each id has its own result, which comes from its coordinator.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::repeat_budget::{self, Room};
+use super::common::repeat_budget::{self, RepeatBudget};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -22,10 +22,10 @@ pub(crate) async fn handle(
 ) -> DescribeTransactionsResponse {
     let mut states = Vec::with_capacity(req.transactional_ids.len());
     let mut named = HashSet::new();
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     for transactional_id in req.transactional_ids {
         let is_new = named.insert(transactional_id.clone());
-        if !is_new && !room.is_left() {
+        if !is_new && !budget.is_left() {
             states.push(refused(repeat_budget::REFUSED).with_transactional_id(transactional_id));
             continue;
         }
@@ -45,7 +45,7 @@ pub(crate) async fn handle(
         let topics = &mut described.topics;
         topics.retain(|topic| ctx.access.sees_topic(&topic.topic));
         if !is_new {
-            room.take(&described, ctx.version);
+            budget.take(&described, ctx.version);
         }
         states.push(described);
     }

@@ -1,6 +1,6 @@
 //! DescribeUserScramCredentials (key 50), v0: which SCRAM users there are, with their mechanisms and iterations.
 //!
-//! No user at all, or null, means all of them. Keys and salts are never told.
+//! An empty or null list of users means all of them. The response never has keys or salts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,16 +37,19 @@ pub(crate) fn handle(
             .with_iterations(record.iterations);
         known.entry(&record.name).or_default().push(info);
     }
-    let asked = req.users.unwrap_or_default();
+    let requested = req.users.unwrap_or_default();
     let mut once = BTreeSet::new();
     let mut twice = BTreeSet::new();
-    for user in &asked {
+    for user in &requested {
         if !once.insert(&*user.name) {
             twice.insert(&*user.name);
         }
     }
-    let users: Vec<&str> =
-        if asked.is_empty() { known.keys().copied().collect() } else { once.into_iter().collect() };
+    let users: Vec<&str> = if requested.is_empty() {
+        known.keys().copied().collect()
+    } else {
+        once.into_iter().collect()
+    };
     let describe = |user: &str| {
         let result =
             DescribeUserScramCredentialsResult::default().with_user(user.to_owned().into());

@@ -1,8 +1,8 @@
 //! ElectLeaders (key 43), v0-v2: give partitions the leader they should have (KIP-460).
 //!
 //! - The preferred replica (type 0), or any that is alive, at the price of records (type 1, unclean).
-//! - For named partitions every outcome is answered, ELECTION_NOT_NEEDED included. When all partitions are
-//!   meant (null), those that had nothing to elect are not mentioned.
+//! - The response has the outcome of every named partition, including ELECTION_NOT_NEEDED. If the request means all partitions (null),
+//!   those that needed no election are left out.
 //! - Two election types of sordini's own [describe](description) the partitions that wait, and elect a named replica.
 //!
 //! Versions: v0 only the preferred replica, v1 election types and a code for the whole request.
@@ -35,7 +35,7 @@ use crate::{
     request::{Context, Error},
 };
 
-/// First version with election types, and with a code for the request as a whole.
+/// The first version with election types, and with a code for the request as a whole.
 const ELECTION_TYPES: i16 = 1;
 
 pub(crate) async fn handle(

@@ -1,10 +1,10 @@
 //! EndTxn (key 26), v0-v5: commit or abort a producer's transaction.
 //!
-//! - The answer comes when it is decided, and that has been written; the partitions are told afterwards.
-//! - From v5 on the producer goes on with the epoch of the answer, and with the id, which is a new one when the
-//!   epochs are used up. It is the version of the request that decides, whatever the cluster is able to do.
+//! - The response is sent when the decision has been written. The partitions get their markers afterwards.
+//! - From v5 on, the producer continues with the epoch and the id of the response. The id is a new one when the epochs are used up. The
+//!   version of the request decides this, whatever the cluster supports.
 //! - From v5 on a transaction may be aborted that was not begun: the client cannot know whether it was.
-//! - Whoever asks again, because the answer was lost, is answered as the first time.
+//! - A producer that retries because the response was lost gets the same response again.
 //!
 //! Versions: v2 PRODUCER_FENCED, v4 TRANSACTION_ABORTABLE, v5 a new epoch with every transaction (KIP-890).
 
@@ -20,13 +20,13 @@ use security::acl::Operation;
 
 use crate::{broker::Broker, request::Context};
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
 
-/// First version after which the producer has another epoch.
+/// The first version after which the producer has another epoch.
 const BUMPS: i16 = 5;
 
-/// There is no producer in the answer.
+/// The producer of a response that names none.
 const NONE: Producer = Producer { id: -1, epoch: -1 };
 
 pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -> EndTxnResponse {

@@ -1,4 +1,4 @@
-//! ExpireDelegationToken (key 40), v1-v2: it ends sooner, or at once. Its HMAC says which token is meant.
+//! ExpireDelegationToken (key 40), v1-v2: make a token expire sooner, or at once. The request names the token by its HMAC.
 
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 use protocol::error::ErrorCode;
@@ -11,10 +11,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
-    let answer = ExpireDelegationTokenResponse::default();
+    let response = ExpireDelegationTokenResponse::default();
     match expire(broker, ctx, &req).await {
-        Ok(expires_at) => answer.with_expiry_timestamp_ms(expires_at),
-        Err(code) => answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1),
+        Ok(expires_at) => response.with_expiry_timestamp_ms(expires_at),
+        Err(code) => response.with_error_code(code.code()).with_expiry_timestamp_ms(-1),
     }
 }
 

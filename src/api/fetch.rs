@@ -338,7 +338,7 @@ impl DelayedFetch {
     /// Reads and checks the ranges that come from the disk, on a blocking thread.
     async fn load_cold_slices(&mut self) {
         let disk_reads = self.broker.disk_reads();
-        // The key is the disk whose queue the read waits in. Reads for other nodes wait in none.
+        // The key is the disk whose queue the read waits in. A read with `None` waits in no queue.
         let mut cold: BTreeMap<Option<usize>, Vec<&mut Slice>> = BTreeMap::new();
         for read in self.reads.iter_mut().filter(|read| read.inline.is_none()) {
             let partition = read.partition.as_deref().filter(|_| !self.params.is_node);

@@ -1,8 +1,8 @@
-//! FindCoordinator (key 10), v0-v6: which broker keeps a group, or a transactional id.
+//! FindCoordinator (key 10), v0-v6: the broker that coordinates a group or a transactional id.
 //!
-//! - It is the leader of the partition of the internal topic that the key belongs to. While there is no such topic
-//!   it is created, and the answer is COORDINATOR_NOT_AVAILABLE: the client asks again, and by then it is there.
-//! - Of an error that is expected, versions before 4 are told in words; since 4 the words are empty.
+//! - The coordinator is the leader of the key's partition of an internal topic. If that topic does not exist, it is created, and the
+//!   response is COORDINATOR_NOT_AVAILABLE. The topic exists by the time the client retries.
+//! - Before v4, an expected error has a message. Since v4, its message is empty.
 //!
 //! Versions: v1 key type and message, v4 many keys (KIP-699), v6 share groups (KIP-932).
 
@@ -26,9 +26,9 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-/// First version that asks for many keys at once.
+/// The first version with many keys in one request.
 const MANY: i16 = 4;
-/// First version that knows share groups.
+/// The first version that knows share groups.
 const SHARE_GROUPS: i16 = 6;
 
 pub(crate) async fn handle(
@@ -56,7 +56,7 @@ pub(crate) async fn handle(
     FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
 }
 
-/// One answer in the form of the versions that have one.
+/// Builds the response of the versions that have only one key.
 fn single(found: Coordinator) -> FindCoordinatorResponse {
     let message = match ErrorCode::try_from_code(found.error_code) {
         None => Some(StrBytes::from_static_str("NONE")),
@@ -74,9 +74,9 @@ fn single(found: Coordinator) -> FindCoordinatorResponse {
 }
 
 fn find(broker: &Arc<Broker>, ctx: &Context, key_type: i8, key: StrBytes) -> Coordinator {
-    let answer = Coordinator::default().with_key(key.clone());
-    let refused = |answer: Coordinator, code: ErrorCode, message: &'static str| {
-        answer
+    let coordinator = Coordinator::default().with_key(key.clone());
+    let refused = |coordinator: Coordinator, code: ErrorCode, message: &'static str| {
+        coordinator
             .with_error_code(code.code())
             .with_error_message(Some(StrBytes::from_static_str(message)))
             .with_node_id((-1).into())
@@ -84,22 +84,22 @@ fn find(broker: &Arc<Broker>, ctx: &Context, key_type: i8, key: StrBytes) -> Coo
     };
     if let Err(forbidden) = check(ctx, key_type, &key) {
         let code = forbidden.into();
-        return refused(answer, code, error::sentence(code).unwrap_or_default());
+        return refused(coordinator, code, error::sentence(code).unwrap_or_default());
     }
     match key_type {
         SHARE if ctx.version < SHARE_GROUPS || !is_share_key(&key) => {
-            refused(answer, ErrorCode::InvalidRequest, "")
+            refused(coordinator, ErrorCode::InvalidRequest, "")
         }
         GROUP | TRANSACTION | SHARE => match leader(broker, ctx, key_type, &key) {
-            Some((node_id, host, port)) => answer
+            Some((node_id, host, port)) => coordinator
                 .with_error_message(Some(StrBytes::default()))
                 .with_node_id(node_id.into())
                 .with_host(host.into())
                 .with_port(port.into()),
-            None => refused(answer, ErrorCode::CoordinatorNotAvailable, ""),
+            None => refused(coordinator, ErrorCode::CoordinatorNotAvailable, ""),
         },
         _ => refused(
-            answer,
+            coordinator,
             ErrorCode::InvalidRequest,
             error::sentence(ErrorCode::InvalidRequest).unwrap_or_default(),
         ),
@@ -115,7 +115,7 @@ fn check(ctx: &Context, key_type: i8, key: &str) -> Result<(), Forbidden> {
     }
 }
 
-/// Where coordinators of this kind keep what they know.
+/// The internal topic in which coordinators of this type keep their state.
 fn topic_of(key_type: i8) -> Option<&'static str> {
     match key_type {
         GROUP => Some(topic_name::OFFSETS),
@@ -125,7 +125,7 @@ fn topic_of(key_type: i8) -> Option<&'static str> {
     }
 }
 
-/// Where the leader of the key's partition is to be found, as seen from the client's listener.
+/// The id and the address of the leader of the key's partition, for the client's listener.
 fn leader(
     broker: &Arc<Broker>,
     ctx: &Context,

@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions (key 71), v0: the metrics that a client is to push, and how often (KIP-714).
 //!
 //! - It needs no ACL. A client without an instance id gets one, and any other id is taken as it is.
-//! - The client is asked for cumulative values, where Apache Kafka asks for deltas.
+//! - The response requests cumulative values, where Apache Kafka requests deltas.
 //! - Apache Kafka throttles a request that comes early. That is not done here, because a client whose response was lost would then wait
 //!   for five minutes.
 

@@ -18,8 +18,8 @@ pub(crate) async fn handle(
     req: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let group_id = req.group_id.clone();
-    let ask = ctx.sent(req);
-    match broker.call_group_for(ctx, Operation::READ, &group_id, ask).await {
+    let request = ctx.sent(req);
+    match broker.call_group_for(ctx, Operation::READ, &group_id, request).await {
         Ok(response) => response,
         // Sessions begin anew when the group has been loaded, so nothing is lost in the meantime.
         Err(ErrorCode::CoordinatorLoadInProgress) => HeartbeatResponse::default(),

@@ -3,7 +3,7 @@
 //! - A config is set (0), taken back to its default (1), or, if it is a list, extended (2) or shortened (3).
 //!   A list that is not set yet starts from what holds for it without being set.
 //! - The level of a logger is set or taken back ([`super::common::loggers`]).
-//! - A resource is altered as a whole or not at all, and each is answered on its own.
+//! - A resource is altered as a whole or not at all, and each has its own result.
 
 use controller::{
     decisions::configs::{Operation, OperationKind},
@@ -78,7 +78,7 @@ fn operation(config: &AlterableConfig) -> Result<Operation, Refusal> {
         DELETE => OperationKind::Delete,
         APPEND => OperationKind::Append,
         SUBTRACT => OperationKind::Subtract,
-        // A real broker answers UNKNOWN_SERVER_ERROR, which tells the client nothing.
+        // Apache Kafka responds with UNKNOWN_SERVER_ERROR, which tells the client nothing.
         other => {
             let why = format!("Unknown operation {other} for config {}", &*config.name);
             return Err(Refusal::invalid_request(why));

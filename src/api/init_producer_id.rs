@@ -1,13 +1,13 @@
 //! InitProducerId (key 22), v0-v5: an id and an epoch under which a producer numbers its batches, so that a retry is
 //! recognised and nothing is written twice.
 //!
-//! - Without a transactional id every request gets an id of its own, at epoch 0. A producer that asks
-//!   anew because its sequences are beyond repair (v3) gets a new id too: nothing is remembered of the old.
-//! - Ids come in blocks from the controller, which writes each block down first. What is left of a block
-//!   when the broker stops is never given out. While no block can be had, the answer is COORDINATOR_LOAD_IN_PROGRESS.
-//! - A transactional id keeps its producer id, and gets another epoch: who has had it before is fenced. What that one
-//!   has left unfinished is aborted first, and CONCURRENT_TRANSACTIONS has the new one come again.
-//! - Who goes on after an error says who it is (v3) and is fenced itself if another one has come since.
+//! - Without a transactional id, every request gets a new producer id, at epoch 0. That includes a producer whose sequences are beyond
+//!   repair (v3), because nothing is remembered of its old id.
+//! - Ids come in blocks from the controller, which first writes each block to its log. The rest of a block is never given out after the
+//!   broker stops. While no block is available, the response is COORDINATOR_LOAD_IN_PROGRESS.
+//! - A transactional id keeps its producer id and gets a new epoch, which fences the previous producer. An unfinished transaction of that
+//!   producer is aborted first, and CONCURRENT_TRANSACTIONS makes the new one retry.
+//! - A producer that recovers from an error sends its id and epoch (v3), and is itself fenced if another producer has come since.
 //!
 //! Versions: v3 a producer's former id and epoch (KIP-360), v4 PRODUCER_FENCED.
 
@@ -27,11 +27,11 @@ use crate::{
     request::{Context, Error},
 };
 
-/// In a request: not known. In an answer: none given.
+/// The producer id of a request that knows none, or of a response that gives none.
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 4;
 
 pub(crate) async fn handle(
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
     };
     let outcome = init(broker, ctx, &req).await;
     if let Some(transactional_id) = &req.transactional_id {
-        tell(broker, ctx, transactional_id, &outcome);
+        log_outcome(broker, ctx, transactional_id, &outcome);
     }
     match outcome {
         Ok(producer) => InitProducerIdResponse::default()
@@ -63,9 +63,14 @@ pub(crate) async fn handle(
     }
 }
 
-/// Two applications that share a transactional id by mistake fence each other in turns. Only the log can tell who they
-/// are.
-fn tell(broker: &Broker, ctx: &Context, transactional_id: &str, outcome: &Result<Producer, Error>) {
+/// Logs the clients of a transactional id. Two applications that share one by mistake fence each other in turns, and only the log can tell
+/// who they are.
+fn log_outcome(
+    broker: &Broker,
+    ctx: &Context,
+    transactional_id: &str,
+    outcome: &Result<Producer, Error>,
+) {
     let peer = ctx.peer;
     let client_id = ctx.client_id.as_deref();
     match outcome {
@@ -75,7 +80,7 @@ fn tell(broker: &Broker, ctx: &Context, transactional_id: &str, outcome: &Result
             "initialized a producer; producers with earlier epochs are fenced"
         ),
         Err(err) if err.code() == ErrorCode::ProducerFenced => {
-            // It may ask again and again.
+            // A fenced producer may retry without end.
             if broker.should_log(peer, &format!("{transactional_id} is fenced")) {
                 info!(
                     ?transactional_id,
@@ -122,13 +127,13 @@ async fn init(
             timeout_ms: req.transaction_timeout_ms,
             new_id,
         };
-        let answer = broker.transactions().call(&transactional_id, request).await;
-        match answer.map_err(|code| Error::Transaction(code, None))? {
+        let response = broker.transactions().call(&transactional_id, request).await;
+        match response.map_err(|code| Error::Transaction(code, None))? {
             Response::Producer(producer) => return Ok(producer),
             Response::NeedsId if new_id.is_none() => {
                 new_id = Some(broker.next_producer_id().await?);
             }
-            _ => return Err(Error::Nonsense("unexpected answer of the coordinator")),
+            _ => return Err(Error::Nonsense("unexpected response from the coordinator")),
         }
     }
 }

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     initialize_share_group_state_response::{InitializeStateResult, PartitionResult},
 };
 
-use super::common::share_state::States;
+use super::common::share_state::ShareStates;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -14,7 +14,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: InitializeShareGroupStateRequest,
 ) -> InitializeShareGroupStateResponse {
-    let states = States::of(&req.group_id, broker, ctx);
+    let states = ShareStates::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());

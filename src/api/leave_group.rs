@@ -1,7 +1,7 @@
 //! LeaveGroup (key 13), v0-v5: members of a group of the classic protocol go, and the others need not wait for
 //! the end of their sessions.
 //!
-//! - Each member is answered on its own. Before version 3 there is one, and its error is the answer's.
+//! - Each member has its own result. Before v3 there is one member, and its error is that of the whole response.
 //! - Any broker passes the request on to the coordinator: see [`leave_delivery`].
 //!
 //! Versions: v3 several members, and static ones by their instance ids (KIP-345), v5 reason (KIP-800).
@@ -15,7 +15,7 @@ use security::acl::Operation;
 use super::common::leave_delivery;
 use crate::{broker::Broker, request::Context};
 
-/// First version with several members.
+/// The first version with several members.
 const MANY: i16 = 3;
 
 pub(crate) async fn handle(

@@ -1,4 +1,4 @@
-//! ListConfigResources (key 74), v0-v1: what could be asked about in DescribeConfigs (KIP-1142).
+//! ListConfigResources (key 74), v0-v1: the resources that DescribeConfigs can describe (KIP-1142).
 //!
 //! - Topics and brokers are listed whether or not something is configured for them; groups and client
 //!   metrics only if something is.
@@ -19,10 +19,10 @@ use security::acl::Operation;
 use super::common::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::{broker::Broker, request::Context};
 
-/// First version that lists other kinds than client metrics.
+/// The first version that lists other kinds than client metrics.
 const ALL_KINDS: i16 = 1;
 
-/// In the order of a real broker's answer.
+/// The resource types, in the order of Apache Kafka's response.
 const KINDS: [i8; 5] = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
 
 pub(crate) fn handle(
@@ -34,17 +34,17 @@ pub(crate) fn handle(
         return ListConfigResourcesResponse::default()
             .with_error_code(ErrorCode::from(forbidden).code());
     }
-    let asked: BTreeSet<i8> = match ctx.version {
+    let requested: BTreeSet<i8> = match ctx.version {
         ..ALL_KINDS => [CLIENT_METRICS].into(),
         _ if req.resource_types.is_empty() => KINDS.into(),
         _ => req.resource_types.iter().copied().collect(),
     };
-    if asked.iter().any(|kind| !KINDS.contains(kind)) {
+    if requested.iter().any(|kind| !KINDS.contains(kind)) {
         return ListConfigResourcesResponse::default()
             .with_error_code(ErrorCode::UnsupportedVersion.code());
     }
     let image = broker.image();
-    let resources = KINDS.iter().filter(|kind| asked.contains(*kind)).flat_map(|&kind| {
+    let resources = KINDS.iter().filter(|kind| requested.contains(*kind)).flat_map(|&kind| {
         names(&image, kind).into_iter().map(move |name| {
             ConfigResource::default().with_resource_type(kind).with_resource_name(name.into())
         })

@@ -1,7 +1,7 @@
 //! ListGroups (key 16), v0-v5: the groups that this broker coordinates, of whatever protocol.
 //!
-//! - While a partition of groups is being loaded the answer is COORDINATOR_LOAD_IN_PROGRESS and no group: a list with
-//!   a part missing would look whole.
+//! - While a partition of groups is loading, the response has COORDINATOR_LOAD_IN_PROGRESS and no group, because a partial list would look
+//!   complete.
 //!
 //! Versions: v4 states (KIP-518), v5 types (KIP-848).
 

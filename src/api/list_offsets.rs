@@ -1,6 +1,6 @@
 //! ListOffsets (key 2), v1-v11: where a partition begins and ends, and where a time begins.
 //!
-//! | timestamp | answered with | since |
+//! | timestamp | result | since |
 //! |---|---|---|
 //! | -1 | end: the high watermark, or the last stable offset for `read_committed`; the log's end for followers | v1 |
 //! | -2 | start of the log | v1 |
@@ -12,11 +12,11 @@
 //!
 //! Where no record has a timestamp, the first is the one with the largest.
 //!
-//! A new leader that has not heard from its followers does not know the end: OFFSET_NOT_AVAILABLE, which clients before v5
-//! are told as LEADER_NOT_AVAILABLE.
+//! A new leader that has not heard from its followers does not know the end. It responds with OFFSET_NOT_AVAILABLE, or before v5 with
+//! LEADER_NOT_AVAILABLE.
 //!
-//! A time nobody has reached is no error: offset -1, timestamp -1. The same partition twice in one
-//! request is one: INVALID_REQUEST for it.
+//! A time that no record has reached is no error, and gets offset -1 and timestamp -1. A partition that a request names twice gets
+//! INVALID_REQUEST.
 //!
 //! In a tiered log, -3 looks at the local segments only. A look-up in remote storage ends with REQUEST_TIMED_OUT after the request's
 //! timeout (v10, KIP-1075), or else after `remote.list.offsets.request.timeout.ms`. The look-ups by time of one request run side by
@@ -58,17 +58,17 @@ const READ_COMMITTED: i8 = 1;
 /// The `replica_id` of consumers.
 const CONSUMER: i32 = -1;
 
-/// First version whose clients know OFFSET_NOT_AVAILABLE.
+/// The first version whose clients know OFFSET_NOT_AVAILABLE.
 const NOT_AVAILABLE: i16 = 5;
 
-/// First version that tells the leader epoch of what was found.
+/// The first version that tells the leader epoch of what was found.
 const LEADER_EPOCHS: i16 = 4;
 
 /// A change to a blocking thread costs more than a look-up in the page cache, and a long task there keeps a core from small requests.
 const LOOKUPS_PER_TASK: usize = 128;
 
 /// One partition of the request.
-struct Lookup {
+struct OffsetLookup {
     /// The positions of its topic and its partition in the response.
     place: (usize, usize),
     partition: Arc<Partition>,
@@ -79,15 +79,15 @@ struct Lookup {
     now: i64,
 }
 
-/// Where the result of a look-up is.
-enum Source {
+/// The place that has the result of a look-up.
+enum LookupSource {
     Memory,
     Disk,
-    /// With the timeout in ms.
+    /// Remote storage may have the result. The value is the timeout in ms.
     Tiers(i32),
 }
 
-type Found = Result<Option<TimestampOffset>, Error>;
+type LookupResult = Result<Option<TimestampOffset>, Error>;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -100,7 +100,7 @@ pub(crate) async fn handle(
         _ => Isolation::ReadUncommitted,
     };
     let mut seen: HashMap<_, HashSet<i32, RandomState>> = HashMap::new();
-    let mut local: BTreeMap<Option<usize>, Vec<Lookup>> = BTreeMap::new();
+    let mut local: BTreeMap<Option<usize>, Vec<OffsetLookup>> = BTreeMap::new();
     let mut remote = Vec::new();
     let mut topics = Vec::with_capacity(req.topics.len());
     for topic in req.topics.into_iter().filter(|it| !it.partitions.is_empty()) {
@@ -122,15 +122,16 @@ pub(crate) async fn handle(
             if isolation == Isolation::ReadCommitted {
                 producer_state::load(broker, ctx.node.is_some(), partition.iter(), ctx.now).await;
             }
-            let lookup = partition.and_then(|it| Lookup::new(it, place, ctx, wanted, isolation));
+            let lookup =
+                partition.and_then(|it| OffsetLookup::new(it, place, ctx, wanted, isolation));
             let found = lookup.and_then(|lookup| {
                 match lookup.source(broker, req.timeout_ms) {
-                    Source::Memory => return lookup.find_locally(),
-                    Source::Disk => {
+                    LookupSource::Memory => return lookup.find_locally(),
+                    LookupSource::Disk => {
                         let disk = broker.disk_reads().disk_of(&lookup.partition);
                         local.entry(disk).or_default().push(lookup);
                     }
-                    Source::Tiers(timeout_ms) => remote.push((lookup, timeout_ms)),
+                    LookupSource::Tiers(timeout_ms) => remote.push((lookup, timeout_ms)),
                 }
                 // This stays only if the look-up's task is cancelled.
                 Err(Error::ShuttingDown)
@@ -142,7 +143,7 @@ pub(crate) async fn handle(
         );
         yield_if_due().await;
     }
-    let mut put = |((topic, partition), found): ((usize, usize), Found)| {
+    let mut put = |((topic, partition), found): ((usize, usize), LookupResult)| {
         let response: &mut ListOffsetsPartitionResponse = &mut topics[topic].partitions[partition];
         *response = respond(ctx.version, response.partition_index, found);
     };
@@ -164,8 +165,8 @@ pub(crate) async fn handle(
 async fn find_in_tiers(
     tiering: &Tiering,
     ctx: &Context,
-    mut lookups: Vec<(Lookup, i32)>,
-    mut put: impl FnMut(((usize, usize), Found)),
+    mut lookups: Vec<(OffsetLookup, i32)>,
+    mut put: impl FnMut(((usize, usize), LookupResult)),
 ) {
     let readers = tiering.setting(|it| it.reader_threads).max(1);
     // A bucket that is away must not use up the time of those that do not need it.
@@ -188,7 +189,7 @@ async fn find_in_tiers(
     }
 }
 
-/// First version that knows the special timestamp; later ones do not exist.
+/// The first version that knows the special timestamp; later ones do not exist.
 fn known_since(timestamp: i64) -> i16 {
     match timestamp {
         0.. | LATEST | EARLIEST => 1,
@@ -200,7 +201,7 @@ fn known_since(timestamp: i64) -> i16 {
     }
 }
 
-impl Lookup {
+impl OffsetLookup {
     fn new(
         partition: Arc<Partition>,
         place: (usize, usize),
@@ -222,19 +223,19 @@ impl Lookup {
         })
     }
 
-    fn source(&self, broker: &Broker, requested_ms: i32) -> Source {
+    fn source(&self, broker: &Broker, requested_ms: i32) -> LookupSource {
         let is_tiered =
             || self.partition.log().config().tiering.is_some() || self.may_need_bucket();
         match (self.timestamp, broker.tiering()) {
             (LATEST_TIERED | EARLIEST_PENDING_UPLOAD | 0.., Some(tiering)) if is_tiered() => {
                 let default = tiering.setting(|it| it.list_offsets_timeout);
-                Source::Tiers(match requested_ms {
+                LookupSource::Tiers(match requested_ms {
                     1.. => requested_ms,
                     _ => i32::try_from(default.as_millis()).unwrap_or(i32::MAX),
                 })
             }
-            (MAX_TIMESTAMP | 0.., _) => Source::Disk,
-            _ => Source::Memory,
+            (MAX_TIMESTAMP | 0.., _) => LookupSource::Disk,
+            _ => LookupSource::Memory,
         }
     }
 
@@ -244,7 +245,7 @@ impl Lookup {
     }
 
     /// May wait for the disk, if that is the [source](Self::source).
-    fn find_locally(&self) -> Found {
+    fn find_locally(&self) -> LookupResult {
         let log = || self.partition.log();
         let found = match self.timestamp {
             LATEST => {
@@ -267,7 +268,7 @@ impl Lookup {
         self.if_visible(found.map_err(|err| Error::Partition(err.into()))?)
     }
 
-    async fn find_in_tiers(&self, tiering: &Tiering) -> Found {
+    async fn find_in_tiers(&self, tiering: &Tiering) -> LookupResult {
         if 0 <= self.timestamp {
             return self.if_visible(
                 offset_for_timestamp(Some(tiering), &self.partition, self.timestamp).await?,
@@ -289,7 +290,7 @@ impl Lookup {
     }
 
     /// A record that the client cannot read yet has not been found.
-    fn if_visible(&self, found: Option<TimestampOffset>) -> Found {
+    fn if_visible(&self, found: Option<TimestampOffset>) -> LookupResult {
         let checked = self.check_end();
         let end = self.end()?;
         match found.filter(|found| found.offset < end) {
@@ -311,7 +312,7 @@ impl Lookup {
     }
 }
 
-fn respond(version: i16, index: i32, found: Found) -> ListOffsetsPartitionResponse {
+fn respond(version: i16, index: i32, found: LookupResult) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default().with_partition_index(index);
     match found {
         Ok(Some(found)) => response

@@ -1,7 +1,6 @@
 //! ListPartitionReassignments (key 46), v0: partitions that are on their way to other brokers.
 //!
-//! No topics in the request (null) means all of them. A partition that is not moving, or not there, is
-//! left out of the answer.
+//! A null list of topics means all of them. The response leaves out a partition that is not moving, or does not exist.
 
 use cluster::{PartitionInfo, Topic};
 use kafka_protocol::{
@@ -36,9 +35,11 @@ pub(crate) fn handle(
         None => {
             image.topics().filter_map(|topic| ongoing(topic, topic.partitions.keys())).collect()
         }
-        Some(asked) => asked
+        Some(requested) => requested
             .iter()
-            .filter_map(|asked| ongoing(image.topic(&asked.name)?, &asked.partition_indexes))
+            .filter_map(|requested| {
+                ongoing(image.topic(&requested.name)?, &requested.partition_indexes)
+            })
             .collect(),
     };
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)

@@ -1,6 +1,6 @@
 //! ListTransactions (key 66), v0-v2: the transactional ids that this broker coordinates (KIP-664).
 //!
-//! - A state that is none there is, by its exact name, is told back and matches nothing.
+//! - A state filter that is not the exact name of a state matches nothing, and the response lists it as unknown.
 //! - The duration counts from the begin of the transaction; an id that has never had one is older than any.
 //! - The pattern has to match the whole of an id, in RE2's syntax.
 //!
@@ -18,10 +18,10 @@ use regex::{Regex, RegexBuilder};
 
 use crate::{broker::Broker, request::Context};
 
-/// What a compiled pattern may take.
+/// The limit on the memory of a compiled pattern.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// How deep brackets may be nested.
+/// The limit on the depth of nested brackets in a pattern.
 const NESTING_MAX: u32 = 100;
 
 /// Longer patterns are refused unread.
@@ -97,7 +97,7 @@ fn whole(pattern: &str) -> Option<Regex> {
             .build();
         regex.ok()
     };
-    // The pattern as it stands has to be one: what closes more brackets than it opens must not profit from ours.
+    // The pattern must be valid by itself. One that closes more brackets than it opens must not be completed by the brackets added here.
     build(pattern)?;
     build(&format!("\\A(?:{pattern})\\z"))
 }

@@ -1,6 +1,6 @@
-//! Metadata (key 3), v0-v13: the brokers, and the topics with who leads their partitions.
+//! Metadata (key 3), v0-v13: the brokers, and the topics with the leaders of their partitions.
 //!
-//! - No topics asked for: all of them in v0, none since v1, where `null` asks for all.
+//! - An empty list of topics means all of them in v0. Since v1 it means none, and null means all.
 //! - A topic that is not there is created when the client allows it (v4; before, always) and
 //!   `auto.create.topics.enable` is on. The response waits for it. Apache Kafka responds with UNKNOWN_TOPIC_OR_PARTITION at once, on which
 //!   KafkaJS gives up. A topic that was just deleted gets Apache Kafka's response, because clients check their deletions by it.
@@ -9,8 +9,8 @@
 //! - The addresses are those advertised on the listener the client came in by. A broker without that listener is
 //!   offline for the client, and leads nothing.
 //!
-//! Versions: v2 cluster id, v5 offline replicas, v7 leader epochs, v8 authorized operations, v10 topic
-//! ids, v12 look-up by id (KIP-516), v13 an error for the whole answer (KIP-1102).
+//! Versions: v2 cluster id, v5 offline replicas, v7 leader epochs, v8 authorized operations, v10 topic ids, v12 look-up by id (KIP-516),
+//! v13 an error for the whole response (KIP-1102).
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -31,16 +31,16 @@ use crate::{
     services::activity::connection::Activity,
 };
 
-/// First version whose empty list means none.
+/// The first version whose empty list means none.
 const NULL_IS_ALL: i16 = 1;
-/// First version that lets the client say whether a missing topic may be created.
+/// The first version that lets the client say whether a missing topic may be created.
 const MAY_FORBID_CREATION: i16 = 4;
-/// First version whose clients know LISTENER_NOT_FOUND.
+/// The first version whose clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND: i16 = 6;
-/// First version that can find a topic by its id.
+/// The first version that can find a topic by its id.
 const LOOK_UP_BY_ID: i16 = 12;
 
-/// How long after a deletion a request for the topic is taken for a check that it is gone.
+/// The time after a deletion during which a request for the topic is taken for a check that it is gone.
 const JUST_DELETED_MS: i64 = 60_000;
 
 pub(crate) async fn handle(
@@ -50,7 +50,7 @@ pub(crate) async fn handle(
     req: MetadataRequest,
 ) -> MetadataResponse {
     let mut req = req;
-    if let Err(err) = judge(&mut req, ctx.version) {
+    if let Err(err) = validate(&mut req, ctx.version) {
         return refuse_all(req, &err);
     }
     broker.elections().await;
@@ -59,18 +59,18 @@ pub(crate) async fn handle(
         && (ctx.version < MAY_FORBID_CREATION || req.allow_auto_topic_creation);
     let mut missing = Vec::new();
     let mut topics: Vec<MetadataResponseTopic> = match req.topics {
-        Some(asked) if !asked.is_empty() || NULL_IS_ALL <= ctx.version => {
+        Some(requested_topics) if !requested_topics.is_empty() || NULL_IS_ALL <= ctx.version => {
             let mut seen = HashSet::new();
             let new =
                 |topic: &MetadataRequestTopic| seen.insert((topic.name.clone(), topic.topic_id));
-            let mut topics = Vec::with_capacity(asked.len());
-            for asked in asked.into_iter().filter(new) {
-                let found = find(&image, ctx, &asked);
+            let mut topics = Vec::with_capacity(requested_topics.len());
+            for requested in requested_topics.into_iter().filter(new) {
+                let found = find(&image, ctx, &requested);
                 topics.push(match found {
                     Ok(topic) => describe(&image, ctx, topic),
-                    Err(Error::UnknownTopicOrPartition) if creates && asked.name.is_some() => {
+                    Err(Error::UnknownTopicOrPartition) if creates && requested.name.is_some() => {
                         let name =
-                            asked.name.as_ref().map_or_else(String::new, |it| it.to_string());
+                            requested.name.as_ref().map_or_else(String::new, |it| it.to_string());
                         let err = match ctx.access.create_topic(&name) {
                             Ok(()) => {
                                 missing.push(name);
@@ -78,9 +78,9 @@ pub(crate) async fn handle(
                             }
                             Err(forbidden) => forbidden.into(),
                         };
-                        refuse(asked, &err)
+                        refuse(requested, &err)
                     }
-                    Err(err) => refuse(asked, &err),
+                    Err(err) => refuse(requested, &err),
                 });
             }
             if is_any_just_deleted(&image, &missing) {
@@ -108,7 +108,7 @@ pub(crate) async fn handle(
     let cluster_operations = if req.include_cluster_authorized_operations {
         operations::of_cluster(ctx)
     } else {
-        operations::NOT_ASKED
+        operations::NOT_REQUESTED
     };
     MetadataResponse::default()
         .with_brokers(brokers(broker, &image, ctx))
@@ -153,32 +153,32 @@ fn record_unavailable(activity: &Activity, topics: &[MetadataResponseTopic]) {
     }
 }
 
-/// Leaves the topics that are to be found, if the request makes sense.
-fn judge(req: &mut MetadataRequest, version: i16) -> Result<(), Error> {
-    let Some(asked) = &mut req.topics else {
+/// Validates the request, and keeps only the topics that are to be looked up.
+fn validate(req: &mut MetadataRequest, version: i16) -> Result<(), Error> {
+    let Some(requested) = &mut req.topics else {
         return Ok(());
     };
     let by_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil();
     let nameless = |topic: &MetadataRequestTopic| topic.name.is_none();
     if version < LOOK_UP_BY_ID {
-        if asked.iter().any(|topic| by_id(topic) || nameless(topic)) {
+        if requested.iter().any(|topic| by_id(topic) || nameless(topic)) {
             return Err(Error::InvalidRequest("topic ids need version 12"));
         }
-    } else if asked.iter().any(by_id) {
-        asked.retain(by_id);
-    } else if asked.iter().any(nameless) {
+    } else if requested.iter().any(by_id) {
+        requested.retain(by_id);
+    } else if requested.iter().any(nameless) {
         return Err(Error::Nonsense("a topic without name and id"));
     }
     Ok(())
 }
 
-/// The answer to a request that fails as a whole.
+/// The response to a request that fails as a whole.
 fn refuse_all(req: MetadataRequest, err: &Error) -> MetadataResponse {
-    let topics = req.topics.into_iter().flatten().map(|asked| {
+    let topics = req.topics.into_iter().flatten().map(|requested| {
         MetadataResponseTopic::default()
             .with_error_code(err.code().code())
-            .with_name(Some(asked.name.unwrap_or_default()))
-            .with_topic_id(asked.topic_id)
+            .with_name(Some(requested.name.unwrap_or_default()))
+            .with_topic_id(requested.topic_id)
     });
     MetadataResponse::default().with_topics(topics.collect()).with_error_code(err.code().code())
 }
@@ -186,15 +186,15 @@ fn refuse_all(req: MetadataRequest, err: &Error) -> MetadataResponse {
 fn find<'a>(
     image: &'a ClusterImage,
     ctx: &Context,
-    asked: &MetadataRequestTopic,
+    requested: &MetadataRequestTopic,
 ) -> Result<&'a Arc<Topic>, Error> {
-    if !asked.topic_id.is_nil() {
-        let topic = image.topic_by_id(asked.topic_id);
+    if !requested.topic_id.is_nil() {
+        let topic = image.topic_by_id(requested.topic_id);
         let topic = topic.ok_or(Error::UnknownTopicId)?;
         ctx.access.topic(Operation::DESCRIBE, &topic.name)?;
         return Ok(topic);
     }
-    let Some(name) = &asked.name else {
+    let Some(name) = &requested.name else {
         return Err(Error::UnknownTopicOrPartition);
     };
     ctx.access.topic(Operation::DESCRIBE, name)?;
@@ -205,7 +205,11 @@ fn find<'a>(
     }
 }
 
-fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataResponseBroker> {
+fn brokers(
+    this_broker: &Broker,
+    image: &ClusterImage,
+    ctx: &Context,
+) -> Vec<MetadataResponseBroker> {
     let listed = |is_listed: &dyn Fn(&cluster::Broker) -> bool| -> Vec<_> {
         let brokers = image.brokers.values().filter(|it| is_listed(it));
         // A broker that does not have this listener cannot be reached by this client.
@@ -213,14 +217,14 @@ fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataR
             let endpoint = broker.endpoint(&ctx.listener)?;
             let response = MetadataResponseBroker::default()
                 .with_node_id(broker.id.into())
-                .with_host(asked.advertised_host(ctx, endpoint).into())
+                .with_host(this_broker.advertised_host(ctx, endpoint).into())
                 .with_port(endpoint.port.into())
                 .with_rack(broker.rack.clone().map(Into::into));
             Some(response)
         });
         responses.collect()
     };
-    match listed(&|it| asked.is_listed(it, ctx.software)) {
+    match listed(&|it| this_broker.is_listed(it, ctx.software)) {
         // All brokers are fenced, as when they stop together. librdkafka forgets every broker that a response omits, and the bootstrap
         // servers too. After an empty list it never connects again.
         none if none.is_empty() => listed(&|_| true),
@@ -272,14 +276,14 @@ fn describe_partition(
     };
 }
 
-fn refuse(asked: MetadataRequestTopic, err: &Error) -> MetadataResponseTopic {
-    // Of a topic that was not found by its id, not even the name that was sent is repeated.
-    let name = asked.name.filter(|_| !matches!(err, Error::UnknownTopicId));
+fn refuse(requested: MetadataRequestTopic, err: &Error) -> MetadataResponseTopic {
+    // A topic that was not found by its id gets no name, even if the request has one.
+    let name = requested.name.filter(|_| !matches!(err, Error::UnknownTopicId));
     let is_internal = name.as_ref().is_some_and(|name| topic_name::is_internal(name));
     MetadataResponseTopic::default()
         .with_error_code(err.code().code())
         .with_name(name)
-        .with_topic_id(asked.topic_id)
+        .with_topic_id(requested.topic_id)
         .with_is_internal(is_internal)
 }
 

@@ -1,8 +1,8 @@
-//! OffsetCommit (key 8), v2-v10: note down up to where a group has read.
+//! OffsetCommit (key 8), v2-v10: store the offsets up to which a group has read.
 //!
-//! - Partitions that do not exist are refused here, each on its own, and what is left goes to the group's coordinator.
-//!   If nothing is left nobody is asked whether the group may be committed to.
-//! - In the answer stands first what was refused here, as a real broker has it.
+//! - Partitions that do not exist are refused here, each on its own, and the others go to the group coordinator. If none is left, the
+//!   coordinator is not called and does not validate the commit.
+//! - The partitions that were refused here come first in the response, as in Apache Kafka.
 //! - The empty group id is a group like others: very old consumers commit under it.
 //!
 //! Versions: v5 no retention of its own, v6 leader epoch, v7 group instance id (KIP-345), v9 member epochs and their
@@ -13,10 +13,12 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use super::common::committed_topics::{By, Named, both, refuse, sort};
+use super::common::committed_topics::{
+    RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
+};
 use crate::{broker::Broker, request::Context};
 
-/// First version that names topics by their ids.
+/// The first version that names topics by their ids.
 const TOPIC_IDS: i16 = 10;
 
 pub(crate) async fn handle(
@@ -24,30 +26,30 @@ pub(crate) async fn handle(
     ctx: &Context,
     mut req: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let asked = std::mem::take(&mut req.topics);
+    let requested = std::mem::take(&mut req.topics);
     let by = match ctx.version {
-        TOPIC_IDS.. => By::Id,
-        _ => By::Name,
+        TOPIC_IDS.. => TopicKey::Id,
+        _ => TopicKey::Name,
     };
     if let Err(forbidden) = ctx.access.group(Operation::READ, &req.group_id) {
-        let named = asked.iter().map(Named::new).collect();
+        let named = requested.iter().map(RequestedTopic::new).collect();
         let topics = refuse::<OffsetCommitRequestTopic>(named, forbidden.into());
         return OffsetCommitResponse::default().with_topics(topics);
     }
-    let (known, refused) = sort(&broker.image(), ctx, by, asked);
+    let (known, refused) = split_refused(&broker.image(), ctx, by, requested);
     if known.is_empty() {
-        let topics = both::<OffsetCommitRequestTopic>(refused, Vec::new());
+        let topics = merge_responses::<OffsetCommitRequestTopic>(refused, Vec::new());
         return OffsetCommitResponse::default().with_topics(topics);
     }
-    let named: Vec<Named> = known.iter().map(Named::new).collect();
+    let named: Vec<RequestedTopic> = known.iter().map(RequestedTopic::new).collect();
     req.topics = known;
     let group_id = req.group_id.clone();
     let commit = ctx.sent(req);
-    let answered = match broker.groups().call_group(&group_id, commit).await {
-        Ok(answer) => answer.topics,
+    let committed = match broker.groups().call_group(&group_id, commit).await {
+        Ok(response) => response.topics,
         Err(code) => refuse::<OffsetCommitRequestTopic>(named, code),
     };
-    let topics = both::<OffsetCommitRequestTopic>(refused, answered);
+    let topics = merge_responses::<OffsetCommitRequestTopic>(refused, committed);
     OffsetCommitResponse::default().with_topics(topics)
 }
 

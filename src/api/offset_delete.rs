@@ -1,8 +1,8 @@
-//! OffsetDelete (key 47), v0: take back what a group has committed for some partitions.
+//! OffsetDelete (key 47), v0: delete a group's committed offsets for some partitions.
 //!
-//! - Partitions that do not exist are refused here, each on its own; the group is asked all the same, and if it
-//!   refuses there is nothing in the answer but its code.
-//! - What the members of a living group read is refused, partition by partition (GROUP_SUBSCRIBED_TO_TOPIC).
+//! - Partitions that do not exist are refused here, each on its own. The group coordinator is called in any case, and if it refuses the
+//!   request, the response has only its code.
+//! - The partitions that the members of a live group read are refused one by one, with GROUP_SUBSCRIBED_TO_TOPIC.
 
 use cluster::ClusterImage;
 use kafka_protocol::messages::{
@@ -27,8 +27,8 @@ pub(crate) async fn handle(
     }
     let missing = take_missing(&broker.image(), ctx, &mut req.topics);
     match broker.groups().call_named_group(&group_id, req).await {
-        Ok(answer) => {
-            let topics = both(missing, answer.topics);
+        Ok(response) => {
+            let topics = merge_responses(missing, response.topics);
             OffsetDeleteResponse::default().with_topics(topics)
         }
         Err(code) => refused(code),
@@ -39,7 +39,7 @@ fn refused(code: ErrorCode) -> OffsetDeleteResponse {
     OffsetDeleteResponse::default().with_error_code(code.code())
 }
 
-/// Leaves what exists and is for the client, and answers for the rest.
+/// Keeps the partitions that exist and are authorized, and returns the responses for the others.
 fn take_missing(
     image: &ClusterImage,
     ctx: &Context,
@@ -56,8 +56,8 @@ fn take_missing(
         let exists = |partition: &OffsetDeleteRequestPartition| {
             found.is_some_and(|found| found.partitions.contains_key(&partition.partition_index))
         };
-        let asked = std::mem::take(&mut topic.partitions);
-        let (there, gone): (Vec<_>, Vec<_>) = asked.into_iter().partition(exists);
+        let requested = std::mem::take(&mut topic.partitions);
+        let (there, gone): (Vec<_>, Vec<_>) = requested.into_iter().partition(exists);
         topic.partitions = there;
         if !gone.is_empty() {
             let partitions = gone.iter().map(|partition| {
@@ -75,17 +75,17 @@ fn take_missing(
     missing
 }
 
-/// Both in one, each topic in the place where it first came.
-fn both(
+/// Merges both lists of responses. Each topic keeps its first position.
+fn merge_responses(
     missing: Vec<OffsetDeleteResponseTopic>,
-    answered: Vec<OffsetDeleteResponseTopic>,
+    deleted: Vec<OffsetDeleteResponseTopic>,
 ) -> Vec<OffsetDeleteResponseTopic> {
-    // As in Apache Kafka: a topic that was asked for twice is then answered twice.
+    // As in Apache Kafka, a topic that the request names twice is then in the response twice.
     if missing.is_empty() {
-        return answered;
+        return deleted;
     }
     let key = |topic: &OffsetDeleteResponseTopic| topic.name.clone();
-    merged(missing.into_iter().chain(answered), key, |first, later| {
+    merged(missing.into_iter().chain(deleted), key, |first, later| {
         first.partitions.extend(later.partitions);
     })
 }

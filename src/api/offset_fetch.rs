@@ -1,9 +1,9 @@
-//! OffsetFetch (key 9), v1-v10: up to where groups have read.
+//! OffsetFetch (key 9), v1-v10: the committed offsets of groups.
 //!
-//! - Groups are asked for one by one, and answered in the order of the request.
-//! - A group that cannot be answered for has its code: since v8 its own, before that one for the whole answer, and in
-//!   v1, which has no place for it, with every partition.
-//! - Whether a topic exists is not asked, but for its name where only an id was given.
+//! - Groups are looked up one by one, and the response has them in the order of the request.
+//! - Since v8 each group has its own error code. Before that, the code is that of the whole response. v1 has no field for it, and repeats
+//!   it for every partition.
+//! - A topic need not exist, unless the request has only its id and its name must be looked up.
 //!
 //! Versions: v2 all topics of a group, v5 leader epoch, v7 stable offsets (KIP-447), v8 many groups (KIP-709), v9 member
 //! epochs (KIP-848), v10 topic ids instead of names (KIP-848).
@@ -25,24 +25,24 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::repeat_budget::{self, Room};
+use super::common::repeat_budget::{self, RepeatBudget};
 use crate::{broker::Broker, host::leader::Leader, process::lock, request::Context};
 
-/// First version whose answer has a code for itself.
+/// The first version whose response has a top-level error code.
 const OWN_CODE: i16 = 2;
-/// First version that asks for many groups.
+/// The first version with many groups in one request.
 const MANY: i16 = 8;
-/// First version that names topics by their ids.
+/// The first version that names topics by their ids.
 const TOPIC_IDS: i16 = 10;
 
-/// What a partition takes in an answer beside what was committed with its offset, and a little more.
+/// An upper bound for the bytes of a partition in a response, without the metadata that was committed with its offset.
 const PARTITION_SIZE: usize = 64;
 
-/// What a request has named so far.
+/// The groups that a request has named so far, and the bytes that are left for its repetitions.
 #[derive(Default)]
-struct Named {
+struct Repetitions {
     groups: HashSet<GroupId>,
-    room: Room,
+    budget: RepeatBudget,
 }
 
 pub(crate) async fn handle(
@@ -53,14 +53,14 @@ pub(crate) async fn handle(
     let require_stable = req.require_stable;
     if ctx.version < MANY {
         let group = single(req);
-        let asked = group.topics.clone().unwrap_or_default();
-        let answer = fetch(broker, ctx, group, require_stable, &mut Named::default()).await;
-        return as_single(ctx.version, answer, asked);
+        let requested = group.topics.clone().unwrap_or_default();
+        let response = fetch(broker, ctx, group, require_stable, &mut Repetitions::default()).await;
+        return as_single(ctx.version, response, requested);
     }
     let mut groups = Vec::with_capacity(req.groups.len());
-    let mut named = Named::default();
+    let mut repetitions = Repetitions::default();
     for group in req.groups {
-        groups.push(fetch(broker, ctx, group, require_stable, &mut named).await);
+        groups.push(fetch(broker, ctx, group, require_stable, &mut repetitions).await);
     }
     OffsetFetchResponse::default().with_groups(groups)
 }
@@ -84,7 +84,7 @@ fn note_start(broker: &Broker, ctx: &Context, group_id: &str, response: &OffsetF
     );
 }
 
-/// A request of the versions before 8 in the form of those since.
+/// Converts a request of a version before 8 to the later form.
 fn single(req: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = req.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| {
@@ -101,15 +101,15 @@ fn single(req: OffsetFetchRequest) -> OffsetFetchRequestGroup {
         .with_topics(topics)
 }
 
-/// And back again. `asked` is what v1 has to repeat when there is nothing but a code.
+/// Converts a response back to the form before version 8. In v1 an error is repeated for each partition in `requested`.
 fn as_single(
     version: i16,
     group: OffsetFetchResponseGroup,
-    asked: Vec<OffsetFetchRequestTopics>,
+    requested: Vec<OffsetFetchRequestTopics>,
 ) -> OffsetFetchResponse {
     let topics = if group.error_code != 0 && version < OWN_CODE {
         let refused = |topic| refused(topic, group.error_code);
-        asked.iter().map(refused).collect()
+        requested.iter().map(refused).collect()
     } else {
         group.topics
     };
@@ -134,7 +134,7 @@ async fn fetch(
     ctx: &Context,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
-    named: &mut Named,
+    repetitions: &mut Repetitions,
 ) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
     if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
@@ -146,8 +146,8 @@ async fn fetch(
     if ctx.version >= TOPIC_IDS {
         let image = broker.image();
         if let Some(topics) = &mut group.topics {
-            let asked = std::mem::take(topics);
-            for topic in asked {
+            let requested = std::mem::take(topics);
+            for topic in requested {
                 match image.topic_by_id(topic.topic_id) {
                     Some(known) => topics.push(
                         topic.with_name(StrBytes::from_string(known.name.to_string()).into()),
@@ -158,45 +158,45 @@ async fn fetch(
         }
     }
     if let Some(topics) = &mut group.topics {
-        let forbidden = topics.extract_if(.., |topic| {
-            let asked = ctx.access.topic(Operation::DESCRIBE, &topic.name);
-            asked.is_err()
-        });
+        let forbidden = topics
+            .extract_if(.., |topic| ctx.access.topic(Operation::DESCRIBE, &topic.name).is_err());
         let code = ErrorCode::TopicAuthorizationFailed.code();
         nameless.extend(forbidden.map(|topic| refused(&topic, code)));
     }
-    let is_new = named.groups.insert(group_id.clone());
-    let asks_for_all = group.topics.is_none();
-    if asks_for_all && !is_new && !named.room.is_left() {
+    let is_new = repetitions.groups.insert(group_id.clone());
+    let wants_all_topics = group.topics.is_none();
+    if wants_all_topics && !is_new && !repetitions.budget.is_left() {
         return OffsetFetchResponseGroup::default()
             .with_group_id(group_id)
             .with_error_code(repeat_budget::REFUSED.code());
     }
-    // What has been committed with an offset is answered with it.
+    // The response has the metadata that was committed with each offset.
     let size_max = broker.config().groups.offset_metadata_max_bytes + PARTITION_SIZE;
     let refused_again = match &mut group.topics {
-        Some(topics) => too_often(topics, is_new, size_max, &mut named.room),
+        Some(topics) => {
+            refuse_excess_repetitions(topics, is_new, size_max, &mut repetitions.budget)
+        }
         None => Vec::new(),
     };
     let fetch = FetchOffsets { group, require_stable };
     match fetch_current(broker, &group_id, fetch).await {
-        Ok(mut answer) => {
-            if asks_for_all {
-                let topics = &mut answer.topics;
+        Ok(mut response) => {
+            if wants_all_topics {
+                let topics = &mut response.topics;
                 topics.retain(|topic| ctx.access.sees_topic(&topic.name));
             } else {
-                note_start(broker, ctx, &group_id, &answer);
+                note_start(broker, ctx, &group_id, &response);
             }
             if ctx.version >= TOPIC_IDS {
-                // Of a topic that is gone only the name is known, and that is not asked for.
-                answer.topics.retain(|topic| !topic.topic_id.is_nil());
+                // A deleted topic has only a name, which this version's response cannot carry.
+                response.topics.retain(|topic| !topic.topic_id.is_nil());
             }
-            answer.topics.extend(nameless);
-            answer.topics.extend(refused_again);
-            if asks_for_all && !is_new {
-                named.room.take(&answer, ctx.version.max(MANY));
+            response.topics.extend(nameless);
+            response.topics.extend(refused_again);
+            if wants_all_topics && !is_new {
+                repetitions.budget.take(&response, ctx.version.max(MANY));
             }
-            answer
+            response
         }
         Err(code) => OffsetFetchResponseGroup::default()
             .with_group_id(group_id)
@@ -219,36 +219,36 @@ async fn fetch_current(
     groups.call_group(group_id, request).await
 }
 
-/// Takes out the partitions that are named again and for which there is no more room, and answers them.
-fn too_often(
+/// Removes the repeated partitions for which the budget is used up, and returns their error responses.
+fn refuse_excess_repetitions(
     topics: &mut Vec<OffsetFetchRequestTopics>,
     is_new: bool,
     size_max: usize,
-    room: &mut Room,
+    budget: &mut RepeatBudget,
 ) -> Vec<OffsetFetchResponseTopics> {
-    let mut named = HashSet::new();
-    let mut answers = Vec::new();
+    let mut seen = HashSet::new();
+    let mut refusals = Vec::new();
     topics.retain_mut(|topic| {
-        let mut unheard = Vec::new();
+        let mut excess = Vec::new();
         topic.partition_indexes.retain(|&index| {
-            let is_new = is_new && named.insert((topic.name.clone(), index));
-            let is_heard = is_new || room.take_bytes(size_max);
-            if !is_heard {
-                unheard.push(index);
+            let is_new = is_new && seen.insert((topic.name.clone(), index));
+            let fits = is_new || budget.take_bytes(size_max);
+            if !fits {
+                excess.push(index);
             }
-            is_heard
+            fits
         });
-        if unheard.is_empty() {
+        if excess.is_empty() {
             return true;
         }
         let rest = OffsetFetchRequestTopics::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
-            .with_partition_indexes(unheard);
-        answers.push(refused(&rest, repeat_budget::REFUSED.code()));
+            .with_partition_indexes(excess);
+        refusals.push(refused(&rest, repeat_budget::REFUSED.code()));
         !topic.partition_indexes.is_empty()
     });
-    answers
+    refusals
 }
 
 /// Consumers before 3.9 do not know what to do about COORDINATOR_NOT_AVAILABLE here; the other code has them look for

@@ -1,15 +1,15 @@
 //! OffsetForLeaderEpoch (key 23), v2-v4: where the records of a leader epoch end.
 //!
-//! A consumer (or follower) that has read up to some offset under an epoch asks whether that part of the
-//! log still stands: if the epoch ends before its offset, the log was cut and written anew.
+//! A consumer or a follower that has read up to some offset in an epoch checks whether that part of the log still stands. If the epoch ends
+//! before its offset, the log was truncated and written anew.
 //!
-//! - The answer's epoch is the newest one not above the epoch asked for; its end is the start of the next
-//!   epoch, or the log's end. An epoch we have not had yet has neither (-1, -1).
+//! - The response has the newest epoch that is not above the requested one. Its end offset is the start of the next epoch, or the log end
+//!   offset. An epoch that this log has not reached gets -1 for both.
 //! - `current_leader_epoch` fences clients whose metadata is older or newer than ours.
 //! - A follower can request the partition's producer state or its purges with it, which the log's batches do not always tell. A repair
 //!   requests both from followers too.
 //!
-//! Versions: v3 who is asking, v4 flexible.
+//! Versions: v3 the sender's replica id, v4 flexible.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -65,14 +65,14 @@ pub(crate) async fn handle(
         let partitions = topic
             .partitions
             .iter()
-            .map(|asked| {
+            .map(|requested| {
                 let allowed = allowed.map_err(Error::from);
                 let end = match allowed {
                     // A response without the purges would let the follower go on.
                     Ok(()) if has_failed => Err(PartitionError::ShuttingDown.into()),
-                    allowed => allowed.and_then(|()| end_of_epoch(broker, &topic.topic, asked)),
+                    allowed => allowed.and_then(|()| end_of_epoch(broker, &topic.topic, requested)),
                 };
-                result(asked, end)
+                result(requested, end)
             })
             .collect();
         OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
@@ -94,19 +94,22 @@ async fn producer_snapshot(log: Arc<Log>, now: i64) -> Option<Bytes> {
     (snapshot.len() <= SNAPSHOT_MAX).then(|| snapshot.into())
 }
 
-/// The epoch that the answer is about, and its end.
+/// Returns the epoch for the response, and its end offset.
 fn end_of_epoch(
     broker: &Broker,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), Error> {
-    let partition = broker.partition(topic, asked.partition)?;
-    partition.check_epoch(asked.current_leader_epoch)?;
-    Ok(partition.log().end_offset_for_epoch(asked.leader_epoch))
+    let partition = broker.partition(topic, requested.partition)?;
+    partition.check_epoch(requested.current_leader_epoch)?;
+    Ok(partition.log().end_offset_for_epoch(requested.leader_epoch))
 }
 
-fn result(asked: &OffsetForLeaderPartition, outcome: Result<(i32, i64), Error>) -> EpochEndOffset {
-    let result = EpochEndOffset::default().with_partition(asked.partition);
+fn result(
+    requested: &OffsetForLeaderPartition,
+    outcome: Result<(i32, i64), Error>,
+) -> EpochEndOffset {
+    let result = EpochEndOffset::default().with_partition(requested.partition);
     match outcome {
         Ok((epoch, end_offset)) => result.with_leader_epoch(epoch).with_end_offset(end_offset),
         Err(err) => result.with_error_code(err.code().code()),

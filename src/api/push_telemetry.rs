@@ -1,7 +1,7 @@
 //! PushTelemetry (key 72), v0: a client's metrics, in OpenTelemetry's format (KIP-714).
 //!
 //! - It needs no ACL. The checks are Apache Kafka's, in its order.
-//! - After INVALID_REQUEST and INVALID_RECORD the Java client never pushes again. After UNKNOWN_SUBSCRIPTION_ID it asks for its
+//! - After INVALID_REQUEST and INVALID_RECORD the Java client never pushes again. After UNKNOWN_SUBSCRIPTION_ID it requests its
 //!   subscription at once, which is how it learns of a change.
 //! - A push that is refused changes nothing, also if it is terminating.
 

@@ -1,6 +1,6 @@
 //! ReadShareGroupState (key 84), v0: the new leader of partitions reads what share groups have done with their records (KIP-932).
 //!
-//! - Leaders of before can no longer write.
+//! - The read fences earlier leaders, which can then no longer write.
 
 use std::collections::HashSet;
 
@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::common::{
-    repeat_budget::{self, Room},
-    share_state::States,
+    repeat_budget::{self, RepeatBudget},
+    share_state::ShareStates,
 };
 use crate::{broker::Broker, request::Context};
 
@@ -22,22 +22,22 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ReadShareGroupStateRequest,
 ) -> ReadShareGroupStateResponse {
-    let states = States::of(&req.group_id, broker, ctx);
+    let states = ShareStates::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
     let mut seen = HashSet::new();
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let is_again = !seen.insert((topic.topic_id, partition.partition));
             let key = states.key(topic.topic_id, partition.partition);
-            let asked = if is_again && !room.is_left() {
+            let outcome = if is_again && !budget.is_left() {
                 Err(repeat_budget::REFUSED)
             } else {
                 states.call(Request::Read(key, partition.leader_epoch)).await
             };
             let result = PartitionResult::default().with_partition(partition.partition);
-            let result = match asked {
+            let result = match outcome {
                 Ok(Response::State(state)) => {
                     let batches = state.batches.iter().map(|batch| {
                         StateBatch::default()
@@ -55,7 +55,7 @@ pub(crate) async fn handle(
                 Err(code) => result.with_error_code(code.code()),
             };
             if is_again {
-                room.take(&result, ctx.version);
+                budget.take(&result, ctx.version);
             }
             partitions.push(result);
         }

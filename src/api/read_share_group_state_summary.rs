@@ -11,7 +11,7 @@ use protocol::{
     share::{ReadShareGroupStateSummaryResponse, SummaryOfPartition, SummaryOfTopic},
 };
 
-use super::common::share_state::States;
+use super::common::share_state::ShareStates;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -19,18 +19,18 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ReadShareGroupStateSummaryRequest,
 ) -> ReadShareGroupStateSummaryResponse {
-    let states = States::of(&req.group_id, broker, ctx);
+    let states = ShareStates::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let key = states.key(topic.topic_id, partition.partition);
-            let asked = states.call(Request::Summarize(key)).await;
+            let outcome = states.call(Request::Summarize(key)).await;
             let result = SummaryOfPartition {
                 partition: partition.partition,
                 ..SummaryOfPartition::default()
             };
-            partitions.push(match asked {
+            partitions.push(match outcome {
                 Ok(Response::Summary(summary)) => SummaryOfPartition {
                     state_epoch: summary.state_epoch,
                     leader_epoch: summary.leader_epoch,

@@ -1,4 +1,4 @@
-//! RenewDelegationToken (key 39), v1-v2: it may live on for a while. Its HMAC says which token is meant.
+//! RenewDelegationToken (key 39), v1-v2: postpone the expiry of a token. The request names the token by its HMAC.
 
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use protocol::error::ErrorCode;
@@ -11,10 +11,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: RenewDelegationTokenRequest,
 ) -> RenewDelegationTokenResponse {
-    let answer = RenewDelegationTokenResponse::default();
+    let response = RenewDelegationTokenResponse::default();
     match renew(broker, ctx, &req).await {
-        Ok(expires_at) => answer.with_expiry_timestamp_ms(expires_at),
-        Err(code) => answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1),
+        Ok(expires_at) => response.with_expiry_timestamp_ms(expires_at),
+        Err(code) => response.with_error_code(code.code()).with_expiry_timestamp_ms(-1),
     }
 }
 

@@ -1,9 +1,9 @@
-//! SaslAuthenticate (key 36), v0-v2: one message of a login.
+//! SaslAuthenticate (key 36), v0-v2: one message of a SASL exchange.
 //!
-//! Logins happen before a connection is served (`server/authentication.rs`). What arrives here came on a connection that needs
-//! none.
+//! The server authenticates a connection before it serves it. A request that arrives here came on a connection that needs no
+//! authentication.
 //!
-//! Versions: v1 the answer says how long the login lasts.
+//! Versions: v1 the lifetime of the session.
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::error::ErrorCode;

@@ -1,7 +1,7 @@
-//! SaslHandshake (key 17), v0-v1: a client says by which mechanism it logs in.
+//! SaslHandshake (key 17), v0-v1: a client names the mechanism with which it authenticates.
 //!
-//! Logins happen before a connection is served (`server/authentication.rs`). What arrives here came on a connection that needs
-//! none.
+//! The server authenticates a connection before it serves it. A request that arrives here came on a connection that needs no
+//! authentication.
 //!
 //! Versions: after v0 the mechanism's messages are sent bare, after v1 in SaslAuthenticate.
 

@@ -1,7 +1,7 @@
 //! ShareAcknowledge (key 79), v1-v2: a member of a share group says what became of its records (KIP-932).
 //!
-//! - Each partition is answered on its own, when the share coordinator has stored what the member says.
-//! - Epoch -1 ends the member's session: what it does not acknowledge goes to others.
+//! - Each partition has its own result, once the share coordinator has stored the member's acknowledgements.
+//! - Epoch -1 ends the member's session. The records that it does not acknowledge go to other members.
 //!
 //! Versions: v2 renewed locks (KIP-1222).
 
@@ -25,7 +25,7 @@ use crate::{
     services::share::{acknowledgement::Allowed, group_config},
 };
 
-/// First version with renewals.
+/// The first version with renewals.
 const RENEWALS: i16 = 2;
 
 pub(crate) async fn handle(

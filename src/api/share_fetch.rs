@@ -1,13 +1,13 @@
-//! ShareFetch (key 78), v1-v2: a member of a share group asks for records, and says what became of those that it had (KIP-932).
+//! ShareFetch (key 78), v1-v2: a member of a share group acquires records, and acknowledges those that it had (KIP-932).
 //!
-//! - Acknowledgements come first. They have an error code of their own, and every partition that has some is in the answer. Of the
-//!   others only those are that are new in the session or have records or an error, and once more when the error is over.
+//! - Acknowledgements come first. They have an error code of their own, and the response has every partition with acknowledgements. It has
+//!   another partition only if that is new in the session, or has records or an error, and once more when the error is over.
 //! - A member may fetch from any partition in its session: the leader knows nothing of assignments.
-//! - The answer has whole batches, in which there may be records that others have. Members use only `acquired_records`.
-//! - Only the first batch of an answer may exceed `max_bytes` and `fetch.max.bytes`.
-//! - A request that adds partitions to its session gets the records of one partition. This leaves some for members that start at
-//!   the same time. In Apache Kafka, too, the partition whose state is read first answers alone.
-//! - It waits until there is something to acquire. Records that come back end the wait as well as new ones.
+//! - The response has whole batches, which may contain records that other members hold. Members use only `acquired_records`.
+//! - Only the first batch of a response may exceed `max_bytes` and `fetch.max.bytes`.
+//! - A request that adds partitions to its session gets the records of one partition. This leaves some for members that start at the same
+//!   time. In Apache Kafka, too, the response has only the partition whose state is read first.
+//! - The request waits until there are records to acquire. Released records end the wait as well as new ones.
 //! - Sessions: see `share::session`.
 //!
 //! Versions: v2 exact limits (KIP-1206) and renewed locks (KIP-1222).
@@ -60,15 +60,15 @@ use crate::{
     },
 };
 
-/// First version with exact limits and renewals.
+/// The first version with exact limits and renewals.
 const RENEWALS: i16 = 2;
 
-/// `ShareAcquireMode` that asks for no record more than the limit.
+/// The `ShareAcquireMode` in which the limit on records is exact.
 const STRICT: i8 = 1;
 
 /// A response, with the ranges of files that its records refer to.
 #[derive(Default)]
-pub(crate) struct Acquired {
+pub(crate) struct AcquiredResponse {
     response: ShareFetchResponse,
     slices: Vec<Slice>,
     /// Kept from measuring the response for the quotas, unless they changed it.
@@ -79,9 +79,9 @@ pub(crate) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: ShareFetchRequest,
-) -> Acquired {
+) -> AcquiredResponse {
     let refused = |code: ErrorCode| {
-        let mut refused = Acquired::default();
+        let mut refused = AcquiredResponse::default();
         refused.response.error_code = code.code();
         refused
     };
@@ -101,7 +101,7 @@ pub(crate) async fn handle(
         Ok(plan) => plan,
         Err(refusal) => {
             if refusal == Refusal::Full {
-                // The member would ask again at once.
+                // The member would otherwise retry at once.
                 tokio::time::sleep_until(deadline.into()).await;
             }
             return refused(code_of(refusal));
@@ -110,9 +110,9 @@ pub(crate) async fn handle(
     let allowed =
         Allowed { knows_renewals: RENEWALS <= ctx.version, has_renewals: req.is_renew_ack };
     let acknowledged = acknowledge(broker, ctx, &member, &req.topics, allowed).await;
-    let mut answer = Answer::default();
+    let mut builder = ResponseBuilder::default();
     for (place, outcome) in acknowledged {
-        let data = answer.partition(place);
+        let data = builder.partition(place);
         data.acknowledge_error_code = outcome.err().map_or(0, |err| err.code().code());
     }
     let shares = broker.shares();
@@ -120,13 +120,13 @@ pub(crate) async fn handle(
     if plan.is_last {
         shares.leave(&member, None);
     } else if !req.is_renew_ack && 0 < req.max_records && 0 < req.max_bytes {
-        fetch(broker, ctx, &member, &plan, &req, deadline, &mut answer).await;
+        fetch(broker, ctx, &member, &plan, &req, deadline, &mut builder).await;
     }
     let config = group_config(broker, &member.group_id);
-    answer.response(broker, ctx, config.record_lock_duration_ms)
+    builder.response(broker, ctx, config.record_lock_duration_ms)
 }
 
-/// Who asks, if the cluster has share groups and the request says who it is.
+/// Returns the member that sends the request, if the cluster has share groups and the request identifies one.
 pub(super) fn member(
     broker: &Broker,
     ctx: &Context,
@@ -176,7 +176,7 @@ pub(super) fn code_of(refusal: Refusal) -> ErrorCode {
     }
 }
 
-/// Has all acknowledgements of a request stored. Returns what became of those of each partition that has some.
+/// Stores all acknowledgements of a request. Returns the outcome for each partition that has some.
 pub(super) async fn acknowledge(
     broker: &Arc<Broker>,
     ctx: &Context,
@@ -193,19 +193,21 @@ pub(super) async fn acknowledge(
             }
             let place =
                 TopicIdPartition { topic_id: topic.topic_id, index: partition.partition_index };
-            let answers = acknowledgement::read(&partition.acknowledgement_batches, allowed);
-            let answers = answers.map_err(|_| Error::Share(ErrorCode::InvalidRequest));
-            let stored = answers.and_then(|answers| {
+            let acknowledgements =
+                acknowledgement::read(&partition.acknowledgement_batches, allowed);
+            let acknowledgements =
+                acknowledgements.map_err(|_| Error::Share(ErrorCode::InvalidRequest));
+            let stored = acknowledgements.and_then(|acknowledgements| {
                 if allowed.has_renewals && !config.renew_acknowledge_enable {
                     return Err(Error::Share(ErrorCode::InvalidRecordState));
                 }
                 let share = known(broker, ctx, member, place)?;
-                Ok(share.acknowledge(broker.shares(), &member.id, &answers))
+                Ok(share.acknowledge(broker.shares(), &member.id, &acknowledgements))
             });
             storing.push((place, stored));
         }
     }
-    // All of them are on their way by now.
+    // All writes have begun by now, so the waits overlap.
     let mut done = Vec::with_capacity(storing.len());
     for (place, stored) in storing {
         let outcome = match stored {
@@ -217,7 +219,7 @@ pub(super) async fn acknowledge(
     done
 }
 
-/// May the member read the topic? Of one that is not there the next question tells.
+/// Checks that the member may read the topic. An unknown topic passes, and fails in the look-up that follows.
 fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), Forbidden> {
     match broker.partitions().topic_by_id(place.topic_id) {
         Some(topic) => ctx.access.topic(Operation::READ, topic.name()),
@@ -225,7 +227,7 @@ fn allow(broker: &Broker, ctx: &Context, place: TopicIdPartition) -> Result<(), 
     }
 }
 
-/// What the group has of a partition, if this broker leads it.
+/// Returns the group's share partition, if this broker leads the partition.
 fn known(
     broker: &Broker,
     ctx: &Context,
@@ -248,7 +250,7 @@ async fn fetch(
     plan: &Plan,
     req: &ShareFetchRequest,
     deadline: Instant,
-    answer: &mut Answer,
+    builder: &mut ResponseBuilder,
 ) {
     let isolation = if group_config(broker, &member.group_id).is_read_committed {
         Isolation::ReadCommitted
@@ -256,8 +258,8 @@ async fn fetch(
         Isolation::ReadUncommitted
     };
     let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
-    let answer_max = max_bytes.min(broker.config().fetch_max_bytes);
-    let max_bytes = answer_max / plan.partitions.len().max(1);
+    let response_max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
+    let max_bytes = response_max_bytes / plan.partitions.len().max(1);
     let min_bytes = usize::try_from(req.min_bytes).unwrap_or(0).min(max_bytes);
     let shares = plan.partitions.iter();
     let open = |place: &TopicIdPartition| {
@@ -287,9 +289,9 @@ async fn fetch(
             let limits = Limits {
                 min_bytes: if is_last { 0 } else { min_bytes },
                 max_bytes,
-                room_bytes: match answer.records_size {
+                room_bytes: match builder.records_size {
                     0 => usize::MAX,
-                    size => answer_max.saturating_sub(size),
+                    size => response_max_bytes.saturating_sub(size),
                 },
                 wanted: RecordLimits {
                     records_max: left,
@@ -309,7 +311,7 @@ async fn fetch(
                     };
                     is_enough = true;
                     served_first.get_or_insert(*place);
-                    answer.add_delivery(*place, delivery);
+                    builder.add_delivery(*place, delivery);
                 }
                 Err(err) => {
                     is_enough |= !broker.shares().sessions().has_failed(member, *place);
@@ -331,7 +333,7 @@ async fn fetch(
     for (place, share) in shares {
         let is_new = plan.added.binary_search(&place).is_ok();
         if sessions.note(member, place, share.is_err()) || is_new {
-            let data = answer.partition(place);
+            let data = builder.partition(place);
             if let Err(err) = share {
                 data.error_code = err.read_code().code();
                 data.current_leader = leader(&err).unwrap_or(NO_HINT);
@@ -343,7 +345,7 @@ async fn fetch(
 /// The field's default names broker 0. franz-go would fetch the partition from there until its leader changes.
 pub(super) const NO_HINT: LeaderIdAndEpoch = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
 
-/// Who leads instead, if that is why a partition is refused.
+/// Returns the current leader, if the error says that another broker leads.
 pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
     match err {
         Error::Partition(PartitionError::NotLeader { leader, epoch }) => {
@@ -353,16 +355,16 @@ pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
     }
 }
 
-/// The partitions of the answer.
+/// The partitions of a response that is being built.
 #[derive(Default)]
-struct Answer {
+struct ResponseBuilder {
     partitions: BTreeMap<TopicIdPartition, PartitionData>,
     /// Bytes of records in all partitions.
     records_size: usize,
     slices: Vec<Slice>,
 }
 
-impl Answer {
+impl ResponseBuilder {
     fn partition(&mut self, place: TopicIdPartition) -> &mut PartitionData {
         self.partitions.entry(place).or_insert_with(|| PartitionData {
             partition_index: place.index,
@@ -391,7 +393,7 @@ impl Answer {
         data.acquired_records = acquired.collect();
     }
 
-    fn response(self, broker: &Broker, ctx: &Context, lock_ms: i32) -> Acquired {
+    fn response(self, broker: &Broker, ctx: &Context, lock_ms: i32) -> AcquiredResponse {
         let partitions = self.partitions.values();
         let leaders = partitions.filter(|it| it.error_code != 0);
         let leaders = leaders.map(|it| it.current_leader.leader_id);
@@ -413,7 +415,7 @@ impl Answer {
             node_endpoints,
             ..ShareFetchResponse::default()
         };
-        Acquired { response, slices: self.slices, encoded: None }
+        AcquiredResponse { response, slices: self.slices, encoded: None }
     }
 }
 
@@ -427,13 +429,13 @@ fn count_bytes_out(broker: &Broker, place: TopicIdPartition, size: usize) {
     }
 }
 
-impl ErrorFields for Acquired {
+impl ErrorFields for AcquiredResponse {
     fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
         self.response.each_error(each);
     }
 }
 
-impl Response for Acquired {
+impl Response for AcquiredResponse {
     fn error_codes(&self, each: &mut dyn FnMut(i16)) {
         each(self.response.error_code);
     }

@@ -1,6 +1,6 @@
 //! ShareGroupDescribe (key 77), v1: share groups, with what each member fetches (KIP-932).
 //!
-//! - A group that is not there, or is of another kind, is answered with GROUP_ID_NOT_FOUND.
+//! - An unknown group, or one of another type, gets GROUP_ID_NOT_FOUND.
 
 use coordinator::group::request::DescribeShareGroups;
 use kafka_protocol::{
@@ -44,7 +44,7 @@ pub(crate) async fn handle(
     ShareGroupDescribeResponse::default().with_groups(described)
 }
 
-/// May the client know of all topics that the member reads?
+/// Whether the client may describe all topics that the member reads.
 fn sees_topics(ctx: &Context, member: &Member) -> bool {
     let assigned = member.assignment.topic_partitions.iter();
     let assigned = assigned.map(|topic| &topic.topic_name);

@@ -1,8 +1,8 @@
 //! ShareGroupHeartbeat (key 76), v1: a member of a share group joins, lives and leaves, and is told what to fetch (KIP-932).
 //!
-//! - What comes of it is in `coordinator::group::share`.
-//! - A member can be assigned a partition when the share coordinator has a state of it. That takes some milliseconds the first
-//!   time. The answer to a member that joins waits for it, because the next heartbeat may be five seconds away.
+//! - The rules are in `coordinator::group::share`.
+//! - A partition can be assigned once the share coordinator has a state for it, which takes some milliseconds the first time. The response
+//!   to a joining member waits for that, because the next heartbeat may be five seconds away.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ const SHARE_GROUPS: i16 = 1;
 /// Clients make ids of 22 characters, or UUIDs.
 const MEMBER_ID_MAX: usize = 36;
 
-/// How often the group is asked again for the first partitions of a member, and how long it has before.
-const ASKED_AGAIN: u32 = 20;
-const SETTLING: Duration = Duration::from_millis(10);
+/// A joining member's heartbeat is repeated up to this many times, [`POLL_INTERVAL`] apart, until the member has partitions.
+const ASSIGNMENT_POLLS_MAX: u32 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -44,27 +44,27 @@ pub(crate) async fn handle(
         return refused(forbidden.into());
     }
     if req.member_epoch < 0 {
-        let call_local = || ask(broker, ctx, req.clone());
+        let call_local = || call_coordinator(broker, ctx, req.clone());
         let left = leave_delivery::deliver(broker, ctx, &req.group_id, &req, call_local);
         return left.await.unwrap_or_else(refused);
     }
     let joins = req.member_epoch == 0;
     let mut next = req.clone();
-    let mut response = match ask(broker, ctx, req).await {
+    let mut response = match call_coordinator(broker, ctx, req).await {
         Ok(response) => response,
         Err(code) => return refused(code),
     };
     next.subscribed_topic_names = None;
     next.rack_id = None;
-    for _ in 0..ASKED_AGAIN {
+    for _ in 0..ASSIGNMENT_POLLS_MAX {
         let assigned = response.assignment.as_ref();
         let has_none = assigned.is_none_or(|it| it.topic_partitions.is_empty());
         if !joins || !has_none || response.error_code != 0 {
             break;
         }
-        tokio::time::sleep(SETTLING).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         next.member_epoch = response.member_epoch;
-        match ask(broker, ctx, next.clone()).await {
+        match call_coordinator(broker, ctx, next.clone()).await {
             Ok(later) if later.error_code == 0 => {
                 let assignment = later.assignment.clone().or(response.assignment);
                 response = later.with_assignment(assignment);
@@ -75,7 +75,7 @@ pub(crate) async fn handle(
     response
 }
 
-async fn ask(
+async fn call_coordinator(
     broker: &Broker,
     ctx: &Context,
     req: ShareGroupHeartbeatRequest,
@@ -84,7 +84,7 @@ async fn ask(
     broker.groups().call_group(&group_id, ctx.sent(req)).await
 }
 
-/// Does this cluster have share groups?
+/// Whether this cluster has share groups.
 pub(super) fn is_served(broker: &Broker) -> bool {
     SHARE_GROUPS <= broker.image().feature("share.version")
 }

@@ -1,7 +1,7 @@
 //! StreamsGroupDescribe (key 89), v0-v1: streams groups, with what the application does and who has which tasks (KIP-1071).
 //!
-//! - A group that is not there, or is of another kind, is answered with GROUP_ID_NOT_FOUND.
-//! - A group that is named again is answered once.
+//! - An unknown group, or one of another type, gets GROUP_ID_NOT_FOUND.
+//! - The response has a group once, however often it is named.
 //!
 //! Versions: v1 the assignor. No group has a description of its topology beside the topology: Apache Kafka leaves those to a plugin.
 
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{broker::Broker, request::Context};
 
-/// Somebody asks for a description, and the group has none.
+/// The status for a client that requests a description of the topology, when the group has none.
 const NOT_STORED: i8 = 1;
 
 pub(crate) async fn handle(
@@ -55,7 +55,7 @@ pub(crate) async fn handle(
     StreamsGroupDescribeResponse { throttle_time_ms: 0, groups }
 }
 
-/// May the client know of all topics that the application uses?
+/// Whether the client may describe all topics that the application uses.
 fn sees_topics(ctx: &Context, group: &DescribedGroup) -> bool {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     subtopologies.flatten().all(|it| {

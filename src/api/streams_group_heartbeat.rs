@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (key 88), v0-v1: a member of a streams group joins, lives and leaves, and is told its tasks (KIP-1071).
 //!
-//! - What comes of it is in `coordinator::group::streams`.
-//! - The application's internal topics are created here, with the member's rights. The member is told that they are missing until its
+//! - The rules are in `coordinator::group::streams`.
+//! - The application's internal topics are created here, with the member's permissions. The member is told that they are missing until its
 //!   next heartbeat finds them.
 //!
 //! Versions: v1 tags that a member lacks, and static members.
@@ -21,7 +21,7 @@ use security::acl::Operation;
 use super::common::leave_delivery;
 use crate::{broker::Broker, request::Context};
 
-/// How many failures a member is told of.
+/// A response names at most this many failures.
 const FAILURES_MAX: usize = 3;
 
 pub(crate) async fn handle(
@@ -75,7 +75,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// Does this cluster have streams groups?
+/// Whether this cluster has streams groups.
 pub(super) fn is_served(broker: &Broker) -> bool {
     broker.config().streams.is_served && 1 <= broker.image().feature("streams.version")
 }

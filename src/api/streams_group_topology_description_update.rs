@@ -1,7 +1,8 @@
 //! StreamsGroupTopologyDescriptionUpdate (key 93), v0: a member describes the application's graph (KIP-1331).
 //!
-//! Apache Kafka gives it to a plugin, which is a Java class. Without one it refuses all descriptions, and heartbeats ask for none. There
-//! are no plugins here. A client without READ on the group gets the same refusal, where Apache Kafka responds GROUP_AUTHORIZATION_FAILED.
+//! Apache Kafka gives the description to a plugin, which is a Java class. Without one it refuses all descriptions, and heartbeats request
+//! none. There are no plugins here. A client without READ on the group gets the same refusal, where Apache Kafka responds
+//! GROUP_AUTHORIZATION_FAILED.
 
 use protocol::{error::ErrorCode, streams::StreamsGroupTopologyDescriptionUpdateResponse};
 

@@ -1,7 +1,7 @@
-//! SyncGroup (key 14), v0-v5: a member of a group of the classic protocol asks for its assignment, and the leader brings
-//! everybody's.
+//! SyncGroup (key 14), v0-v5: a member of a group of the classic protocol requests its assignment, and the leader brings those of all
+//! members.
 //!
-//! - Members are answered when the leader's assignment has been written to the group's log and committed.
+//! - Members get their responses when the leader's assignment has been written to the group's log and committed.
 //!
 //! Versions: v3 static members (KIP-345), v5 the protocol, so that a mistake is noticed (KIP-559).
 
@@ -25,8 +25,8 @@ pub(crate) async fn handle(
         return SyncGroupResponse::default().with_error_code(code);
     }
     let group_id = req.group_id.clone();
-    let ask = ctx.sent(req);
-    match broker.call_group_for(ctx, Operation::READ, &group_id, ask).await {
+    let request = ctx.sent(req);
+    match broker.call_group_for(ctx, Operation::READ, &group_id, request).await {
         Ok(response) => response,
         // Clients do not expect the code here. A rebalance does not outlast its coordinator, so the member must join again.
         Err(ErrorCode::CoordinatorLoadInProgress) => {

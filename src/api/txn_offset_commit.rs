@@ -1,10 +1,8 @@
-//! TxnOffsetCommit (key 28), v0-v6: note down up to where a group has read, as part of a producer's transaction.
+//! TxnOffsetCommit (key 28), v0-v6: store the offsets up to which a group has read, as part of a producer's transaction.
 //!
-//! - What is committed here is shown to nobody before the transaction has been committed, and never if it is aborted.
-//! - The group's partition must have been made part of the transaction, by AddOffsetsToTxn; from v5 on it is made so
-//!   by this request.
-//! - Partitions that do not exist are refused here, each on its own. In the answer they stand first, as a real broker
-//!   has it.
+//! - The offsets become visible when the transaction commits, and never if it aborts.
+//! - AddOffsetsToTxn must have added the group's partition to the transaction. From v5 on, this request adds it.
+//! - Partitions that do not exist are refused here, each on its own. They come first in the response, as in Apache Kafka.
 //!
 //! Versions: v2 leader epoch, v3 member and generation (KIP-447), v4 TRANSACTION_ABORTABLE, v5 no AddOffsetsToTxn
 //! (KIP-890), v6 topic ids instead of names, member epochs and their errors (KIP-848).
@@ -26,20 +24,22 @@ use protocol::{
 use security::acl::Operation;
 use storage::producers::VerificationGuard;
 
-use super::common::committed_topics::{By, Named, both, refuse, sort};
+use super::common::committed_topics::{
+    RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
+};
 use crate::{
     broker::Broker,
     request::{Context, Error},
     services::coordinators::verification::{self, Client, Verification},
 };
 
-/// First version whose clients know TRANSACTION_ABORTABLE.
+/// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 4;
 
-/// First version that makes the group part of the transaction.
+/// The first version that makes the group part of the transaction.
 const ADDING: i16 = 5;
 
-/// First version that names topics by their ids.
+/// The first version that names topics by their ids.
 const TOPIC_IDS: i16 = 6;
 
 pub(crate) async fn handle(
@@ -47,32 +47,32 @@ pub(crate) async fn handle(
     ctx: &Context,
     mut req: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let asked = std::mem::take(&mut req.topics);
+    let requested = std::mem::take(&mut req.topics);
     let by = match ctx.version {
-        TOPIC_IDS.. => By::Id,
-        _ => By::Name,
+        TOPIC_IDS.. => TopicKey::Id,
+        _ => TopicKey::Name,
     };
     let may_write = ctx.access.transactional_id(Operation::WRITE, &req.transactional_id);
     let allowed = may_write.and_then(|()| ctx.access.group(Operation::READ, &req.group_id));
     if let Err(forbidden) = allowed {
-        let named = asked.iter().map(Named::new).collect();
+        let named = requested.iter().map(RequestedTopic::new).collect();
         return TxnOffsetCommitResponse {
             topics: refuse::<TxnOffsetCommitRequestTopic>(named, forbidden.into()),
             ..TxnOffsetCommitResponse::default()
         };
     }
-    let (known, refused) = sort(&broker.image(), ctx, by, asked);
-    let mut answered = Vec::new();
+    let (known, refused) = split_refused(&broker.image(), ctx, by, requested);
+    let mut committed = Vec::new();
     if !known.is_empty() {
-        let named: Vec<Named> = known.iter().map(Named::new).collect();
+        let named: Vec<RequestedTopic> = known.iter().map(RequestedTopic::new).collect();
         req.topics = known;
-        answered = match commit(broker, ctx, req).await {
-            Ok(answer) => answer.topics,
+        committed = match commit(broker, ctx, req).await {
+            Ok(response) => response.topics,
             Err(code) => refuse::<TxnOffsetCommitRequestTopic>(named, code),
         };
     }
     TxnOffsetCommitResponse {
-        topics: both::<TxnOffsetCommitRequestTopic>(refused, answered),
+        topics: merge_responses::<TxnOffsetCommitRequestTopic>(refused, committed),
         ..TxnOffsetCommitResponse::default()
     }
 }
@@ -96,12 +96,12 @@ async fn commit(
     };
     let request = ctx.sent(req).request();
     let groups = broker.groups();
-    let answer = groups.call_in_transaction(index, request, standing).await?;
-    <Sent<TxnOffsetCommitRequest> as TypedRequest>::response(answer)
+    let response = groups.call_in_transaction(index, request, standing).await?;
+    <Sent<TxnOffsetCommitRequest> as TypedRequest>::response(response)
         .ok_or(ErrorCode::UnknownServerError)
 }
 
-/// Is the partition that keeps the group part of the transaction?
+/// Verifies that the partition that holds the group is part of the transaction.
 async fn verified(
     broker: &Broker,
     ctx: &Context,
@@ -138,10 +138,10 @@ async fn verified(
     if missing.is_empty() { standing } else { Err(refusal) }
 }
 
-/// What a producer is told when its transaction's coordinator has answered with this code, or not at all.
+/// Maps the error of a call to the transaction coordinator to the code that the producer gets.
 fn unverified(code: ErrorCode) -> ErrorCode {
     match code {
-        // Producers do not expect it here. This one has them ask the same broker again.
+        // Producers do not expect NETWORK_EXCEPTION here. This code makes them retry at the same broker.
         ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
         code => code,
     }
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_producer_asks_again_when_the_coordinator_of_its_transaction_does_not_answer() {
+    fn a_producer_retries_when_the_coordinator_of_its_transaction_does_not_respond() {
         let told = unverified(ErrorCode::NetworkException);
         assert_eq!(told, ErrorCode::CoordinatorLoadInProgress);
         let told = unverified(ErrorCode::ProducerFenced);

@@ -1,6 +1,6 @@
 //! UpdateFeatures (key 57), v0-v2: agree on other levels of the cluster's features (KIP-584).
 //!
-//! All updates of a request are carried out or none. The first that is refused is the answer.
+//! All updates of a request are carried out, or none. The response has the error of the first one that is refused.
 //!
 //! Versions: v0 says "downgrade" with a flag, v1 how risky it may be, and `validate_only`; v2 has no
 //! results per feature any more.
@@ -20,7 +20,7 @@ use crate::{
     request::{Context, Error},
 };
 
-/// First version that says what kind of downgrade is meant.
+/// The first version that says what kind of downgrade is meant.
 const UPGRADE_TYPES: i16 = 1;
 
 /// Last version with a result for each feature.

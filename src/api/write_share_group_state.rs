@@ -1,4 +1,4 @@
-//! WriteShareGroupState (key 85), v0-v1: what has become of records of share groups is stored (KIP-932).
+//! WriteShareGroupState (key 85), v0-v1: store the delivery states of a share group's records (KIP-932).
 //!
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use protocol::share::WriteShareGroupStateRequest;
 
-use super::common::share_state::States;
+use super::common::share_state::ShareStates;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -17,7 +17,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: WriteShareGroupStateRequest,
 ) -> WriteShareGroupStateResponse {
-    let states = States::of(&req.group_id, broker, ctx);
+    let states = ShareStates::of(&req.group_id, broker, ctx);
     let mut results = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());

@@ -1,8 +1,7 @@
 //! WriteTxnMarkers (key 27), v1-v2: end transactions in partitions that this broker leads.
 //!
-//! Coordinators send it, and administrators who end a transaction that hangs (`kafka-transactions.sh abort`). Every
-//! partition is answered on its own, a producer that is named twice once. However many they are, other connections are
-//! served in between.
+//! Coordinators send it, and so do administrators who end a hanging transaction (`kafka-transactions.sh abort`). Each partition has its own
+//! result, and the response has a producer once, however often it is named. Other connections are served between the partitions.
 //!
 //! Versions: v2 the version of the transaction: with 2 the marker's epoch has to be a later one (KIP-890).
 
@@ -28,8 +27,8 @@ use crate::{
 
 const CLUSTER: Forbidden = Forbidden(ErrorCode::ClusterAuthorizationFailed);
 
-/// One topic's share of the request, from append to answer.
-struct Write {
+/// One topic of the request, from its append to its response.
+struct MarkerWrite {
     producer_id: ProducerId,
     topic: TopicName,
     outcomes: Vec<(i32, Outcome)>,
@@ -56,8 +55,7 @@ pub(crate) async fn handle(
             coordinator_epoch: marker.coordinator_epoch,
             transaction_version: marker.transaction_version.into(),
         };
-        let asked = marker.topics.iter();
-        for topic in asked.filter(|topic| !topic.partition_indexes.is_empty()) {
+        for topic in marker.topics.iter().filter(|topic| !topic.partition_indexes.is_empty()) {
             let mut outcomes = Vec::with_capacity(topic.partition_indexes.len());
             for &index in &topic.partition_indexes {
                 // A real broker trips over what is no epoch.
@@ -71,7 +69,7 @@ pub(crate) async fn handle(
                 outcomes.push((index, outcome));
                 yield_if_due().await;
             }
-            writes.push(Write {
+            writes.push(MarkerWrite {
                 producer_id: ProducerId(marker.producer_id),
                 topic: TopicName(topic.name.clone()),
                 outcomes,
@@ -87,13 +85,13 @@ pub(crate) async fn handle(
     flushes.wait().await;
     let mut results = Vec::with_capacity(writes.len());
     for write in writes {
-        results.push(write.answer(deadline).await);
+        results.push(write.respond(deadline).await);
     }
     WriteTxnMarkersResponse::default().with_markers(each_once(results))
 }
 
-impl Write {
-    async fn answer(self, deadline: Instant) -> WritableTxnMarkerResult {
+impl MarkerWrite {
+    async fn respond(self, deadline: Instant) -> WritableTxnMarkerResult {
         let mut partitions = Vec::with_capacity(self.outcomes.len());
         for (index, outcome) in self.outcomes {
             partitions.push(
@@ -123,7 +121,7 @@ async fn code(outcome: Outcome, deadline: Instant) -> i16 {
     }
 }
 
-/// Every producer, in it every topic, and in that every partition once, with what became of it last.
+/// Merges the results, so that each producer, topic and partition occurs once. A partition keeps its last outcome.
 fn each_once(results: Vec<WritableTxnMarkerResult>) -> Vec<WritableTxnMarkerResult> {
     let mut producers = merged(
         results,
@@ -163,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    /// Everybody on the thread once waited until the last of them had been written to.
+    /// All connections on the thread once waited until the last partition had its marker.
     #[tokio::test]
     async fn others_are_served_between_the_partitions_of_a_request() {
         const COUNT: i32 = 6_400;
@@ -207,9 +205,9 @@ mod tests {
         let marker = WritableTxnMarker { topics: vec![topic], ..WritableTxnMarker::default() };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
         let before = turns.load(Relaxed);
-        let answer = handle(running.broker(), &ctx, request).await;
+        let response = handle(running.broker(), &ctx, request).await;
         let turns = turns.load(Relaxed) - before;
-        let partitions = &answer.markers[0].topics[0].partitions;
+        let partitions = &response.markers[0].topics[0].partitions;
         assert_eq!(partitions.len(), 6_400);
         assert!(100 <= turns, "{turns}");
         others.abort();

@@ -1,5 +1,5 @@
-//! What OffsetCommit and TxnOffsetCommit have in common: topics that are not there, or not for the client, are refused before the group is asked,
-//! and stand first in the answer, as a real broker has it.
+//! The checks of topics that OffsetCommit and TxnOffsetCommit share. Unknown and unauthorized topics are refused before the call to the
+//! group coordinator, and come first in the response, as in Apache Kafka.
 
 use cluster::ClusterImage;
 use kafka_protocol::{
@@ -21,10 +21,10 @@ use uuid::Uuid;
 use super::merge::merged;
 use crate::request::Context;
 
-/// A topic of such a request, with what is to be committed of its partitions.
+/// A topic of such a request, with the offsets to commit for its partitions.
 pub(crate) trait CommittedTopic {
-    /// The same topic in the answer.
-    type Answer;
+    /// The type of this topic in the response.
+    type Response;
 
     fn name(&self) -> &StrBytes;
     fn topic_id(&self) -> Uuid;
@@ -35,17 +35,17 @@ pub(crate) trait CommittedTopic {
     /// Removes partitions by their indexes, and returns those.
     fn take_partitions(&mut self, is_taken: impl Fn(i32) -> bool) -> Vec<i32>;
 
-    /// The same code for every partition.
-    fn answer(named: Named, code: ErrorCode) -> Self::Answer;
-    /// What an answer is about.
-    fn key(answer: &Self::Answer) -> (StrBytes, Uuid);
-    fn join(first: &mut Self::Answer, later: Self::Answer);
+    /// Builds a response with the same code for every partition.
+    fn error_response(named: RequestedTopic, code: ErrorCode) -> Self::Response;
+    /// The name and the id of the topic in a response.
+    fn key(response: &Self::Response) -> (StrBytes, Uuid);
+    fn join(first: &mut Self::Response, later: Self::Response);
 }
 
 macro_rules! committed_topic {
-    ($topic:ty => $answer:ident of $partition:ident) => {
+    ($topic:ty => $response:ident of $partition:ident) => {
         impl CommittedTopic for $topic {
-            type Answer = $answer;
+            type Response = $response;
 
             fn name(&self) -> &StrBytes {
                 &self.name
@@ -61,33 +61,34 @@ macro_rules! committed_topic {
             }
 
             fn partitions(&self) -> impl Iterator<Item = i32> {
-                self.partitions.iter().map(|one| one.partition_index)
+                self.partitions.iter().map(|partition| partition.partition_index)
             }
 
             fn take_partitions(&mut self, is_taken: impl Fn(i32) -> bool) -> Vec<i32> {
-                let taken = self.partitions.extract_if(.., |one| is_taken(one.partition_index));
-                taken.map(|one| one.partition_index).collect()
+                let taken =
+                    self.partitions.extract_if(.., |partition| is_taken(partition.partition_index));
+                taken.map(|partition| partition.partition_index).collect()
             }
 
-            fn answer(named: Named, code: ErrorCode) -> $answer {
+            fn error_response(named: RequestedTopic, code: ErrorCode) -> $response {
                 let partitions = named.partitions.into_iter().map(|index| {
                     let mut partition = $partition::default();
                     partition.partition_index = index;
                     partition.error_code = code.code();
                     partition
                 });
-                let mut answer = $answer::default();
-                answer.name = named.name.into();
-                answer.topic_id = named.topic_id;
-                answer.partitions = partitions.collect();
-                answer
+                let mut response = $response::default();
+                response.name = named.name.into();
+                response.topic_id = named.topic_id;
+                response.partitions = partitions.collect();
+                response
             }
 
-            fn key(answer: &$answer) -> (StrBytes, Uuid) {
-                (StrBytes::clone(&answer.name), answer.topic_id)
+            fn key(response: &$response) -> (StrBytes, Uuid) {
+                (StrBytes::clone(&response.name), response.topic_id)
             }
 
-            fn join(first: &mut $answer, later: $answer) {
+            fn join(first: &mut $response, later: $response) {
                 first.partitions.extend(later.partitions);
             }
         }
@@ -97,14 +98,14 @@ macro_rules! committed_topic {
 committed_topic!(OffsetCommitRequestTopic => OffsetCommitResponseTopic of OffsetCommitResponsePartition);
 committed_topic!(TxnOffsetCommitRequestTopic => TxnOffsetCommitResponseTopic of TxnOffsetCommitResponsePartition);
 
-/// What is asked for of a topic, without what is to be committed.
-pub(crate) struct Named {
+/// A topic and its partitions as the request names them, without the offsets.
+pub(crate) struct RequestedTopic {
     name: StrBytes,
     topic_id: Uuid,
     partitions: Vec<i32>,
 }
 
-impl Named {
+impl RequestedTopic {
     pub(crate) fn new(topic: &impl CommittedTopic) -> Self {
         Self {
             name: topic.name().clone(),
@@ -114,53 +115,54 @@ impl Named {
     }
 }
 
-/// By what a request names its topics.
+/// The way in which a request names its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum TopicKey {
     Name,
     Id,
 }
 
-/// What exists, with name and id, and an answer for what does not.
-pub(crate) fn sort<T: CommittedTopic>(
+/// Returns the topics and partitions that may be committed, with both name and id, and the responses for the others.
+pub(crate) fn split_refused<T: CommittedTopic>(
     image: &ClusterImage,
     ctx: &Context,
-    by: By,
-    asked: Vec<T>,
-) -> (Vec<T>, Vec<T::Answer>) {
-    let mut known = Vec::with_capacity(asked.len());
+    by: TopicKey,
+    requested: Vec<T>,
+) -> (Vec<T>, Vec<T::Response>) {
+    let mut known = Vec::with_capacity(requested.len());
     let mut refused = Vec::new();
-    for mut topic in asked {
+    for mut topic in requested {
         let (found, code) = match by {
-            By::Id => {
+            TopicKey::Id => {
                 let found = image.topic_by_id(topic.topic_id());
                 (found, ErrorCode::UnknownTopicId)
             }
-            By::Name => {
+            TopicKey::Name => {
                 let found = image.topic(topic.name());
                 (found, ErrorCode::UnknownTopicOrPartition)
             }
         };
-        // Nobody learns whether a topic exists that is not for them. Ids are not guessed.
+        // A client must not learn whether a topic exists that it may not read. An unknown id gives nothing away, because ids cannot be
+        // guessed.
         let name = found.map_or(&**topic.name(), |found| &*found.name);
         let forbidden = match (by, found) {
-            (By::Id, None) => None,
+            (TopicKey::Id, None) => None,
             _ => ctx.access.topic(Operation::READ, name).err(),
         };
         let code = forbidden.map_or(code, ErrorCode::from);
         let Some(found) = found.filter(|_| forbidden.is_none()) else {
-            refused.push(T::answer(Named::new(&topic), code));
+            refused.push(T::error_response(RequestedTopic::new(&topic), code));
             continue;
         };
         topic.identify(StrBytes::from_string(found.name.to_string()), found.id);
         let missing = topic.take_partitions(|index| !found.partitions.contains_key(&index));
         if !missing.is_empty() {
-            let missing = Named {
+            let missing = RequestedTopic {
                 name: topic.name().clone(),
                 topic_id: topic.topic_id(),
                 partitions: missing,
             };
-            refused.push(T::answer(missing, ErrorCode::UnknownTopicOrPartition));
+            refused.push(T::error_response(missing, ErrorCode::UnknownTopicOrPartition));
         }
         if topic.partitions().next().is_some() {
             known.push(topic);
@@ -169,20 +171,22 @@ pub(crate) fn sort<T: CommittedTopic>(
     (known, refused)
 }
 
-/// The same code for all of them.
-pub(crate) fn refuse<T: CommittedTopic>(named: Vec<Named>, code: ErrorCode) -> Vec<T::Answer> {
-    let named = named.into_iter();
-    named.map(|topic| T::answer(topic, code)).collect()
+/// Gives all partitions of these topics the same code.
+pub(crate) fn refuse<T: CommittedTopic>(
+    named: Vec<RequestedTopic>,
+    code: ErrorCode,
+) -> Vec<T::Response> {
+    named.into_iter().map(|topic| T::error_response(topic, code)).collect()
 }
 
-/// Both in one, each topic in the place where it first came.
-pub(crate) fn both<T: CommittedTopic>(
-    refused: Vec<T::Answer>,
-    answered: Vec<T::Answer>,
-) -> Vec<T::Answer> {
-    // As in Apache Kafka: a topic that was asked for twice is then answered twice.
+/// Merges both lists of responses. Each topic keeps its first position.
+pub(crate) fn merge_responses<T: CommittedTopic>(
+    refused: Vec<T::Response>,
+    committed: Vec<T::Response>,
+) -> Vec<T::Response> {
+    // As in Apache Kafka, a topic that the request names twice is then in the response twice.
     if refused.is_empty() {
-        return answered;
+        return committed;
     }
-    merged(refused.into_iter().chain(answered), T::key, T::join)
+    merged(refused.into_iter().chain(committed), T::key, T::join)
 }

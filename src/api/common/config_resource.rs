@@ -1,7 +1,7 @@
-//! Things that have configs, as the wire names them, and what both ways of altering configs share.
+//! Config resources as the protocol names them, and the code that AlterConfigs and IncrementalAlterConfigs share.
 //!
-//! A broker checks what it alone can judge (does the client mean this broker? does it repeat itself?);
-//! whether a name exists and a value will do is checked where the change is decided, by the controller.
+//! A broker checks that the client means this broker, and that the request does not repeat itself. The controller, which decides the
+//! change, checks that a name exists and that a value is valid.
 
 use std::{
     borrow::Cow,
@@ -31,8 +31,8 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
-/// How long the answer to a change waits for the change to take effect on this broker (ms). A real broker
-/// does not wait: its clients see the old value for a moment.
+/// The longest time in ms that a response waits for its change to take effect on this broker. Apache Kafka does not wait, so its clients
+/// see the old value for a moment.
 pub(crate) const TAKING_EFFECT_MAX_MS: i32 = 30_000;
 
 /// One item of a request to alter configs.
@@ -41,14 +41,14 @@ pub(crate) struct Change<'a, T> {
     pub(crate) name: &'a str,
     /// Each config that is named, with its value.
     pub(crate) configs: Vec<(&'a str, Value<'a>)>,
-    /// What the controller is asked to do; `Err` if that makes no sense.
+    /// The change to propose to the controller, or the reason why the item is invalid.
     pub(crate) wanted: Result<T, Refusal>,
 }
 
-/// What a request says about one config.
+/// The operation of a request on one config.
 #[derive(Clone, Copy)]
 pub(crate) enum Value<'a> {
-    /// A value is needed, and may have been forgotten.
+    /// The config is set. The value is required, but the request may lack it.
     Set(Option<&'a str>),
     /// A list is extended or shortened by this.
     Part(OperationKind, Option<&'a str>),
@@ -64,7 +64,7 @@ pub(crate) async fn alter<'a, T, F>(
     changes: Vec<Change<'a, T>>,
     alter_loggers: impl Fn(usize) -> Result<(), Refusal>,
     propose: impl FnOnce(&'a Controller, Vec<(Resource, T)>) -> F,
-) -> Outcomes
+) -> ChangeOutcomes
 where
     F: Future<Output = Result<Vec<Result<(), Refusal>>, ControllerError>>,
 {
@@ -113,10 +113,10 @@ where
         Err(err) => undecided = Some(Error::from(err)),
     }
     broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
-    Outcomes { outcomes, undecided }
+    ChangeOutcomes { outcomes, undecided }
 }
 
-/// May the client do this to the configs of a resource? What is set for brokers is the cluster's.
+/// Authorizes an operation on the configs of a resource. The configs of brokers need a permission on the cluster.
 pub(crate) fn allow(
     ctx: &Context,
     operation: Operation,
@@ -127,20 +127,20 @@ pub(crate) fn allow(
         TOPIC => ctx.access.topic(operation, name),
         GROUP => ctx.access.group(operation, name),
         BROKER | BROKER_LOGGER | CLIENT_METRICS => ctx.access.cluster(operation),
-        // Nothing is of this kind, which its handler says.
+        // The type is unknown, which the handler reports.
         _ => Ok(()),
     }
 }
 
 /// One outcome for each change.
-pub(crate) struct Outcomes {
-    /// `None` is the controller's to decide.
+pub(crate) struct ChangeOutcomes {
+    /// `None` stands for a change that is left to the controller.
     outcomes: Vec<Option<Result<(), Error>>>,
-    /// What kept the controller from deciding.
+    /// The error that kept the controller from deciding.
     undecided: Option<Error>,
 }
 
-impl Outcomes {
+impl ChangeOutcomes {
     /// The error code and message of the change at `index`: 0 and none if it was made.
     pub(crate) fn error(&self, index: usize) -> (i16, Option<StrBytes>) {
         let err = match self.outcomes.get(index) {
@@ -154,8 +154,8 @@ impl Outcomes {
 }
 
 impl<'a, T> Change<'a, T> {
-    /// What may be named once. Kafka takes the loggers of broker 1 and those of broker 01 for two resources; here they are
-    /// one, for a change of levels costs more than a request should be able to ask for many times.
+    /// The key that a request may name only once. Apache Kafka takes the loggers of broker 1 and those of broker 01 for two resources. Here
+    /// they are one, because a change of levels is too costly for a request to repeat it many times.
     fn identity(&self) -> (i8, Cow<'a, str>) {
         match (self.kind, self.name.parse::<i32>()) {
             (BROKER_LOGGER, Ok(id)) => (self.kind, id.to_string().into()),
@@ -163,7 +163,7 @@ impl<'a, T> Change<'a, T> {
         }
     }
 
-    /// Refuses what makes no sense of any resource.
+    /// Refuses a change that is invalid for any type of resource.
     fn check(&self, repeated: bool) -> Result<(), Refusal> {
         if repeated {
             return invalid("Each resource must appear at most once.");
@@ -183,14 +183,14 @@ impl<'a, T> Change<'a, T> {
         Ok(())
     }
 
-    /// Does the broker refuse this change of its own configs? It must not be passed on then: a controller would accept it.
+    /// Whether the broker refuses this change of its own configs. It must not be forwarded then, because a controller would accept it.
     pub(crate) fn is_refused_here(&self, broker: &Broker, ctx: &Context) -> bool {
         self.kind == BROKER
             && ctx.access.has_cluster(Operation::ALTER_CONFIGS)
             && self.judge(broker, ctx).is_err()
     }
 
-    /// Clients ask a broker for its own configs. Controllers decide for all brokers, and do not have their files.
+    /// A broker accepts changes of only its own configs. Controllers decide for all brokers, and do not have their files.
     fn judge(&self, broker: &Broker, ctx: &Context) -> Result<Resource, Refusal> {
         let node_id = (ctx.role == Role::Broker).then(|| broker.node_id());
         let resource = self.resource(node_id)?;
@@ -227,8 +227,8 @@ impl<'a, T> Change<'a, T> {
         })
     }
 
-    /// What the controller is to alter, unless the broker itself sees why not. `node_id` is the only broker that may be
-    /// named, if not all may be.
+    /// Returns the resource that the controller is to alter, unless the broker refuses the change itself. With `node_id`, the request may
+    /// name no other broker.
     fn resource(&self, node_id: Option<i32>) -> Result<Resource, Refusal> {
         let kind = match self.kind {
             TOPIC => ResourceKind::Topic,
@@ -238,7 +238,7 @@ impl<'a, T> Change<'a, T> {
             other => return invalid(&format!("Unknown resource type {other}")),
         };
         match (kind, self.name) {
-            // The default of all brokers. Nothing else has such a default.
+            // The empty name stands for the default of all brokers. No other type has such a default.
             (ResourceKind::Broker, "") => (),
             (ResourceKind::Broker, name) => {
                 let id = node(name)?;

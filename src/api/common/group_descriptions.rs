@@ -1,4 +1,4 @@
-//! Groups that a request names, described by the partitions that have them.
+//! The descriptions of the groups that a request names, with one call for each partition of the group coordinator.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,19 +8,19 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::{
-    repeat_budget::{self, Room},
     merge::merged,
+    repeat_budget::{self, RepeatBudget},
 };
 use crate::{broker::Broker, request::Context};
 
-/// What a client is told of a group whose members read topics that it may not know of.
+/// The error message for a group whose members read topics that the client may not describe.
 pub(crate) const FORBIDDEN_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// Group ids by the partition that has the groups. The key is `None` while the groups' topic does not exist.
 type ByPartition = BTreeMap<Option<i32>, Vec<Arc<str>>>;
 
-/// Describes the groups that pass `check`. A group that is named again is described again, as far as there is room.
+/// Describes the groups that pass `check`. A group that is named again is described again, within the [`RepeatBudget`].
 pub(crate) async fn describe<A, T>(
     broker: &Broker,
     ctx: &Context,
@@ -35,12 +35,12 @@ where
 {
     let group_ids: Vec<&str> = group_ids.iter().map(|id| id.as_str()).collect();
     let (mut described, by_partition) = sort(broker, &group_ids, check, refused);
-    let mut room = Room::default();
+    let mut budget = RepeatBudget::default();
     for (partition, group_ids) in by_partition {
         let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
-        let answers = describe_in(broker, partition, &once, request, refused).await;
+        let descriptions = describe_in(broker, partition, &once, request, refused).await;
         let refused = |group_id: &Arc<str>| refused(group_id, repeat_budget::REFUSED);
-        described.extend(room.spread(&group_ids, answers, ctx.version, refused));
+        described.extend(budget.spread(&group_ids, descriptions, ctx.version, refused));
     }
     described
 }

@@ -20,7 +20,7 @@ use crate::{
     request::{Context, Error},
 };
 
-/// First version of Vote, BeginQuorumEpoch and EndQuorumEpoch with the leader's address (KIP-853).
+/// The first version of Vote, BeginQuorumEpoch and EndQuorumEpoch with the leader's address (KIP-853).
 const ENDPOINTS: i16 = 1;
 
 /// The leader of the quorum, as a response may name it.
@@ -109,7 +109,7 @@ pub(crate) fn endpoints<'a>(
             "The active controller has no listener for other controllers. Set controller.listener.names, and restart it.",
         ));
     };
-    // As in Apache Kafka, names are in upper case, and the last listener of a name prevails.
+    // Names are in upper case, and the last listener of a name prevails, as in Apache Kafka.
     let by_name: BTreeMap<String, _> =
         listeners.map(|(name, host, port)| (name.to_uppercase(), (host, port))).collect();
     if by_name.get(wanted).is_none_or(|(host, _)| host.is_empty()) {

@@ -1,11 +1,10 @@
-//! Where the leaders are that an answer names in this broker's place (KIP-951): the client goes there without asking for
-//! metadata first.
+//! The addresses of the current leaders that an error response names (KIP-951). The client goes there without a Metadata request.
 
 use cluster::{self, Endpoint};
 
 use crate::broker::Broker;
 
-/// One endpoint for each of the `leaders` that clients of `listener` can reach.
+/// Returns one endpoint for each of the `leaders` that clients of `listener` can reach.
 pub(crate) fn endpoints<T>(
     broker: &Broker,
     listener: &str,
@@ -13,15 +12,16 @@ pub(crate) fn endpoints<T>(
     endpoint: impl Fn(&cluster::Broker, &Endpoint) -> T,
 ) -> Vec<T> {
     let mut leaders: Vec<i32> = leaders.filter(|leader| 0 <= *leader).collect();
-    // The right host depends on the client then, which gets it with its next Metadata request.
+    // If the broker advertises localhost, the right host depends on the client, which gets it with its next Metadata request.
     if leaders.is_empty() || broker.fixed_config().advertises_localhost() {
         return Vec::new();
     }
     leaders.sort_unstable();
     leaders.dedup();
     let image = broker.image();
-    let known = leaders.iter().filter_map(|leader| image.brokers.get(leader));
-    known
+    leaders
+        .iter()
+        .filter_map(|leader| image.brokers.get(leader))
         .filter(|leader| !leader.fenced)
         .filter_map(|leader| Some(endpoint(leader, leader.endpoint(listener)?)))
         .collect()

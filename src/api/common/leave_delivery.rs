@@ -14,7 +14,7 @@ use crate::{
     request::{Context, NodeClient},
 };
 
-/// How long a leave is retried. It delays the client's shutdown.
+/// The time for which a leave is retried. It delays the client's shutdown.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Passes `leave`, which the client is authorized for, to the coordinator. `call_local` calls the one on this broker.

@@ -1,6 +1,6 @@
 //! The levels of this broker's loggers, as resources of the type BROKER_LOGGER (KIP-412).
 //!
-//! A broker tells and changes only its own levels, and the controller has no part in it. The answers are those of Kafka's
+//! A broker describes and changes only its own levels, and the controller has no part in it. The responses are those of Kafka's
 //! `RuntimeLoggerManager`.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use crate::{
 
 const LOG: &str = "sordini::api::loggers";
 
-/// Where a level comes from, as the wire says it. Kafka says so of levels that nobody has changed, too.
+/// The protocol's code for the source of a level. Apache Kafka sends it for unchanged levels too.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
 pub(crate) fn describe() -> Vec<DescribeConfigsResourceResult> {
@@ -42,7 +42,7 @@ pub(crate) fn describe() -> Vec<DescribeConfigsResourceResult> {
         .collect()
 }
 
-/// Changes the levels of the broker `name`, if that is this one: all that the request names or none.
+/// Changes the levels of the broker `name`, if that is this one. It changes all levels that the request names, or none.
 pub(crate) fn alter(
     node_id: i32,
     name: &str,
@@ -59,7 +59,7 @@ pub(crate) fn alter(
     if validate_only {
         return Ok(());
     }
-    // Before it may be kept back by what it tells.
+    // The change is logged first, because a new level may suppress this line.
     for (logger, level) in &changes {
         match level {
             Some(level) => {
@@ -79,7 +79,7 @@ pub(crate) fn alter(
     Ok(())
 }
 
-/// A logger and the level it is to have; `None` for that of the module it is in.
+/// Returns a logger and its new level. With `None` it inherits the level of its parent module.
 fn change<'a>(
     known: &BTreeMap<String, Level>,
     config: &'a AlterableConfig,

@@ -1,12 +1,12 @@
-//! One of what a message may name more than once.
+//! The merging of items that a request or a response names more than once.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::Hash,
 };
 
-/// Every item once by its key, at the place where it first came; `join` adds a later one to it. Takes time in proportion
-/// to the items: how many there are is for the client to choose.
+/// Returns one item for each key, at the position of its first occurrence. `join` adds each later item to that one. This takes linear
+/// time, because the client chooses the number of items.
 pub(crate) fn merged<T, K: Eq + Hash>(
     items: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> K,
@@ -14,15 +14,15 @@ pub(crate) fn merged<T, K: Eq + Hash>(
 ) -> Vec<T> {
     let items = items.into_iter();
     let mut merged: Vec<T> = Vec::with_capacity(items.size_hint().0);
-    let mut places = HashMap::with_capacity(items.size_hint().0);
+    let mut positions = HashMap::with_capacity(items.size_hint().0);
     for item in items {
-        match places.entry(key(&item)) {
-            Entry::Occupied(place) => {
-                let place: usize = *place.get();
-                join(&mut merged[place], item);
+        match positions.entry(key(&item)) {
+            Entry::Occupied(entry) => {
+                let position: usize = *entry.get();
+                join(&mut merged[position], item);
             }
-            Entry::Vacant(place) => {
-                place.insert(merged.len());
+            Entry::Vacant(entry) => {
+                entry.insert(merged.len());
                 merged.push(item);
             }
         }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_again_is_joined_to_the_first() {
+    fn a_repeated_item_is_joined_to_the_first() {
         let items = [("b", 1), ("a", 2), ("b", 3)];
         let merged = merged(items, |item| item.0, |first, later| first.1 += later.1);
         assert_eq!(merged, [("b", 4), ("a", 2)]);

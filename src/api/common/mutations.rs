@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// The limit for one request.
-pub(crate) struct Mutations<'a> {
+pub(crate) struct MutationQuota<'a> {
     broker: &'a Broker,
     ctx: &'a Context,
     /// The client knows THROTTLING_QUOTA_EXCEEDED. Otherwise everything is done, and the client waits afterwards.
@@ -16,7 +16,7 @@ pub(crate) struct Mutations<'a> {
     throttle_time: Duration,
 }
 
-impl<'a> Mutations<'a> {
+impl<'a> MutationQuota<'a> {
     /// `strict_since` is the first version of the request that has THROTTLING_QUOTA_EXCEEDED.
     pub(crate) fn new(broker: &'a Broker, ctx: &'a Context, strict_since: i16) -> Self {
         // A controller that is no broker hears of quotas only here.
@@ -46,7 +46,7 @@ impl<'a> Mutations<'a> {
         throttle_time.is_zero() || !self.is_strict
     }
 
-    /// How long the client should wait before its next mutation.
+    /// The time that the client should wait before its next mutation.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         throttle_time::in_ms(self.throttle_time)
     }

@@ -1,35 +1,35 @@
-//! Authorized operations as the protocol tells them: one bit for each operation's code (KIP-430).
+//! Authorized operations as the protocol encodes them: one bit for each operation's code (KIP-430).
 
 use security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 use crate::request::Context;
 
-/// The client did not ask.
-pub(crate) const NOT_ASKED: i32 = i32::MIN;
+/// The value for a client that has not requested the operations.
+pub(crate) const NOT_REQUESTED: i32 = i32::MIN;
 
-/// All that can be done to a topic: read, write, create, delete, alter, describe, describe and alter
+/// The operations on a topic: read, write, create, delete, alter, describe, describe and alter
 /// its configs.
 pub(crate) const TOPIC: i32 =
     bit(3) | bit(4) | bit(5) | bit(6) | bit(7) | bit(8) | bit(10) | bit(11);
 
-/// All that can be done to a group: read, delete, describe, describe and alter its configs.
+/// The operations on a group: read, delete, describe, describe and alter its configs.
 const GROUP: i32 = bit(3) | bit(6) | bit(8) | bit(10) | bit(11);
 
-/// All that can be done to the cluster: create, alter, describe, cluster action, describe and alter
+/// The operations on the cluster: create, alter, describe, cluster action, describe and alter
 /// its configs, write idempotently.
 const CLUSTER: i32 = bit(5) | bit(7) | bit(8) | bit(9) | bit(10) | bit(11) | bit(12);
 
-/// What the client may do to the topic.
+/// The operations that the client may do on the topic.
 pub(crate) fn of_topic(ctx: &Context, name: &str) -> i32 {
     ctx.access.operations(TOPIC, ResourceType::TOPIC, name)
 }
 
-/// What the client may do to the group.
+/// The operations that the client may do on the group.
 pub(crate) fn of_group(ctx: &Context, id: &str) -> i32 {
     ctx.access.operations(GROUP, ResourceType::GROUP, id)
 }
 
-/// What the client may do to the cluster. Who may not describe it is told nothing.
+/// The operations that the client may do on the cluster. A client that may not describe it gets none.
 pub(crate) fn of_cluster(ctx: &Context) -> i32 {
     if ctx.access.has_cluster(Operation::DESCRIBE) {
         ctx.access.operations(CLUSTER, ResourceType::CLUSTER, CLUSTER_NAME)

@@ -18,6 +18,7 @@ use crate::{
 
 /// The topics whose checks of payloads a request starts, each with only those checks.
 #[derive(Default)]
+// RENAME: NewPayloadChecks
 pub(crate) struct Started(Vec<(String, Validation)>);
 
 impl Started {
@@ -59,7 +60,7 @@ impl Started {
         Self(started.collect())
     }
 
-    /// By the name of the topic.
+    /// Returns the refusals by the name of their topic.
     pub(crate) async fn refusals(self, broker: &Broker, ctx: &Context) -> HashMap<String, Refusal> {
         if self.0.is_empty() || ctx.role != Role::Broker {
             return HashMap::new();

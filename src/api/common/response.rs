@@ -14,7 +14,7 @@ use crate::{
     services::activity::refusals::fields::{ErrorFields, Named},
 };
 
-/// What a handler returns.
+/// The return value of a handler.
 pub(crate) trait Response: ErrorFields {
     /// Calls `each` with every error code that the request metrics count, 0 for a success.
     fn error_codes(&self, each: &mut dyn FnMut(i16));

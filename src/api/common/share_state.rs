@@ -1,6 +1,6 @@
-//! What the requests about stored states of share groups have in common (KIP-932).
+//! The common part of the requests about the stored states of share groups (KIP-932).
 //!
-//! - Only brokers ask them. A partition is answered by the broker that leads the state's partition of `__share_group_state`.
+//! Only brokers send them. Each state is served by the broker that leads its partition of `__share_group_state`.
 
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use uuid::Uuid;
 
 use crate::{broker::Broker, request::Context};
 
-/// The states of one group, as far as the one who asks may see them.
-pub(crate) struct States<'a> {
+/// The states of one group, if the sender is authorized for them.
+pub(crate) struct ShareStates<'a> {
     broker: &'a Broker,
     allowed: Result<(), Forbidden>,
     group_id: Arc<str>,
 }
 
-impl<'a> States<'a> {
-    pub(crate) fn of(group_id: &str, broker: &'a Broker, ctx: &Context) -> States<'a> {
-        States {
+impl<'a> ShareStates<'a> {
+    pub(crate) fn of(group_id: &str, broker: &'a Broker, ctx: &Context) -> ShareStates<'a> {
+        ShareStates {
             broker,
             allowed: ctx.access.cluster(Operation::CLUSTER_ACTION),
             group_id: Arc::from(group_id),
@@ -34,7 +34,7 @@ impl<'a> States<'a> {
         Key::new(&self.group_id, topic_id, partition)
     }
 
-    /// Asks the coordinator about the state of one partition.
+    /// Calls the coordinator about the state of one partition.
     pub(crate) async fn call(&self, request: Request) -> Result<Response, ErrorCode> {
         self.allowed?;
         let text = request.key().text();
@@ -42,7 +42,7 @@ impl<'a> States<'a> {
         coordinator.call(&text, request).await
     }
 
-    /// The same, where the answer says only whether it was done: 0, or the code of the error.
+    /// Calls the coordinator for a change, and returns only the error code, which is 0 for a success.
     pub(crate) async fn change(&self, request: Request) -> i16 {
         self.call(request).await.err().map_or(0, |code| code.code())
     }

@@ -1,4 +1,4 @@
-//! What the requests about delegation tokens have in common.
+//! The common part of the requests about delegation tokens.
 
 use std::sync::Arc;
 
@@ -11,28 +11,28 @@ use crate::{
     request::{Context, Error},
 };
 
-/// Tokens are for clients that have said who they are, and not by a token: else one token could make others for ever.
-pub(crate) fn may_be_asked_for(ctx: &Context) -> bool {
+/// Whether the client has authenticated, and not with a token. Otherwise one token could create others for ever.
+pub(crate) fn may_request_tokens(ctx: &Context) -> bool {
     !ctx.by_token && ctx.principal != Principal::anonymous()
 }
 
-/// Is this a request about tokens from somebody who may not send one? Then it goes no further than to the first broker.
+/// Whether this is a request about tokens from a client that may not send one. Such a request is not forwarded.
 pub(crate) fn is_refused(ctx: &Context, key: ApiKey) -> bool {
     use ApiKey as K;
     matches!(key, K::CreateDelegationToken | K::RenewDelegationToken | K::ExpireDelegationToken)
-        && !may_be_asked_for(ctx)
+        && !may_request_tokens(ctx)
 }
 
-/// How tokens are made here, for a client that may ask.
+/// The broker's settings for tokens, if the client may request tokens.
 pub(crate) fn settings(broker: &Broker, ctx: &Context) -> Result<Arc<DelegationTokens>, ErrorCode> {
-    if !may_be_asked_for(ctx) {
+    if !may_request_tokens(ctx) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let tokens = broker.config().delegation_tokens.clone();
     tokens.ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
-/// The token with this HMAC.
+/// Returns the id of the token with this HMAC.
 pub(crate) fn find(
     broker: &Broker,
     tokens: &DelegationTokens,

@@ -26,7 +26,7 @@ pub(super) async fn handle(
         Subject::Group(id) => describe_group(ctx, id)?,
     }
     let mut lines = broker.services.history.lines(&subject);
-    // As in DescribeLogDirs.
+    // The permission is the same as for DescribeLogDirs.
     if !sees_cluster {
         lines.remove(SIZE);
     }

@@ -43,10 +43,10 @@ use crate::{
     },
 };
 
-/// How long a step searches.
+/// The time for which one step searches.
 const STEP: Duration = Duration::from_millis(200);
 
-/// How long a step waits for its turn, and how long for the registry.
+/// The longest time that a step waits for its turn, and the longest that it waits for the registry.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(600);
 
 /// The interval between looks at a read from remote storage. The read outlasts the step.
@@ -58,7 +58,7 @@ const HITS_MAX: usize = 500;
 const ANY_EPOCH: i32 = -1;
 
 /// The state that a step shares with its blocking thread.
-struct Step {
+struct SearchStep {
     broker: Arc<Broker>,
     /// The leader, unless this broker is.
     kafka: Option<Kafka>,
@@ -71,7 +71,7 @@ struct Step {
     _turn: Slot,
 }
 
-/// How current this broker's copy of the registry is.
+/// The state of this broker's copy of the registry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Freshness {
     Unknown,
@@ -147,7 +147,7 @@ async fn step(
                 "This leader takes \"not\" and parentheses for operators. Put the text in quotes.";
             return Err(Refusal::Failed(why.to_owned()));
         }
-        let step = Step {
+        let step = SearchStep {
             broker: Arc::clone(broker),
             kafka: kafka.cloned(),
             access: ctx.access.clone(),
@@ -162,7 +162,7 @@ async fn step(
     Ok(scanned)
 }
 
-impl Step {
+impl SearchStep {
     /// Reads the partition that has come least far in time, again and again. So the hits of all partitions come in one order.
     async fn run(self: Arc<Self>, scanned: &mut Scanned) {
         let Scan { order, hits_max, surplus, .. } = self.query;
@@ -347,7 +347,7 @@ impl Step {
         Ok(Some(found))
     }
 
-    /// As [`Self::search`], after the read.
+    /// Does the part of [`Self::search`] that follows the read.
     fn search_bytes(
         &self,
         span: Span,

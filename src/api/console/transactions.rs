@@ -107,7 +107,7 @@ fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
     }
 }
 
-/// Skips a log whose producers nobody has needed since it was opened: it holds back no consumer.
+/// Skips a log whose producer state has not been loaded since it was opened, because that log holds back no consumer.
 fn holds(broker: &Broker, access: &Access) -> Vec<Hold> {
     let led = broker.partitions().all().into_iter();
     let led = led.filter(|it| it.leadership().leader == broker.node_id() && !it.is_suspended());

@@ -247,7 +247,8 @@ fn log_failure(
     }
     let damaged = partition.filter(|_| err.kind() == Kind::Corrupt);
     match damaged.map(|partition| partition.log().next_batch(offset)) {
-        Some(Ok(next_offset)) => error!(target: LOG,
+        Some(Ok(next_offset)) => error!(
+            target: LOG,
             partition = name,
             offset,
             next_offset,

@@ -42,7 +42,7 @@ const STATES: [&str; 8] = [
 ];
 
 /// By id.
-type Described = BTreeMap<GroupId, Detail>;
+type GroupDetails = BTreeMap<GroupId, Detail>;
 
 pub(in crate::api::console) async fn list(
     kafka: &Kafka,
@@ -128,7 +128,10 @@ pub(in crate::api::console) async fn offsets(
 
 impl Kafka {
     /// The consumer groups of both protocols, and whether a wanted group was left out: for their number, or because it is of another kind.
-    async fn groups(&self, is_wanted: impl Fn(&str) -> bool) -> Result<(Described, bool), Refusal> {
+    async fn groups(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<(GroupDetails, bool), Refusal> {
         let response = self.call(&ListGroupsRequest::default()).await?;
         self.check(response.error_code)?;
         let listed: Vec<_> =
@@ -146,7 +149,7 @@ impl Kafka {
                 .contains(&kind)
                 .then(|| (it.group_id.clone(), Detail { kind, state, members, commits }))
         });
-        let mut described: Described = groups.take(GROUPS_MAX).collect();
+        let mut described: GroupDetails = groups.take(GROUPS_MAX).collect();
         if !described.is_empty() {
             self.add_classic_members(&mut described).await?;
             self.add_consumer_members(&mut described).await?;
@@ -156,7 +159,7 @@ impl Kafka {
         Ok((described, is_partial))
     }
 
-    async fn add_classic_members(&self, described: &mut Described) -> Result<(), Refusal> {
+    async fn add_classic_members(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
         let request = DescribeGroupsRequest::default().with_groups(ids(described, "classic"));
         for group in self.call(&request).await?.groups {
             self.check(group.error_code)?;
@@ -177,7 +180,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn add_consumer_members(&self, described: &mut Described) -> Result<(), Refusal> {
+    async fn add_consumer_members(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
         let request =
             ConsumerGroupDescribeRequest::default().with_group_ids(ids(described, "consumer"));
         // The broker may not serve the request.
@@ -201,7 +204,7 @@ impl Kafka {
         Ok(())
     }
 
-    async fn add_commits(&self, described: &mut Described) -> Result<(), Refusal> {
+    async fn add_commits(&self, described: &mut GroupDetails) -> Result<(), Refusal> {
         let groups = described.keys().map(|id| {
             OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None)
         });
@@ -225,7 +228,7 @@ impl Kafka {
     }
 }
 
-fn ids(described: &Described, kind: &str) -> Vec<GroupId> {
+fn ids(described: &GroupDetails, kind: &str) -> Vec<GroupId> {
     let of_kind = described.iter().filter(|(_, it)| it.kind == kind);
     of_kind.map(|(id, _)| id.clone()).collect()
 }

@@ -34,7 +34,7 @@ const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
 /// By topic and index.
-type Offsets = BTreeMap<(String, i32), i64>;
+type PartitionOffsets = BTreeMap<(String, i32), i64>;
 
 /// One read of a log.
 #[derive(Clone)]
@@ -191,7 +191,7 @@ impl Kafka {
         partitions: &BTreeSet<(&str, i32)>,
         timestamp: i64,
         isolation: i8,
-    ) -> Result<Offsets, Refusal> {
+    ) -> Result<PartitionOffsets, Refusal> {
         let partitions = Vec::from_iter(partitions);
         let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
             let partition = |index| {
@@ -207,7 +207,7 @@ impl Kafka {
             .with_replica_id(BrokerId(-1))
             .with_isolation_level(isolation)
             .with_topics(topics.collect());
-        let mut offsets = Offsets::new();
+        let mut offsets = PartitionOffsets::new();
         for topic in self.call(&request).await?.topics {
             let found = topic.partitions.iter().filter(|it| it.error_code == 0);
             offsets
