@@ -54,7 +54,7 @@ use crate::{
     request::Error,
 };
 
-/// Between tries to learn whether a process has ended.
+/// The pause between two probes of whether a broker's process has exited.
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Between looks at brokers that have not been heard yet.
@@ -202,7 +202,7 @@ impl ActiveController {
         }
     }
 
-    /// Does what a heartbeat asks for, and says how the broker stands then. A broker that `redirects` its clients stays unfenced.
+    /// Applies a heartbeat, and returns the broker's resulting state. A broker that `redirects` its clients stays unfenced.
     pub(crate) async fn heartbeat(
         &self,
         heartbeat: Heartbeat,
@@ -274,7 +274,7 @@ impl ActiveController {
     }
 
     /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its
-    /// partitions: nobody can tell them afterwards.
+    /// partitions: no controller can tell them afterwards.
     pub(crate) async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
         let id = self.node_id;
         let image = self.image();
@@ -326,15 +326,15 @@ impl ActiveController {
         if !broker.fenced {
             warn!(
                 broker = id,
-                epoch, "a broker's process has ended; other brokers lead its partitions"
+                epoch, "a broker's process has exited; other brokers lead its partitions"
             );
         }
         if let Err(err) = self.fence_for(Cause::ProcessEnded, id, epoch).await {
-            warn!(broker = id, %err, "cannot fence a broker whose process has ended");
+            warn!(broker = id, %err, "cannot fence a broker whose process has exited");
         }
     }
 
-    /// Fences a broker that has not asked for it, and notes the cause unless the broker was fenced already.
+    /// Fences a broker that has not requested it, and notes the cause unless the broker was fenced already.
     async fn fence_for(
         &self,
         cause: Cause,

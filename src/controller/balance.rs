@@ -1,4 +1,4 @@
-//! Elections that nobody asks for: see [`controller::decisions::preferred_leaders`].
+//! Automatic elections of preferred leaders: see [`controller::decisions::preferred_leaders`].
 
 use std::{future::Future, time::Duration};
 
@@ -64,7 +64,7 @@ impl ActiveController {
     }
 }
 
-/// Elects after each pause until no leader is due. `elect` answers whether there may be more.
+/// Elects after each pause until no leader is due. `elect` returns whether there may be more.
 async fn repeatedly<F>(pause: Duration, elect: impl Fn() -> F)
 where
     F: Future<Output = Result<bool, Error>>,

@@ -31,7 +31,7 @@ use crate::{process::lock, request::Error};
 
 const LOG: &str = "sordini::balancer";
 
-/// While the balancer has work, it asks for reports this often (ms).
+/// While the balancer has work, it requests reports this often (ms).
 const REPORT_INTERVAL_MS: i64 = 10_000;
 
 /// The same while a client follows the progress (ms).

@@ -1,4 +1,4 @@
-//! The brokers that this controller has fenced without their asking, for metrics (pure).
+//! The brokers that this controller has fenced without their request, for metrics (pure).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The brokers' reports of their load. The active controller asks for them only while the balancer needs them.
+//! The brokers' reports of their load. The active controller requests them only while the balancer needs them.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ struct Received {
 }
 
 impl Loads {
-    /// Whether the response to a heartbeat asks this broker for a report.
+    /// Whether the response to a heartbeat requests a report from this broker.
     pub(crate) fn wants(&self, id: i32, broker_epoch: i64) -> bool {
         let since = *lock(&self.wanted_since);
         since.is_some_and(|since| !is_since(self.received.borrow().get(&id), broker_epoch, since))
@@ -56,7 +56,7 @@ impl Loads {
         });
     }
 
-    /// Asks for new reports in place of those that are older than `age_ms`.
+    /// Requests new reports in place of those that are older than `age_ms`.
     pub(super) fn request(&self, age_ms: i64) {
         let mut since = lock(&self.wanted_since);
         *since = since.max(Some(clock::steady_now() - age_ms));

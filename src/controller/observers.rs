@@ -24,7 +24,7 @@ pub(crate) struct Observer {
 }
 
 impl Observers {
-    /// Node `id` has asked for what follows `end_offset`.
+    /// Notes that node `id` has fetched from `end_offset`.
     pub(crate) fn fetched(
         &mut self,
         id: i32,

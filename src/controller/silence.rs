@@ -70,7 +70,7 @@ impl ActiveController {
                         broker,
                         epoch,
                         "a broker has not responded to its witnesses {:?} for {} ms, nor to this controller; other brokers lead its \
-                         partitions where they are in sync. Set broker.session.timeout.ms to tolerate longer pauses",
+                         partitions where they are in the ISR. Set broker.session.timeout.ms to tolerate longer pauses",
                         verdict.witnesses,
                         verdict.silent_ms
                     ),

@@ -164,7 +164,7 @@ pub(crate) fn of_rules(config: &Config, image: &ClusterImage) -> Option<String> 
     };
     (0 < acls).then(|| {
         format!(
-            "the cluster has {acls} ACLs (authorizer.class.name is not set), and this broker enforces none: whoever can connect to it may do everything"
+            "the cluster has {acls} ACLs (authorizer.class.name is not set), and this broker enforces none: any client that can connect to it may do everything"
         )
     })
 }

@@ -351,8 +351,8 @@ mod tests {
 
     #[test]
     fn a_refused_envelope_is_no_response() {
-        let response = EnvelopeResponse::default().with_response_data(Some("answer".into()));
-        assert_eq!(unwrapped(response).as_deref(), Ok(&b"\0\0\0\x06answer"[..]));
+        let response = EnvelopeResponse::default().with_response_data(Some("response".into()));
+        assert_eq!(unwrapped(response).as_deref(), Ok(&b"\0\0\0\x08response"[..]));
         let refused = EnvelopeResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
         let why = unwrapped(refused).expect_err("nothing for the client");
         assert!(why.contains("InvalidRequest"), "{why}");

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, header, uri::Authority};
 use config::{Config, HttpListener};
 
-/// Nobody can register a name in these domains.
+/// Names in these domains cannot be registered publicly.
 const PRIVATE_DOMAINS: [&str; 6] =
     [".localhost", ".local", ".internal", ".svc", ".home.arpa", ".localdomain"];
 

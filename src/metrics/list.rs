@@ -116,12 +116,12 @@ metrics! {
         "Partitions in Produce requests.";
         + PRODUCE_REQUESTS_PERSEC = "kafka_server_brokertopicmetrics_totalproducerequestspersec";
     PRODUCE_FAILURES = "kafka_server_brokertopicmetrics_failedproducerequests_total", Counter, Count;
-        "Partitions in Produce requests that were answered with an error.";
+        "Partitions in Produce requests that got an error.";
     FETCH_REQUESTS = "kafka_server_brokertopicmetrics_totalfetchrequests_total", Counter, Count;
-        "Partitions in answers to Fetch requests.";
+        "Partitions in Fetch responses.";
         + FETCH_REQUESTS_PERSEC = "kafka_server_brokertopicmetrics_totalfetchrequestspersec";
     FETCH_FAILURES = "kafka_server_brokertopicmetrics_failedfetchrequests_total", Counter, Count;
-        "Partitions in answers to Fetch requests that carried an error.";
+        "Partitions in Fetch responses that carried an error.";
 
     REPLICATION_BYTES_IN = "kafka_server_brokertopicmetrics_replicationbytesin_total", Counter, Bytes;
         "Bytes of record batches that were fetched from leading brokers.";
@@ -136,10 +136,10 @@ metrics! {
         "Requests served, by API and version. Fetch is the sum of FetchConsumer and FetchFollower.";
         + REQUESTS_PERSEC = "kafka_network_requestmetrics_requestspersec";
     REQUEST_ERRORS = "kafka_network_requestmetrics_errors_total", Counter, Count;
-        "Answers by API and error, NONE included.";
+        "Responses by API and error, NONE included.";
         + REQUEST_ERRORS_PERSEC = "kafka_network_requestmetrics_errorspersec";
     TOTAL_TIME = "kafka_network_requestmetrics_totaltimems", Summary, Milliseconds;
-        "Time from the last byte of a request until the last byte of its answer is given to the socket.";
+        "Time from the last byte of a request until the last byte of its response is given to the socket.";
     REQUEST_QUEUE_TIME = "kafka_network_requestmetrics_requestqueuetimems", Summary, Milliseconds;
         "There is no request queue. This is the time from reading a request's last byte until its handler begins: decoding, and \
          waiting behind earlier requests of its connection.";
@@ -155,7 +155,7 @@ metrics! {
     REQUEST_BYTES = "kafka_network_requestmetrics_requestbytes", Summary, Bytes;
         "The size of requests.";
     RESPONSE_BYTES = "sordini_network_requestmetrics_responsebytes", Summary, Bytes;
-        "The size of answers.";
+        "The size of responses.";
     REQUEST_QUEUE_SIZE = "kafka_network_requestchannel_requestqueuesize", Gauge, Count;
         "There is no request queue. This is the recent mean number of requests that were read and had not reached their handler.";
     RESPONSE_QUEUE_SIZE = "kafka_network_requestchannel_responsequeuesize", Gauge, Count;
@@ -201,10 +201,10 @@ metrics! {
         "Connections closed because the client was silent for connections.max.idle.ms.";
     CONNECTIONS_REFUSED = "sordini_server_connections_refused_total", Counter, Count;
         "Connections refused by max.connections, max.connections.per.ip or connection_creation_rate.";
-    LOGINS_SUCCESSFUL = "kafka_server_socketservermetrics_successful_authentication_total", Counter, Count;
-        "Logins by SASL, by listener and mechanism.";
-    LOGINS_FAILED = "kafka_server_socketservermetrics_failed_authentication_total", Counter, Count;
-        "Refused logins. Without a mechanism: TLS was not agreed on, or the client has chosen a mechanism that is not offered.";
+    LOGINS_SUCCESSFUL = "kafka_server_socketservermetrics_successful_authentication_total", Counter, Count; // A released name.
+        "Successful SASL authentications, by listener and mechanism.";
+    LOGINS_FAILED = "kafka_server_socketservermetrics_failed_authentication_total", Counter, Count; // A released name.
+        "Failed authentications. Without a mechanism: TLS was not agreed on, or the client has chosen a mechanism that is not offered.";
     CERTIFICATE_END = "sordini_server_certificate_expiry_timestamp_seconds", Gauge, Seconds;
         "When the certificate ends that a listener shows now, in seconds since 1970.";
     CRL_EXPIRY = "sordini_server_crl_expiry_timestamp_seconds", Gauge, Seconds;
@@ -228,7 +228,7 @@ metrics! {
     UNDER_MIN_ISR_PARTITION_COUNT = "kafka_server_replicamanager_underminisrpartitioncount", Gauge, Count;
         "Partitions led here with fewer replicas in sync than min.insync.replicas.";
     AT_MIN_ISR_PARTITION_COUNT = "kafka_server_replicamanager_atminisrpartitioncount", Gauge, Count;
-        "Partitions led here with exactly as many replicas in sync as min.insync.replicas asks for.";
+        "Partitions led here with exactly as many replicas in sync as min.insync.replicas requires.";
     PARTITION_REPLICAS = "kafka_cluster_partition_replicascount", Gauge, Count;
         "Replicas of a partition led here.";
     PARTITION_UNDER_MIN_ISR = "kafka_cluster_partition_underminisr", Gauge, Count;
@@ -236,15 +236,15 @@ metrics! {
     PARTITION_AT_MIN_ISR = "kafka_cluster_partition_atminisr", Gauge, Count;
         "1 if the ISR of a partition led here is exactly as large as min.insync.replicas.";
     ISR_SHRINKS = "kafka_server_replicamanager_isrshrinks_total", Counter, Count;
-        "In-sync sets of partitions led here that have become smaller.";
+        "ISRs of partitions led here that have become smaller.";
         + ISR_SHRINKS_PERSEC = "kafka_server_replicamanager_isrshrinkspersec";
     ISR_EXPANDS = "kafka_server_replicamanager_isrexpands_total", Counter, Count;
-        "In-sync sets of partitions led here that have become larger.";
+        "ISRs of partitions led here that have become larger.";
         + ISR_EXPANDS_PERSEC = "kafka_server_replicamanager_isrexpandspersec";
     FAILED_ISR_UPDATES = "kafka_server_replicamanager_failedisrupdates_total", Counter, Count;
-        "Changes of in-sync sets that the controller has refused.";
+        "Changes of ISRs that the controller has refused.";
     PARTITIONS_WITH_LATE_TRANSACTIONS = "kafka_server_replicamanager_partitionswithlatetransactionscount", Gauge, Count;
-        "Partitions led here with a transaction that is open for longer than allowed, so that nobody will end it. After a \
+        "Partitions led here with a transaction that is open for longer than allowed, so that no coordinator will end it. After a \
          restart a partition counts after its next write, or its next read with read_committed.";
     FETCHERS_MAX_LAG = "kafka_server_replicafetchermanager_maxlag", Gauge, Count;
         "The largest number of committed records that a partition on this broker is behind its leader.";
@@ -314,15 +314,15 @@ metrics! {
         "The reasons for which the balancer waits or cannot reach a goal. `sordini balance --describe` lists them.";
 
     ACTIVE_CONTROLLER_COUNT = "kafka_controller_kafkacontroller_activecontrollercount", Gauge, Count;
-        "1 on the active controller, 0 elsewhere.";
+        "1 on the active controller, 0 on other nodes.";
     ACTIVE_BROKER_COUNT = "kafka_controller_kafkacontroller_activebrokercount", Gauge, Count;
         "Brokers that may serve clients.";
     FENCED_BROKER_COUNT = "kafka_controller_kafkacontroller_fencedbrokercount", Gauge, Count;
         "Brokers that are registered but may not serve clients.";
     BROKER_FENCINGS = "sordini_controller_broker_fencings_total", Counter, Count;
-        "Brokers that this controller has fenced without their asking, by reason: process_ended, session_expired or witnessed.";
+        "Brokers that this controller has fenced without their request, by reason: process_ended, session_expired or witnessed.";
     BROKER_LAST_FENCED = "sordini_controller_broker_last_fenced_timestamp_seconds", Gauge, Seconds;
-        "When this controller last fenced each broker without its asking, since 1970, with the reason and the ids of the witnesses.";
+        "When this controller last fenced each broker without its request, since 1970, with the reason and the ids of the witnesses.";
     GLOBAL_TOPIC_COUNT = "kafka_controller_kafkacontroller_globaltopiccount", Gauge, Count;
         "Topics in the cluster.";
     GLOBAL_PARTITION_COUNT = "kafka_controller_kafkacontroller_globalpartitioncount", Gauge, Count;
@@ -330,7 +330,7 @@ metrics! {
     OFFLINE_PARTITIONS_COUNT = "kafka_controller_kafkacontroller_offlinepartitionscount", Gauge, Count;
         "Partitions without a leader.";
     PREFERRED_REPLICA_IMBALANCE = "kafka_controller_kafkacontroller_preferredreplicaimbalancecount", Gauge, Count;
-        "On the active controller, partitions that their preferred replica does not lead; 0 elsewhere.";
+        "On the active controller, partitions that their preferred replica does not lead; 0 on other nodes.";
     UNCLEAN_ELECTIONS = "kafka_controller_controllerstats_uncleanleaderelections_total", Counter, Count;
         "Leaders that this controller has elected although they were neither in the ISR nor eligible.";
         + UNCLEAN_ELECTIONS_PERSEC = "kafka_controller_controllerstats_uncleanleaderelectionspersec";
@@ -369,7 +369,7 @@ metrics! {
     ACLS = "kafka_server_authorizer_metrics_acls_total_count", Gauge, Count;
         "Entries of access control lists in the cluster.";
     AUTHORIZATIONS = "sordini_authorizations_total", Counter, Count;
-        "Questions to the authorizer, by its answer: allowed or denied. Also those that only decide what an answer shows.";
+        "Decisions of the authorizer, by result: allowed or denied. Includes those that only decide what a response shows.";
 
     GROUPS = "kafka_coordinator_group_groupmetadatamanager_numgroups", Gauge, Count;
         "Groups of the classic protocol that this broker coordinates.";
@@ -548,7 +548,7 @@ metrics! {
     BUILD_INFO = "sordini_build_info", Gauge, Count;
         "Always 1, with the version and the commit of this node's binary.";
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, Seconds;
-        "Processor time used, in user and kernel mode.";
+        "CPU time used, in user and kernel mode.";
     PROCESS_RESIDENT_MEMORY = "process_resident_memory_bytes", Gauge, Bytes;
         "Memory in use.";
     PROCESS_VIRTUAL_MEMORY = "process_virtual_memory_bytes", Gauge, Bytes;

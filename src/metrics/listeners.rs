@@ -32,8 +32,8 @@ pub struct Listener {
     pub expired: AtomicU64,
     /// Turned away before they were counted as created.
     pub refused: AtomicU64,
-    /// Logins by mechanism. The last place is for refusals without one.
-    logins: [Logins; Mechanism::ALL.len() + 1],
+    /// Authentications by mechanism. The last element counts the failures without a mechanism.
+    authentications: [AuthenticationCounts; Mechanism::ALL.len() + 1],
     /// By name and version. Each connection holds a clone of its software's token.
     software: Mutex<BTreeMap<(String, String), SoftwareToken>>,
     blocked_micros: AtomicU64,
@@ -54,7 +54,7 @@ impl SoftwareToken {
 }
 
 #[derive(Debug, Default)]
-struct Logins {
+struct AuthenticationCounts {
     successful: AtomicU64,
     failed: AtomicU64,
 }
@@ -83,25 +83,26 @@ impl Listener {
     }
 
     pub(crate) fn logged_in(&self, mechanism: Mechanism) {
-        let logins = self.logins(Some(mechanism));
-        logins.successful.fetch_add(1, Relaxed);
+        let authentications = self.authentications(Some(mechanism));
+        authentications.successful.fetch_add(1, Relaxed);
     }
 
-    /// Counts a refused login. There is no mechanism if the client has chosen none that is offered.
+    /// Counts a failed authentication. There is no mechanism if the client has chosen none that is offered.
+    // RENAME: count_failed_authentication
     pub(crate) fn refused_login(&self, mechanism: Option<Mechanism>) {
-        self.logins(mechanism).failed.fetch_add(1, Relaxed);
+        self.authentications(mechanism).failed.fetch_add(1, Relaxed);
     }
 
-    fn logins(&self, mechanism: Option<Mechanism>) -> &Logins {
+    fn authentications(&self, mechanism: Option<Mechanism>) -> &AuthenticationCounts {
         let mut known = Mechanism::ALL.iter();
         let place = known.position(|it| Some(*it) == mechanism);
-        &self.logins[place.unwrap_or(Mechanism::ALL.len())]
+        &self.authentications[place.unwrap_or(Mechanism::ALL.len())]
     }
 
-    fn scrape_logins(&self, to: &mut Scrape<'_>, name: &str) {
+    fn scrape_authentications(&self, to: &mut Scrape<'_>, name: &str) {
         let mechanisms = Mechanism::ALL.into_iter().map(Some).chain([None]);
         for mechanism in mechanisms {
-            let Logins { successful, failed } = self.logins(mechanism);
+            let AuthenticationCounts { successful, failed } = self.authentications(mechanism);
             let successful = successful.load(Relaxed);
             let failed = failed.load(Relaxed);
             if successful + failed == 0 {
@@ -109,8 +110,8 @@ impl Listener {
             }
             let mechanism = mechanism.map_or("", Mechanism::name);
             let labels = [("listener", name), ("mechanism", mechanism)];
-            to.counter(&list::LOGINS_SUCCESSFUL, &labels, successful as f64);
-            to.counter(&list::LOGINS_FAILED, &labels, failed as f64);
+            to.counter(&list::LOGINS_SUCCESSFUL, &labels, successful as f64); // A released name.
+            to.counter(&list::LOGINS_FAILED, &labels, failed as f64); // A released name.
         }
     }
 
@@ -135,7 +136,7 @@ impl Listener {
     }
 
     pub(super) fn scrape(&self, to: &mut Scrape<'_>, name: &str) {
-        self.scrape_logins(to, name);
+        self.scrape_authentications(to, name);
         let labels = [("listener", name)];
         // Closed first: a connection counted meanwhile must not make the difference negative.
         let closed = self.closed.load(Relaxed);

@@ -45,11 +45,11 @@ pub struct Api {
     response_bytes: Histogram,
 }
 
-/// One request that was answered.
+/// The measurements of one request that has got its response.
 #[derive(Debug, Clone, Copy)]
 pub struct Served {
     pub version: i16,
-    /// From the last byte of the request to the last of its answer.
+    /// The time from the last byte of the request to the last byte of its response.
     pub total: Duration,
     /// The part that was spent waiting, for replicas or for records.
     pub waited: Duration,
@@ -175,7 +175,8 @@ impl Api {
         self.response_bytes.record(served.response_size as u64);
     }
 
-    /// So many answers, or parts of one, carried this code; 0 is a success.
+    /// Counts `times` responses, or parts of one, that carried this code. 0 is a success.
+    // RENAME: count_error_code released
     pub fn answered(&self, code: i16, times: u64) {
         let place = usize::try_from(i32::from(code) + 1).unwrap_or(0);
         if let Some(count) = self.errors.get(place) {
@@ -184,6 +185,7 @@ impl Api {
     }
 
     /// Counts the error codes of a response, which `codes` passes to its argument.
+    // RENAME: count_error_codes
     pub(crate) fn answered_with(&self, codes: impl FnOnce(&mut dyn FnMut(i16))) {
         // Successes are many and counted in one addition.
         let mut fine = 0;

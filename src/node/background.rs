@@ -27,7 +27,7 @@ use crate::{
     services::activity::{connection, history, last_states},
 };
 
-const LOG: &str = "sordini::upkeep";
+const LOG: &str = "sordini::upkeep"; // A released name.
 
 /// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);

@@ -92,7 +92,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         let counts = [("allowed", &authorization.allowed), ("denied", &authorization.denied)];
         for (decision, count) in counts {
             let count = count.load(Relaxed) as f64;
-            to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count);
+            to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count); // A released name.
         }
     }
     transactions::scrape(broker, to);

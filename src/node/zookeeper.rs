@@ -77,7 +77,7 @@ impl Member {
         };
         let home = config.metadata_log_dir.clone();
         if zookeeper.is_secured {
-            let why = "the settings ask for TLS there, or for ACLs without a password, which is not supported";
+            let why = "the settings require TLS there, or ACLs without a password, which is not supported";
             let is_new = !has_metadata(disk, &home)?;
             let sign = if is_new || zookeeper.needs_several.is_some() {
                 discovery::sign_of_others(zookeeper.clone()).await

@@ -114,7 +114,7 @@ impl Scrub {
         futures_util::future::join_all(tasks).await;
     }
 
-    /// The partitions that should lead elsewhere, by topic id and index.
+    /// The partitions that another broker should lead, by topic id and index.
     pub(crate) fn damaged_logs(&self) -> BTreeSet<(Uuid, i32)> {
         let of = |it: &Arc<Scrubber>| {
             Vec::from_iter(it.state().repairs.keys().map(|&(id, index, _)| (id, index)))

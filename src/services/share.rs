@@ -9,7 +9,7 @@
 //! - A [`Share`] is a group's share of a partition, in one leader epoch. Its state is read from the share coordinator when the first
 //!   member fetches, and is dropped when the last one leaves.
 //! - Outcomes are stored by tasks of their own, which finish even if the member's connection closes.
-//! - A group's start offset is stored before a member gets the first record. Otherwise the next leader could start elsewhere.
+//! - A group's start offset is stored before a member gets the first record. Otherwise the next leader could start at another offset.
 //!
 //! Share groups have three parts, which do not know each other's state. The group coordinator assigns partitions. The partition's
 //! leader, here, locks records for whichever member fetches. The share coordinator stores the outcomes, and fences earlier leaders.

@@ -1,7 +1,7 @@
 //! Client telemetry (KIP-714): the metrics that clients push, for scrapes and for the console.
 //!
 //! ```text
-//! subscriptions   what a client is asked to push                    pure
+//! subscriptions   the metrics that a client pushes                  pure
 //! otlp            the points in a push                              pure
 //! points          those points by Prometheus' names, bounded        pure
 //! instances       the last push of each client instance, bounded    pure

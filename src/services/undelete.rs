@@ -133,7 +133,7 @@ impl Undelete {
         let outcome = match &decided {
             Ok(()) => "a client has undeleted a topic".to_owned(),
             // After a timeout it may still take effect.
-            Err(why) => format!("a client has asked to undelete a topic: {why}"),
+            Err(why) => format!("a client has tried to undelete a topic: {why}"),
         };
         info!(
             target: LOG,

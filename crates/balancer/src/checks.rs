@@ -31,7 +31,7 @@ pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), Strin
     ))
 }
 
-/// Changes `tasks` as the call asks, and returns the actions that do the same to the metadata.
+/// Applies the call to `tasks`, and returns the actions that make the same change in the metadata.
 pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<Actions, String> {
     let image = input.image;
     let mut actions = Actions::default();

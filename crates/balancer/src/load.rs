@@ -1,6 +1,6 @@
 //! A broker's report of its disks and replicas.
 //!
-//! The active controller asks for reports only while it needs them, in its responses to heartbeats. A report travels in a request of its
+//! The active controller requests reports only while it needs them, in its responses to heartbeats. A report travels in a request of its
 //! own, because fencing depends on heartbeats.
 
 use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};

@@ -65,7 +65,7 @@ pub(crate) struct Topic<'a> {
     pub(crate) id: Uuid,
     pub(crate) name: &'a str,
     pub(crate) partitions: Range<usize>,
-    /// The replication factor that an operator has asked for.
+    /// The replication factor that an operator has requested.
     pub(crate) factor: Option<usize>,
     pub(crate) is_excluded: bool,
     /// `sordini.leader.racks`, without the racks that no broker has.

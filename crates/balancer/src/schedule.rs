@@ -21,7 +21,7 @@ pub struct Actions {
     /// Reassignments that the balancer has started.
     pub cancel: Vec<Key>,
     pub updates: Vec<Update>,
-    /// Decommissioned brokers that have no replicas and whose process has ended.
+    /// Decommissioned brokers that have no replicas and whose process has exited.
     pub unregister: Vec<i32>,
 }
 

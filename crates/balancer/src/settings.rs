@@ -8,7 +8,7 @@ use regex::{Regex, RegexBuilder};
 /// The key of a topic, and of the cluster's default.
 pub const LEADER_RACKS: &str = "sordini.leader.racks";
 
-/// What the balancer does without being asked. A mode includes those before it.
+/// The work that the balancer does without an operator's request. A mode includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     Off,

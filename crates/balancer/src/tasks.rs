@@ -1,4 +1,4 @@
-//! What operators have asked of the balancer, and which reassignments are its own, as the metadata holds them.
+//! The tasks that operators have given the balancer, and the reassignments that it has started, as the metadata holds them.
 //!
 //! Apache Kafka has no record for these. Each kind is therefore the configs of a topic that cannot exist, because no name has a colon. No
 //! request shows them, and no AlterConfigs replaces them.

@@ -22,7 +22,7 @@ pub(crate) struct Bench {
     pub(crate) sizes: Sizes,
     pub(crate) generator: Generator,
     pub(crate) kafka: Kafka,
-    /// The broker, and the tools that ask either side.
+    /// The program that is the broker, and whose tools are used with either side.
     pub(crate) sordini: PathBuf,
     /// The broker of [`Side::Released`].
     pub(crate) released: Option<PathBuf>,

@@ -99,16 +99,16 @@ pub(crate) struct Broker {
     dir: PathBuf,
     /// Just before the fork.
     begun: Instant,
-    /// From then to the first ApiVersions answer.
+    /// From then to the first ApiVersions response.
     started_in: Duration,
 }
 
 impl Broker {
-    /// Starts a broker in `dir`, where its data may already be, and waits until it answers.
+    /// Starts a broker in `dir`, where its data may already be, and waits until it responds.
     /// `properties` are further lines for its `server.properties`.
     pub(crate) fn start(bench: &Bench, side: Side, dir: &Path, properties: &str) -> Result<Broker> {
         let mut broker = Broker::spawn(bench, side, side.port(), dir, properties)?;
-        broker.until_it_answers()?;
+        broker.wait_until_ready()?;
         Ok(broker)
     }
 
@@ -161,7 +161,7 @@ impl Broker {
         Ok(Broker { process, side, port, dir: dir.to_owned(), begun, started_in: Duration::ZERO })
     }
 
-    pub(crate) fn until_it_answers(&mut self) -> Result<()> {
+    pub(crate) fn wait_until_ready(&mut self) -> Result<()> {
         let (side, port) = (self.side, self.port);
         while probe::connect(port).is_err() {
             if self.process.try_wait()?.is_some() || self.begun.elapsed() > START_LIMIT {
@@ -176,7 +176,7 @@ impl Broker {
         self.started_in = self.begun.elapsed();
         if !process::listens(self.pid(), port) {
             return Err(
-                format!("another process than the one started answers on port {port}").into()
+                format!("a process other than the one started responds on port {port}").into()
             );
         }
         Ok(())

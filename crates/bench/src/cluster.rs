@@ -71,21 +71,21 @@ transaction.state.log.min.isr=2
             ),
             running: BTreeMap::new(),
         };
-        // None of them answers alone.
+        // No node responds before it has a quorum.
         for id in IDS {
             let node = cluster.spawn(bench, id)?;
             cluster.running.insert(id, node);
         }
         for node in cluster.running.values_mut() {
-            node.until_it_answers()?;
+            node.wait_until_ready()?;
         }
         Ok(cluster)
     }
 
-    /// Starts a node that was killed or stopped, and waits until it answers.
+    /// Starts a node that was killed or stopped, and waits until it responds.
     pub(crate) fn start_again(&mut self, bench: &Bench, id: i32) -> Result<()> {
         let mut node = self.spawn(bench, id)?;
-        node.until_it_answers()?;
+        node.wait_until_ready()?;
         self.running.insert(id, node);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The machine and the programs, as far as a reader needs them to judge the figures: no names, no paths.
+//! The machine and the programs, as far as a reader needs them to judge the results: no names, no paths.
 
 use std::{env, fs, path::Path, process::Command};
 

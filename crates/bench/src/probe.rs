@@ -9,10 +9,10 @@ use std::{
 /// ApiVersions v0, correlation id 1, no client id, after its length.
 const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 
-/// A connection on which the broker has answered once.
+/// A connection on which the broker has responded once.
 pub(crate) fn connect(port: u16) -> io::Result<TcpStream> {
     let mut socket = open(port)?;
-    ask(&mut socket)?;
+    round_trip(&mut socket)?;
     Ok(socket)
 }
 
@@ -24,19 +24,19 @@ pub(crate) fn open(port: u16) -> io::Result<TcpStream> {
     Ok(socket)
 }
 
-/// Waits until the broker has answered.
-pub(crate) fn ask(stream: &mut (impl Read + Write)) -> io::Result<()> {
+/// Sends an ApiVersions request, and waits for the response.
+pub(crate) fn round_trip(stream: &mut (impl Read + Write)) -> io::Result<()> {
     stream.write_all(&REQUEST)?;
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     let size = u32::from_be_bytes(size);
     if !(6..=1 << 20).contains(&size) {
-        return Err(io::Error::other(format!("an answer of {size} bytes to ApiVersions")));
+        return Err(io::Error::other(format!("a response of {size} bytes to ApiVersions")));
     }
-    let mut answer = Vec::new();
-    stream.take(size.into()).read_to_end(&mut answer)?;
-    match answer.get(..6) {
+    let mut response = Vec::new();
+    stream.take(size.into()).read_to_end(&mut response)?;
+    match response.get(..6) {
         Some([0, 0, 0, 1, 0, 0]) => Ok(()),
-        _ => Err(io::Error::other("not an answer to ApiVersions")),
+        _ => Err(io::Error::other("not a response to ApiVersions")),
     }
 }

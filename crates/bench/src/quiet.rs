@@ -27,7 +27,7 @@ pub(crate) fn awake<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     })
 }
 
-/// Takes what nobody wants of a processor, one call of the kernel at a time.
+/// Uses up the idle time of a CPU, and yields it in every iteration.
 fn keep_awake(done: &AtomicBool) {
     if give_way().is_ok() {
         while !done.load(Ordering::Relaxed) {
@@ -36,7 +36,7 @@ fn keep_awake(done: &AtomicBool) {
     }
 }
 
-/// From now on the calling thread, and those it starts, run only where nobody else wants to: who does has the processor at
+/// From now on the calling thread, and those it starts, run only on an idle CPU: any other thread preempts them at
 /// once. That is what the kernel's idle class is for, and it needs no privilege; with a mere `nice` of 19 a thread was seen to
 /// keep a processor for 3 ms from one that had just been woken.
 fn give_way() -> Result<()> {

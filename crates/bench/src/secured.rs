@@ -43,7 +43,7 @@ ssl.keystore.location={}
     )
 }
 
-/// Whom clients trust. Each connection agrees on keys of its own, as those of separate clients do.
+/// The clients' TLS configuration. Each connection agrees on keys of its own, as those of separate clients do.
 pub(crate) struct Tls(Arc<ClientConfig>);
 
 impl Tls {

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_answer_in_a_hundred_is_the_99th_percentile() {
+    fn one_slow_response_in_a_hundred_is_the_99th_percentile() {
         let mut values: Vec<u64> = (0..100).map(|n| if n == 50 { 9000 } else { n }).collect();
         assert_eq!(quantile(&mut values, 0.99), 9000);
         assert_eq!(quantile(&mut [], 0.5), 0);

@@ -105,7 +105,7 @@ pub(crate) fn write_during(
             let value = [b'x'; RECORD_SIZE];
             while !is_over.load(Ordering::Relaxed) {
                 let record: BaseRecord<'_, (), _> = BaseRecord::to(topic);
-                // The queue is full while nobody leads. Whatever is left out then is not missed.
+                // The queue is full while the partition has no leader. The records that are dropped then do not matter.
                 let _ = producer.send(record.partition(partition).payload(&value));
                 thread::sleep(EVERY);
             }

@@ -228,7 +228,7 @@ mod tests {
         };
         let sentence = "This is not the correct controller for this cluster.";
         assert_eq!(said(ErrorCode::NotController, None), sentence);
-        assert_eq!(said(ErrorCode::NotController, Some("ask 2")), "ask 2");
+        assert_eq!(said(ErrorCode::NotController, Some("try 2")), "try 2");
         assert_eq!(said(ErrorCode::SnapshotNotFound, None), "SnapshotNotFound");
         assert_eq!(said(ErrorCode::Unknown(999), None), "Unknown error code: 999");
     }

@@ -53,7 +53,7 @@ pub struct Committed {
     pub leader_epoch: i32,
 }
 
-/// The sender of an offset commit: a member of the group, or with [`Committer::NOBODY`] a client outside of it.
+/// The sender of an offset commit: a member of the group, or with [`Committer::NON_MEMBER`] a client outside of it.
 #[derive(Debug, Clone)]
 pub struct Committer {
     pub member_id: String,
@@ -61,7 +61,7 @@ pub struct Committer {
 }
 
 impl Committer {
-    pub const NOBODY: Committer = Committer { member_id: String::new(), generation: -1 };
+    pub const NON_MEMBER: Committer = Committer { member_id: String::new(), generation: -1 };
 }
 
 /// The newest OffsetCommit and OffsetFetch that name topics; later ones know them by id only.
@@ -301,7 +301,7 @@ fn is_another_kind(refusal: &Refusal) -> bool {
 }
 
 pub(super) fn no_response() -> Refusal {
-    let message = "The coordinator's answer does not mention the group.";
+    let message = "The coordinator's response does not mention the group.";
     Refusal::new(ErrorCode::UnknownServerError, message)
 }
 

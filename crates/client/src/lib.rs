@@ -31,6 +31,7 @@ mod metrics;
 mod outage;
 mod pipelines;
 mod property;
+mod released;
 mod scram;
 mod settings;
 mod share;

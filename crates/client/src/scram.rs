@@ -20,8 +20,8 @@ use crate::{Client, Error, refused};
 #[doc(hidden)]
 impl Client {
     /// This client's own SASL credentials.
-    pub fn login(&self) -> Option<&Login> {
-        self.caller.security.login.as_deref()
+    pub fn sasl_credentials(&self) -> Option<&Login> {
+        self.caller.security.login.as_deref() // A released name.
     }
 
     /// The user and the mechanism of every credential.
@@ -41,11 +41,12 @@ impl Client {
 
     /// Whether a new connection authenticates with this password. It cannot if this client's listener lacks the mechanism.
     pub async fn accepts_password(&self, user: &str, hash: Hash, password: &Secret) -> bool {
-        let Some(peer) = self.first.as_ref().filter(|_| self.login().is_some()) else {
+        let Some(peer) = self.first.as_ref().filter(|_| self.sasl_credentials().is_some()) else {
             return false;
         };
         let mut caller = self.caller.clone();
-        caller.security.login = Login::new(Mechanism::Scram(hash), user, password).map(Arc::new);
+        let credentials = Login::new(Mechanism::Scram(hash), user, password);
+        caller.security.login = credentials.map(Arc::new); // A released name.
         Peer::connect(peer.address(), &caller, self.settings.connect_timeout).await.is_ok()
     }
 

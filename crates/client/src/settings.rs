@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use config::{JaasFile, properties, token_login};
+use config::{JaasFile, properties, token_credentials};
 use network::{stream::Security, text_file};
 use security::{
     sasl::{Mechanism, Secret, client::Login, gssapi, jaas},
@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The SASL settings, which have a meaning only together.
 #[derive(Debug, Clone, Default)]
-struct LoginSettings {
+struct SaslSettings {
     uses_sasl: bool,
     mechanism: Option<String>,
     jaas: Option<Secret>,
@@ -48,7 +48,7 @@ pub struct Settings {
     is_encrypted: bool,
     /// `ssl.*`, as they were written.
     tls: BTreeMap<String, String>,
-    login: LoginSettings,
+    sasl: SaslSettings,
     pub api_timeout: Duration,
     pub request_timeout: Duration,
     pub connect_timeout: Duration,
@@ -69,7 +69,7 @@ impl Settings {
             client_id: client_id.to_owned(),
             is_encrypted: false,
             tls: BTreeMap::new(),
-            login: LoginSettings::default(),
+            sasl: SaslSettings::default(),
             api_timeout: API_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
             connect_timeout: CONNECT_TIMEOUT,
@@ -106,7 +106,7 @@ impl Settings {
 
     /// The SASL account, if the protocol has one.
     pub(crate) fn account(&self) -> Result<Option<Login>, Error> {
-        self.login.login(&|_| ())
+        self.sasl.credentials(&|_| ())
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
@@ -117,7 +117,7 @@ impl Settings {
     fn security_noting(&self, used: &dyn Fn(&str)) -> Result<Security, Error> {
         Ok(Security {
             tls: self.tls(used)?.map(Arc::new),
-            login: self.login.login(used)?.map(Arc::new),
+            login: self.sasl.credentials(used)?.map(Arc::new), // A released name.
         })
     }
 
@@ -142,7 +142,7 @@ impl Settings {
             "socket.connection.setup.timeout.ms" => self.connect_timeout = ms()?,
             "security.protocol" => {
                 let protocol = value.trim().to_ascii_uppercase();
-                (self.is_encrypted, self.login.uses_sasl) = match protocol.as_str() {
+                (self.is_encrypted, self.sasl.uses_sasl) = match protocol.as_str() {
                     "PLAINTEXT" => (false, false),
                     "SSL" => (true, false),
                     "SASL_PLAINTEXT" => (false, true),
@@ -158,14 +158,14 @@ impl Settings {
                 self.tls.insert(key.to_owned(), value.trim().to_owned());
             }
             "sasl.mechanism" | "sasl.mechanisms" => {
-                self.login.mechanism = Some(value.trim().to_owned());
+                self.sasl.mechanism = Some(value.trim().to_owned());
             }
-            "sasl.jaas.config" => self.login.jaas = Some(Secret::new(value)),
-            "sasl.kerberos.service.name" => self.login.service = Some(value.trim().to_owned()),
-            "sasl.username" => self.login.user = Some(value.to_owned()),
-            "sasl.password" => self.login.password = Some(Secret::new(value)),
+            "sasl.jaas.config" => self.sasl.jaas = Some(Secret::new(value)),
+            "sasl.kerberos.service.name" => self.sasl.service = Some(value.trim().to_owned()),
+            "sasl.username" => self.sasl.user = Some(value.to_owned()),
+            "sasl.password" => self.sasl.password = Some(Secret::new(value)),
             _ if key.starts_with("sasl.oauthbearer.") || key.starts_with("sasl.login.") => {
-                self.login.token.insert(key.to_owned(), Secret::new(value));
+                self.sasl.token.insert(key.to_owned(), Secret::new(value));
             }
             _ => _ = self.doubtful.insert(key.to_owned()),
         }
@@ -192,7 +192,7 @@ impl Settings {
     }
 }
 
-impl LoginSettings {
+impl SaslSettings {
     /// The login module in `sasl.jaas.config`. If the settings have no credentials at all, that of the JAAS file.
     fn entry(&self, mechanism: Mechanism) -> Result<Option<jaas::Entry>, String> {
         let Some(text) = &self.jaas else {
@@ -209,7 +209,7 @@ impl LoginSettings {
     }
 
     /// The tool's credentials, configured as for Java clients or as for librdkafka.
-    fn login(&self, used: &dyn Fn(&str)) -> Result<Option<Login>, Error> {
+    fn credentials(&self, used: &dyn Fn(&str)) -> Result<Option<Login>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
         if !self.uses_sasl {
             return Ok(None);
@@ -227,18 +227,18 @@ impl LoginSettings {
         }
         if let Some(entry) = self.entry(mechanism).map_err(Error::Setting)? {
             used("sasl.jaas.config");
-            let login = match mechanism {
+            let credentials = match mechanism {
                 Mechanism::Gssapi => {
                     gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos)
                 }
-                Mechanism::OAuthBearer => token_login::of_tool(&entry, |key| {
+                Mechanism::OAuthBearer => token_credentials::of_tool(&entry, |key| {
                     used(key);
                     self.token.get(key).map(Secret::reveal)
                 }),
                 _ => Login::of(&entry, mechanism)
                     .ok_or_else(|| "must have username and password".to_owned()),
             };
-            return login.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
+            return credentials.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
         if mechanism == Mechanism::Gssapi {
             // That of librdkafka.
@@ -247,11 +247,11 @@ impl LoginSettings {
         }
         used("sasl.username");
         used("sasl.password");
-        let login = self.user.as_deref().zip(self.password.as_ref());
-        match login.and_then(|(user, password)| Login::new(mechanism, user, password)) {
-            Some(login) => Ok(Some(login)),
+        let pair = self.user.as_deref().zip(self.password.as_ref());
+        match pair.and_then(|(user, password)| Login::new(mechanism, user, password)) {
+            Some(credentials) => Ok(Some(credentials)),
             None => wrong(format!(
-                "a login by {name} needs sasl.jaas.config, or sasl.username and sasl.password"
+                "authentication by {name} needs sasl.jaas.config, or sasl.username and sasl.password"
             )),
         }
     }
@@ -279,25 +279,26 @@ mod tests {
 
     #[test]
     fn credentials_are_configured_as_for_java_clients_or_for_librdkafka() {
-        let login = |lines: &[(&str, &str)]| {
+        let account = |lines: &[(&str, &str)]| {
             let mut settings = Settings::new("test");
             for (key, value) in lines {
                 settings.set(key, value).expect("a known value");
             }
             let security = settings.security().map_err(|err| err.to_string())?;
-            Ok::<_, String>(security.login.map(|it| format!("{} {}", it.mechanism(), it.user())))
+            let credentials = security.login; // A released name.
+            Ok::<_, String>(credentials.map(|it| format!("{} {}", it.mechanism(), it.user())))
         };
         let protocol = ("security.protocol", "SASL_PLAINTEXT");
         let scram = ("sasl.mechanism", "SCRAM-SHA-256");
         let module = "org.apache.kafka.common.security.scram.ScramLoginModule required username=a";
         let jaas = format!("{module} password=geheim;");
         let want = Ok(Some("SCRAM-SHA-256 a".to_owned()));
-        assert_eq!(login(&[protocol, scram, ("sasl.jaas.config", &jaas)]), want);
+        assert_eq!(account(&[protocol, scram, ("sasl.jaas.config", &jaas)]), want);
         let pair = [("sasl.username", "a"), ("sasl.password", "geheim")];
-        assert_eq!(login(&[protocol, scram, pair[0], pair[1]]), want);
-        assert_eq!(login(&[scram, pair[0]]), Ok(None));
+        assert_eq!(account(&[protocol, scram, pair[0], pair[1]]), want);
+        assert_eq!(account(&[scram, pair[0]]), Ok(None));
         // Kafka's default is Kerberos.
-        let by_default = login(&[protocol]);
+        let by_default = account(&[protocol]);
         if gssapi::IS_PRESENT {
             assert_eq!(by_default, Ok(Some("GSSAPI of the ticket cache".to_owned())))
         } else {
@@ -308,7 +309,7 @@ mod tests {
             (vec![protocol, scram, pair[0]], "sasl.password"),
             (vec![protocol, scram, ("sasl.jaas.config", &unfinished)], "semicolon"),
         ] {
-            let refused = login(&lines).expect_err(why);
+            let refused = account(&lines).expect_err(why);
             assert!(refused.contains(why) && !refused.contains("geheim"), "{refused}");
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     let Some(authorizer) = &config.authorizer else {
         if settings.is_set(SUPER_USERS) || settings.is_set(ALLOW_EVERYONE) {
             warnings.push(format!(
-                "{SUPER_USERS} and {ALLOW_EVERYONE} do nothing without {CLASS}: everybody may do everything. Set {CLASS}={STANDARD}"
+                "{SUPER_USERS} and {ALLOW_EVERYONE} do nothing without {CLASS}: every client may do everything. Set {CLASS}={STANDARD}"
             ));
         }
         return warnings;
@@ -87,7 +87,7 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     if authorizer.is_super_user(&anonymous) {
         if !open.is_empty() {
             warnings.push(format!(
-                "{anonymous} is a super user ({}), and so is everybody who connects to {}, where nobody logs in",
+                "{anonymous} is a super user ({}), and so is every client that connects to {}, which has no authentication",
                 origin(SUPER_USERS),
                 open.join(", ")
             ));
@@ -101,8 +101,8 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
     inner.extend(controllers.map(|listener| &*listener.name));
     if !config.is_whole_quorum() && !inner.is_empty() {
         warnings.push(format!(
-            "nodes reach each other over {} without a login, as {anonymous}, who needs CLUSTER_ACTION on the cluster: let them log \
-             in, or add {anonymous} to {SUPER_USERS} if nobody else can connect there",
+            "nodes reach each other over {} without authentication, as {anonymous}, who needs CLUSTER_ACTION on the cluster: let them \
+             authenticate, or add {anonymous} to {SUPER_USERS} if only nodes can connect there",
             inner.join(", ")
         ));
     }

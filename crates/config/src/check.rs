@@ -410,7 +410,7 @@ mod tests {
     #[test]
     fn a_running_broker_accepts_only_dynamic_keys() {
         broker("message.max.bytes=5", "");
-        broker("nobody.knows=1", "");
+        broker("no.such.key=1", "");
         broker("listener.name.plaintext.ssl.keystore.password=x", "");
         broker("node.id=2", "Cannot update these configs dynamically: [node.id]");
         broker(

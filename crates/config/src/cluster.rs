@@ -83,8 +83,9 @@ fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {
         );
         read.refuse("advertised.listeners", &why);
     }
-    if let (Some(login), Some(sasl)) = (&config.inter_broker_login, config.sasl.get(name))
-        && !sasl.mechanisms.contains_key(&login.mechanism())
+    let credentials = &config.inter_broker_login; // A released name.
+    if let (Some(credentials), Some(sasl)) = (credentials, config.sasl.get(name))
+        && !sasl.mechanisms.contains_key(&credentials.mechanism())
     {
         let why = format!("the listener {name} does not offer it (sasl.enabled.mechanisms)");
         read.refuse("sasl.mechanism.inter.broker.protocol", &why);
@@ -92,13 +93,14 @@ fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {
 }
 
 /// A single node starts without credentials for other brokers. That matters when one joins.
-pub(super) fn warning_of_login(settings: &Settings, config: &Config) -> Option<String> {
+pub(super) fn missing_credentials_warning(settings: &Settings, config: &Config) -> Option<String> {
     const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
     let listener = &config.inter_broker_listener_name;
     let is_meant = settings.is_set(MECHANISM) && config.sasl.contains_key(listener);
-    (is_meant && config.is_broker && config.inter_broker_login.is_none()).then(|| {
+    let has_credentials = config.inter_broker_login.is_some(); // A released name.
+    (is_meant && config.is_broker && !has_credentials).then(|| {
         format!(
-            "the JAAS text and token settings of the listener {listener} give no login by {MECHANISM}. This node needs none while it \
+            "the JAAS text and token settings of the listener {listener} give no credentials for {MECHANISM}. This node needs none while it \
              is alone, but it cannot replicate from brokers that join it"
         )
     })

@@ -241,7 +241,7 @@ mod tests {
             Config::single_node(&[("log.retention.hours", "24"), ("log.segment.bytes", "2097152")]);
         let config = config.expect("a configuration");
         let cluster = map(&[("message.max.bytes", "2000"), ("log.cleanup.policy", "compact")]);
-        let broker = map(&[("message.max.bytes", "3000"), ("nobody.knows", "x")]);
+        let broker = map(&[("message.max.bytes", "3000"), ("no.such.key", "x")]);
         let config = config.with_dynamic(&cluster, &broker).expect("a configuration");
         let topic = config.describe_topic(&map(&[("cleanup.policy", " delete , compact")]));
         assert_eq!(topic.len(), 37);
@@ -270,7 +270,7 @@ mod tests {
             "log.retention.hours=24 4 [log.retention.hours=24@4 log.retention.hours=168@5]",
         );
         check(&broker, "log.retention.ms=null 5 []");
-        check(&broker, "nobody.knows=null 2 [nobody.knows=null@2]");
+        check(&broker, "no.such.key=null 2 [no.such.key=null@2]");
         let defaults = config.describe_broker_defaults();
         assert_eq!(defaults.len(), 2);
         check(&defaults, "message.max.bytes=2000 3 [message.max.bytes=2000@3]");

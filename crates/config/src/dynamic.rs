@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_key_that_cannot_be_read_does_not_take_the_others_with_it() {
         let (config, ignored) = following(
-            "log.segment.bytes=524288 log.retention.ms=-1 message.max.bytes=2000 nobody.knows=1",
+            "log.segment.bytes=524288 log.retention.ms=-1 message.max.bytes=2000 no.such.key=1",
             "message.max.bytes=x log.cleaner.threads=2",
         );
         let topic = config.topic(&BTreeMap::new());

@@ -84,7 +84,7 @@ impl<'a> Listeners<'a> {
             // Secured listeners may have different accounts.
             [first, ..] => Some(first).filter(|it| it.protocol == Protocol::Plaintext)?,
         };
-        let strength = |it: &Listener| (it.protocol.asks_for_login(), it.protocol.is_encrypted());
+        let strength = |it: &Listener| (it.protocol.requires_sasl(), it.protocol.is_encrypted());
         all.map(strength).all(|other| other <= strength(chosen)).then_some(chosen)
     }
 }

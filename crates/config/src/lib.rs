@@ -53,7 +53,8 @@ mod table;
 mod tests;
 mod tiering;
 mod tls;
-pub mod token_login;
+#[doc(hidden)]
+pub mod token_credentials;
 mod tokens;
 mod topic;
 mod transaction;
@@ -127,8 +128,8 @@ pub struct Config {
     /// How clients log in, by the names of the listeners where they must.
     pub sasl: BTreeMap<String, Arc<Sasl>>,
     /// This node's credentials for other brokers and for controllers, where their listeners require SASL.
-    pub inter_broker_login: Option<Arc<Login>>,
-    pub controller_login: Option<Arc<Login>>,
+    pub inter_broker_login: Option<Arc<Login>>, // A released name.
+    pub controller_login: Option<Arc<Login>>, // A released name.
     /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
     pub tls: BTreeMap<String, security::tls::Settings>,
     pub controller_quorum_voters: Vec<Voter>,
@@ -409,7 +410,7 @@ impl Config {
         warnings.extend(authorizer::warnings(&settings, &config));
         warnings.extend(oauthbearer::warnings(&config));
         warnings.extend(tls::warnings(&settings, &config));
-        warnings.extend(cluster::warning_of_login(&settings, &config));
+        warnings.extend(cluster::missing_credentials_warning(&settings, &config));
         warnings.extend(config.registry.warning());
         warnings.extend(memory::warning_of_budget(&settings, &config));
         warnings.extend(memory::warning_of_request_size(&settings, &config));
@@ -424,7 +425,7 @@ impl Config {
         let served = network.listeners.iter().chain(&network.controller_listeners);
         let listener_limits = listener_limits::read(read, served.clone());
         let sasl = sasl::read(read, settings, served);
-        let (inter_broker_login, controller_login) = logins(read, settings, &network);
+        let (to_brokers, to_controllers) = node_credentials(read, settings, &network);
         let metrics = match read.text("sordini.metrics.security.protocol").as_str() {
             "SSL" => Some((METRICS, Protocol::Ssl)),
             _ => None,
@@ -454,8 +455,8 @@ impl Config {
             advertised_controller_listeners: network.advertised_controller_listeners,
             inter_broker_listener_name: network.inter_broker_listener_name,
             sasl,
-            inter_broker_login: inter_broker_login.map(Arc::new),
-            controller_login: controller_login.map(Arc::new),
+            inter_broker_login: to_brokers.map(Arc::new), // A released name.
+            controller_login: to_controllers.map(Arc::new), // A released name.
             tls,
             controller_quorum_voters: listeners::voters(read),
             controller_quorum_bootstrap_servers: read.list("controller.quorum.bootstrap.servers"),
@@ -604,8 +605,8 @@ fn is_alone(read: &mut Reader<'_>) -> bool {
     read.list("process.roles").len() == 2 && controllers < 2
 }
 
-/// How this node logs in at other brokers, and at controllers. A node that is alone need not.
-fn logins(
+/// Returns this node's credentials for other brokers and for controllers. A node that is alone needs none.
+fn node_credentials(
     read: &mut Reader<'_>,
     settings: &Settings,
     network: &Network,
@@ -617,10 +618,10 @@ fn logins(
     let name = &network.inter_broker_listener_name;
     // A node that is only a controller just probes whether brokers are reachable, and needs no credentials for that.
     let is_needed = !is_alone && roles != ["controller"];
-    let to_brokers = sasl::login(read, settings, network, name, broker, is_needed);
+    let to_brokers = sasl::credentials(read, settings, network, name, broker, is_needed);
     let controllers = read.list("controller.listener.names");
     let name = controllers.first().map(|name| name.to_uppercase()).unwrap_or_default();
-    let to_controllers = sasl::login(read, settings, network, &name, controller, !is_alone);
+    let to_controllers = sasl::credentials(read, settings, network, &name, controller, !is_alone);
     (to_brokers, to_controllers)
 }
 

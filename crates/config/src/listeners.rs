@@ -42,7 +42,7 @@ impl Protocol {
     }
 
     /// Do clients authenticate by SASL?
-    pub fn asks_for_login(self) -> bool {
+    pub fn requires_sasl(self) -> bool {
         matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
     }
 

@@ -50,7 +50,7 @@ pub(super) fn warnings(config: &Config) -> impl Iterator<Item = String> {
     config.sasl.iter().filter_map(|(listener, sasl)| {
         let offer = sasl.mechanisms.get(&Mechanism::OAuthBearer)?;
         matches!(offer.users, Users::Unsecured(_)).then(|| format!(
-            "the listener {listener} takes tokens that nobody has signed, so anybody can log in as anybody: outside of tests, \
+            "the listener {listener} accepts unsigned tokens, so any client can authenticate as any user: outside of tests, \
              set sasl.oauthbearer.jwks.endpoint.url"
         ))
     })
@@ -78,7 +78,7 @@ pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &Entry) -> Opt
             "is not all: {HANDLER} names a Java class, which cannot be loaded. {PACKAGE}{} is known",
             SIGNED[0]
         );
-        read.refuse_login(listener, MECHANISM, &why);
+        read.refuse_jaas(listener, MECHANISM, &why);
         return None;
     };
     if is_signed {
@@ -88,7 +88,7 @@ pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &Entry) -> Opt
     match Unsecured::of(Some(entry)) {
         Ok(unsecured) => Some(Users::Unsecured(unsecured)),
         Err(why) => {
-            read.refuse_login(listener, MECHANISM, &format!("cannot be used: {why}"));
+            read.refuse_jaas(listener, MECHANISM, &format!("cannot be used: {why}"));
             None
         }
     }

@@ -60,7 +60,7 @@ pub(super) fn refuse_dynamic(read: &mut Reader<'_>) {
     };
     for (name, value) in settings.cluster.iter().chain(&settings.broker) {
         if REFERENCE.captures_iter(value).any(|it| is_listed(&it, listed)) {
-            let why = "refers to a config provider. Providers are asked only when the node starts: give the value itself";
+            let why = "refers to a config provider. Providers are consulted only when the node starts: give the value itself";
             read.refuse_secret(name, why);
         }
     }

@@ -1,6 +1,18 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
-use crate::{Config, InternalTopic, TopicChange};
+use crate::{Config, InternalTopic, Protocol, TopicChange};
+
+/// The former name of the module `token_credentials`.
+pub mod token_login {
+    pub use crate::token_credentials::of_tool;
+}
+
+impl Protocol {
+    #[deprecated = "use `requires_sasl`"]
+    pub fn asks_for_login(self) -> bool {
+        self.requires_sasl()
+    }
+}
 
 /// The internal topics that are not a coordinator's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

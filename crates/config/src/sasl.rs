@@ -21,7 +21,7 @@ use crate::{
     listeners::Network,
     oauthbearer,
     settings::{Reader, Settings},
-    token_login,
+    token_credentials,
 };
 
 const JAAS: &str = "sasl.jaas.config";
@@ -76,8 +76,8 @@ pub(super) fn read<'a>(
         let sasl = of_listener(read, settings, &listener.name);
         (listener.name.clone(), Arc::new(sasl))
     };
-    let with_login = listeners.filter(|it| it.protocol.asks_for_login());
-    with_login.map(read).collect()
+    let with_sasl = listeners.filter(|it| it.protocol.requires_sasl());
+    with_sasl.map(read).collect()
 }
 
 fn of_listener(read: &mut Reader<'_>, settings: &Settings, listener: &str) -> Sasl {
@@ -135,7 +135,7 @@ fn offer(
     if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != Mechanism::OAuthBearer {
         let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
                    log in than it would let in";
-        read.refuse_login(listener, mechanism, why);
+        read.refuse_jaas(listener, mechanism, why);
     }
     Some(Offer {
         users,
@@ -158,7 +158,7 @@ pub(super) fn kerberos(
     match gssapi::Service::new(entry, service.as_deref(), rules?) {
         Ok(service) => Some(service),
         Err(why) => {
-            read.refuse_login(listener, Mechanism::Gssapi, &why);
+            read.refuse_jaas(listener, Mechanism::Gssapi, &why);
             None
         }
     }
@@ -167,7 +167,7 @@ pub(super) fn kerberos(
 /// This node's credentials for connections to other nodes. `mechanism_key` names the mechanism.
 ///
 /// If `is_needed` and the listener requires SASL, missing credentials are an error.
-pub(super) fn login(
+pub(super) fn credentials(
     read: &mut Reader<'_>,
     settings: &Settings,
     network: &Network,
@@ -177,14 +177,14 @@ pub(super) fn login(
 ) -> Option<Login> {
     let protocol = network.protocols.get(listener)?;
     let name = read.text(mechanism_key);
-    if !protocol.asks_for_login() {
+    if !protocol.requires_sasl() {
         return None;
     }
     let Some(mechanism) = Mechanism::parse(&name) else {
         if is_needed {
             let all = Mechanism::ALL.map(Mechanism::name).join(", ");
             let why = format!(
-                "the listener {listener} asks for a login, and this node can log in by {all}"
+                "the listener {listener} requires SASL, and this node can authenticate by {all}"
             );
             read.refuse(mechanism_key, &why);
         }
@@ -199,29 +199,29 @@ pub(super) fn login(
     } else {
         entry(read, settings, listener, mechanism)
     };
-    let login = match (&entry, mechanism) {
+    let credentials = match (&entry, mechanism) {
         (Some(entry), Mechanism::Gssapi) => {
             let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
             match gssapi::Login::new(entry, service.as_deref()) {
-                Ok(login) => Some(Login::Kerberos(login)),
+                Ok(credentials) => Some(Login::Kerberos(credentials)),
                 Err(why) => {
-                    read.refuse_login(listener, mechanism, &why);
+                    read.refuse_jaas(listener, mechanism, &why);
                     None
                 }
             }
         }
         (Some(entry), Mechanism::OAuthBearer) => {
-            match token_login::of_node(read, listener, entry) {
+            match token_credentials::of_node(read, listener, entry) {
                 Err(why) if is_needed => {
-                    read.refuse_login(listener, mechanism, &why);
+                    read.refuse_jaas(listener, mechanism, &why);
                     None
                 }
-                login => login.ok(),
+                credentials => credentials.ok(),
             }
         }
         (entry, _) => entry.as_ref().and_then(|it| Login::of(it, mechanism)),
     };
-    if login.is_none() && is_needed && !read.has_refused_login(listener, mechanism) {
+    if credentials.is_none() && is_needed && !read.has_refused_jaas(listener, mechanism) {
         let what = match mechanism {
             Mechanism::OAuthBearer => "clientId and clientSecret, or unsecuredLoginStringClaim_sub",
             Mechanism::Gssapi => "the keys of this node",
@@ -229,9 +229,9 @@ pub(super) fn login(
         };
         let file = lack_of_file(settings, listener, mechanism);
         let why = format!("must have {what}: this node logs in at others with that{file}");
-        read.refuse_login(listener, mechanism, &why);
+        read.refuse_jaas(listener, mechanism, &why);
     }
-    login
+    credentials
 }
 
 fn entry(
@@ -241,7 +241,7 @@ fn entry(
     mechanism: Mechanism,
 ) -> Option<Entry> {
     let parsed = parsed_entry(read, settings, listener, mechanism);
-    parsed.map_err(|why| read.refuse_login(listener, mechanism, &why)).ok()?
+    parsed.map_err(|why| read.refuse_jaas(listener, mechanism, &why)).ok()?
 }
 
 fn parsed_entry(
@@ -269,10 +269,10 @@ fn wanted<'a>(
     listener: &str,
     mechanism: Mechanism,
 ) -> Option<&'a Entry> {
-    if entry.is_none() && !read.has_refused_login(listener, mechanism) {
+    if entry.is_none() && !read.has_refused_jaas(listener, mechanism) {
         let file = lack_of_file(read.settings(), listener, mechanism);
         let why = format!("must say who may log in by {mechanism}{file}");
-        read.refuse_login(listener, mechanism, &why);
+        read.refuse_jaas(listener, mechanism, &why);
     }
     entry.as_ref()
 }

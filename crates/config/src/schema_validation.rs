@@ -50,7 +50,7 @@ impl Config {
     /// Whether the schemas of a topic's keys, and those of its values, are a contract.
     pub fn schema_contracts(&self, overrides: &BTreeMap<String, String>) -> [bool; 2] {
         let topic = self.resolve(table::TOPIC, overrides);
-        // The produce path asks for each batch, and a default would be parsed each time.
+        // The produce path calls this for each batch, and a default would be parsed each time.
         [KEY.contract, VALUE.contract].map(|name| topic.is_set(name) && topic.boolean(name))
     }
 }

@@ -390,7 +390,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Records a problem with a mechanism's JAAS text. `why` follows the name of its key, and must not show a password.
-    pub(super) fn refuse_login(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
+    pub(super) fn refuse_jaas(&mut self, listener: &str, mechanism: Mechanism, why: &str) {
         self.refuse_secret(&jaas_key(listener, mechanism), why);
     }
 
@@ -409,7 +409,7 @@ impl<'a> Reader<'a> {
         self.used.insert(Cow::Owned(name.to_owned()));
     }
 
-    pub(super) fn has_refused_login(&self, listener: &str, mechanism: Mechanism) -> bool {
+    pub(super) fn has_refused_jaas(&self, listener: &str, mechanism: Mechanism) -> bool {
         let name = jaas_key(listener, mechanism);
         let mut problems = self.problems.iter();
         problems.any(|problem| problem.reason.starts_with(&name))

@@ -148,8 +148,8 @@ fn each_listener_has_the_tls_that_was_set_for_it() {
         ("listener.name.b.ssl.client.auth", "requested"),
     ]);
     let config = config.expect("it is right");
-    let asked: Vec<_> = config.tls.iter().map(|(name, tls)| (&**name, tls.client_auth)).collect();
-    assert_eq!(asked, [("A", ClientAuth::Required), ("B", ClientAuth::Requested)]);
+    let modes: Vec<_> = config.tls.iter().map(|(name, tls)| (&**name, tls.client_auth)).collect();
+    assert_eq!(modes, [("A", ClientAuth::Required), ("B", ClientAuth::Requested)]);
 }
 
 #[test]
@@ -340,7 +340,7 @@ fn dynamic_keys_that_do_nothing_are_known() {
     let config = load("num.io.threads=4", &[], &[]).expect("a configuration");
     assert_eq!(config.idle_dynamic(), [""; 0]);
     let cluster = map(&[("num.io.threads", "4"), ("log.retention.ms", "6000")]);
-    let broker = map(&[(limit, "1"), ("num.io.threads", "5"), ("nobody.knows", "1")]);
+    let broker = map(&[(limit, "1"), ("num.io.threads", "5"), ("no.such.key", "1")]);
     let config = config.with_dynamic(&cluster, &broker);
     let config = config.expect("a configuration");
     assert_eq!(config.idle_dynamic(), ["num.io.threads", limit]);
@@ -422,7 +422,7 @@ fn load(file: &str, environment: &[&str], overrides: &[&str]) -> Result<Config, 
 }
 
 /// Loads a SASL listener with these further settings.
-fn with_login(more: &[&str], environment: &[&str]) -> Result<Config, String> {
+fn with_sasl(more: &[&str], environment: &[&str]) -> Result<Config, String> {
     let own = [
         "listeners=SASL_PLAINTEXT://:9092",
         "inter.broker.listener.name=SASL_PLAINTEXT",
@@ -436,7 +436,7 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 #[test]
 fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
     let key = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
-    let refused = |more: &[&str]| with_login(more, &[]).expect_err("it is wrong");
+    let refused = |more: &[&str]| with_sasl(more, &[]).expect_err("it is wrong");
     let error = refused(&[&format!("{key}={PLAIN} user_a=\"geheim\"")]);
     assert!(
         error.contains(key) && error.contains("semicolon") && error.contains("server.properties:4"),
@@ -453,7 +453,7 @@ fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
         "built without it. The container image has it"
     };
     assert!(error.contains(why), "{error}");
-    let good = with_login(&[&format!("{key}={PLAIN} user_a=\"geheim\";")], &[]);
+    let good = with_sasl(&[&format!("{key}={PLAIN} user_a=\"geheim\";")], &[]);
     let good = good.expect("a configuration");
     assert_eq!(good.warnings(), [""; 0]);
     assert!(!format!("{good:?}").contains("geheim"), "{good:?}");
@@ -464,10 +464,10 @@ fn a_jaas_file_may_list_the_users() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("jaas.conf");
     let options = format!("KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config={}", path.display());
-    let missing = with_login(&[], &[&options]).expect_err("there is no file");
+    let missing = with_sasl(&[], &[&options]).expect_err("there is no file");
     assert!(missing.contains("jaas.conf cannot be used"), "{missing}");
     std::fs::write(&path, format!("KafkaServer {{\n {PLAIN} user_a=\"b\";\n}};\n"))
         .expect("written");
-    let config = with_login(&[], &[&options]).expect("a configuration");
+    let config = with_sasl(&[], &[&options]).expect("a configuration");
     assert_eq!(config.sasl["SASL_PLAINTEXT"].mechanisms.len(), 1);
 }

@@ -181,7 +181,7 @@ fn is_enabled(settings: &Settings) -> bool {
     text(settings, ENABLE).eq_ignore_ascii_case("true")
 }
 
-/// The value of a key that has a default. An empty value is refused elsewhere, and counts as the default here.
+/// The value of a key that has a default. An empty value is refused by another check, and counts as the default here.
 fn text<'a>(settings: &'a Settings, name: &str) -> &'a str {
     let set = settings.set_value(name).map(str::trim);
     let set = set.filter(|text| !text.is_empty());

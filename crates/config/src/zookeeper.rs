@@ -28,7 +28,7 @@ pub struct ZooKeeper {
     /// Empty, or a path without a slash at its end.
     pub chroot: String,
     pub connection_timeout: Duration,
-    /// The settings ask for TLS, or for ACLs on znodes without a password. The client has neither TLS nor Kerberos.
+    /// The settings require TLS, or ACLs on znodes without a password. The client has neither TLS nor Kerberos.
     pub is_secured: bool,
     /// The user and the password for DIGEST-MD5.
     pub credentials: Option<(String, Secret)>,
@@ -208,7 +208,7 @@ fn siblings(host: &str) -> Vec<String> {
     others.map(|it| format!("{stem}{it:0width$}{domain}", width = digits.len())).collect()
 }
 
-/// With ZooKeeper, `broker.id=-1` asks for a generated id.
+/// With ZooKeeper, `broker.id=-1` requests a generated id.
 pub(super) fn unset_generated_id(fixed: &mut BTreeMap<String, Setting>) {
     if fixed.contains_key(CONNECT) {
         fixed.retain(|key, it| (&**key, it.value.trim()) != ("broker.id", "-1"));
@@ -231,7 +231,7 @@ fn add_controller_listener(config: &mut Config, port: u16) {
     let tls = config.tls.get(&model.name).cloned();
     config.sasl.extend(sasl.map(|it| (name.clone(), it)));
     config.tls.extend(tls.map(|it| (name.clone(), it)));
-    config.controller_login = config.inter_broker_login.clone();
+    config.controller_login = config.inter_broker_login.clone(); // A released name.
     config.controller_listener_name = Some(name);
     config.controller_listeners = vec![listener.clone()];
     config.advertised_controller_listeners = vec![listener];

@@ -62,7 +62,7 @@ pub(crate) async fn admit(
     }
 }
 
-/// The body is read before the turn is taken, so that a slow sender holds up nobody.
+/// The body is read before the turn is taken, so that a slow sender delays no other request.
 async fn in_turn(
     console: &Console,
     user: &User,

@@ -17,7 +17,7 @@
 //!   with the user's principal and address, so ACLs, quotas and the audit log need no second implementation. Between brokers it travels
 //!   in a request of `protocol::between_brokers`, whose sender needs CLUSTER_ACTION.
 //! - The broker that has a fact authorizes it. The exception is the cluster image, which a page filters by the user's `Access`.
-//! - A broker of Apache Kafka cannot take such a request. The console's own broker authorizes the user, and asks it by Kafka's requests
+//! - A broker of Apache Kafka cannot take such a request. The console's own broker authorizes the user, and queries it by Kafka's requests
 //!   (`src/api/console/kafka.rs`).
 //! - Each broker leaves its last state with two others, because a node that has stopped cannot say why
 //!   (`src/services/activity/last_states.rs`).

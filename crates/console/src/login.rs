@@ -162,7 +162,7 @@ impl Console {
     }
 
     fn has_logins(&self) -> bool {
-        self.node.listener().security.protocol.asks_for_login()
+        self.node.listener().security.protocol.requires_sasl()
     }
 
     fn is_encrypted(&self) -> bool {

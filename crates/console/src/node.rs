@@ -17,7 +17,7 @@ pub trait Node: fmt::Debug + Send + Sync {
     /// The console's own listener.
     fn listener(&self) -> &HttpListener;
 
-    /// All metadata, whoever asks. A page shows only what [`Node::access`] allows.
+    /// Returns all metadata, regardless of the user. A page shows only what [`Node::access`] allows.
     fn image(&self) -> Arc<ClusterImage>;
 
     /// The user's permissions by the ACLs of this moment.
@@ -53,11 +53,11 @@ pub trait Node: fmt::Debug + Send + Sync {
 #[derive(Debug, Clone)]
 pub struct Visitor {
     pub address: SocketAddr,
-    /// By its certificate, and anonymous without one. The error says why the certificate names nobody.
+    /// The principal of the certificate, or anonymous without one. The error says why the certificate maps to no principal.
     pub principal: Result<Principal, String>,
 }
 
-/// The person for whom the console acts.
+/// The person on whose behalf the console acts.
 #[derive(Debug, Clone)]
 pub struct User {
     pub principal: Principal,

@@ -35,8 +35,9 @@ impl Slots {
 
     /// Waits in the order of arrival. A user's surplus waits for that user alone, and not in front of others.
     pub async fn acquire(&self, principal: &Principal, address: IpAddr) -> Slot {
-        let acquire =
-            async |it: Arc<Semaphore>| it.acquire_owned().await.expect("nobody closes it");
+        let acquire = async |it: Arc<Semaphore>| {
+            it.acquire_owned().await.expect("the semaphore is never closed")
+        };
         let own = acquire(self.share(principal, address)).await;
         Slot { _permits: [own, acquire(Arc::clone(&self.all)).await] }
     }

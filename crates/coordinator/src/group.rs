@@ -254,11 +254,11 @@ pub(crate) struct Committer<'a> {
 impl Committer<'_> {
     /// Whether a consumer or streams group accepts this commit without looking for a member.
     fn needs_no_member(&self, group_is_empty: bool) -> bool {
-        let is_nobody =
+        let is_non_member =
             self.epoch == -1 && self.member_id.is_empty() && self.group_instance_id.is_none();
         // A non-member may commit while the group is empty. A producer that says nothing of its consumer is fenced by its
         // epoch, and by nothing else.
-        (self.epoch < 0 && group_is_empty) || (self.transactional && is_nobody)
+        (self.epoch < 0 && group_is_empty) || (self.transactional && is_non_member)
     }
 
     /// Whether this is an OffsetCommit from before version 9, the first that knows of member epochs.

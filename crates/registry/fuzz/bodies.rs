@@ -151,14 +151,14 @@ fn count(state: &State, path: &str) -> usize {
         records_size_max: 1 << 20,
     };
     let request = http::Request::get(path).body(Bytes::new()).unwrap();
-    let decision = Request::parse(&request).unwrap().decide(state, &server, &Anybody);
+    let decision = Request::parse(&request).unwrap().decide(state, &server, &AllowAll);
     let list = serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(decision.response.body());
     list.expect(path).len()
 }
 
-struct Anybody;
+struct AllowAll;
 
-impl Authorizer for Anybody {
+impl Authorizer for AllowAll {
     fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
         true
     }

@@ -34,7 +34,7 @@ pub(crate) fn jaas(data: &[u8]) {
 }
 
 /// No message logs in without the password, and a token is passed on as it came.
-pub(crate) fn login(data: &[u8]) {
+pub(crate) fn sasl(data: &[u8]) {
     static ACCOUNTS: LazyLock<plain::Accounts> = LazyLock::new(|| {
         let text =
             "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=geheim;";

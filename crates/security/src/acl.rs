@@ -1,7 +1,7 @@
 //! Access control lists, and what Apache Kafka's `StandardAuthorizer` makes of them.
 //!
 //! - [`Acl`]: one entry. Its codes are those of Kafka's protocol and of its metadata log.
-//! - [`Acls`](list::Acls): all entries of a cluster, made for being asked.
+//! - [`Acls`](list::Acls): all entries of a cluster, indexed for lookups.
 //! - [`Authorizer`](authorizer::Authorizer): the rules.
 //! - [`Filter`](filter::Filter): which entries a tool means.
 
@@ -15,11 +15,13 @@ use std::{fmt, sync::Arc};
 
 use self::host::Hosts;
 
+pub use crate::released::acl::*;
+
 /// A name that stands for all names, hosts, or users.
 pub const WILDCARD: &str = "*";
 
-/// The principal of entries for everybody, also for clients without a login.
-pub const EVERYBODY: &str = "User:*";
+/// The principal of entries that apply to all clients, including anonymous ones.
+pub const WILDCARD_PRINCIPAL: &str = "User:*";
 
 /// The only name of the resource type [`ResourceType::CLUSTER`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -91,7 +93,7 @@ codes! {
 }
 
 codes! {
-    /// What somebody wants to do. `ANY` is for filters only.
+    /// The operation that a client wants to perform. `ANY` is for filters only.
     Operation {
         ANY = 1 "Any",
         ALL = 2 "All",
@@ -126,14 +128,14 @@ pub struct Acl {
     pub resource_type: ResourceType,
     pub pattern_type: PatternType,
     pub name: Arc<str>,
-    /// `User:alice`, or [`EVERYBODY`].
+    /// `User:alice`, or [`WILDCARD_PRINCIPAL`].
     pub principal: Arc<str>,
     hosts: Hosts,
     pub operation: Operation,
     pub permission: Permission,
 }
 
-/// What an entry is made of, before somebody has looked whether it makes sense.
+/// The fields of an entry, before they are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parts<'a> {
     pub resource_type: i8,
@@ -146,7 +148,7 @@ pub struct Parts<'a> {
 }
 
 impl Acl {
-    /// As the metadata log has it. What makes no sense is kept, and fits nobody.
+    /// Builds an entry as the metadata log has it. An invalid entry is kept, and matches no client.
     pub fn new(parts: &Parts<'_>) -> Self {
         Self {
             resource_type: ResourceType(parts.resource_type),

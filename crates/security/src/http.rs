@@ -37,7 +37,7 @@ pub fn new_session_id() -> String {
     URL_SAFE_NO_PAD.encode(id)
 }
 
-/// The fixed credentials of an address without accounts. Everybody is admitted if nothing was asked for.
+/// The fixed credentials of an address without accounts. Every client is admitted if none are set.
 #[derive(Debug, Clone, Default)]
 pub struct Allowed {
     /// `user:password`, encoded.
@@ -54,13 +54,13 @@ impl Allowed {
         }
     }
 
-    pub fn asks_for_nothing(&self) -> bool {
+    pub fn requires_no_credentials(&self) -> bool {
         self.basic.is_none() && self.bearer.is_none()
     }
 
     /// Does this request have what it needs? `head` is its lines, up to the empty one.
     pub fn admits(&self, head: &[u8]) -> bool {
-        if self.asks_for_nothing() {
+        if self.requires_no_credentials() {
             return true;
         }
         let head = String::from_utf8_lossy(head);

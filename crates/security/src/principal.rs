@@ -1,4 +1,4 @@
-//! Whom Kafka takes a client for: `User:alice`.
+//! The principal, which is a client's identity in Kafka: `User:alice`.
 
 use std::{
     fmt,
@@ -17,12 +17,12 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Everybody who logs in is of the type `User`.
+    /// Every authenticated client has a principal of the type `User`.
     pub fn user(name: &str) -> Self {
         Self::new("User", name)
     }
 
-    /// Clients of listeners that ask for no login.
+    /// The principal of clients on listeners that require no authentication.
     pub fn anonymous() -> Self {
         ANONYMOUS.clone()
     }

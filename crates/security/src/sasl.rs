@@ -83,7 +83,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Why a login was refused.
+/// The reason why an authentication has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refused {

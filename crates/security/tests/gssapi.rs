@@ -1,4 +1,4 @@
-//! Both sides of a login by Kerberos, in a realm of the test's own. CONTRIBUTING.md says what this needs.
+//! Both sides of an authentication by Kerberos, in a realm of the test's own. CONTRIBUTING.md says what this needs.
 
 #[path = "gssapi/realm.rs"]
 mod realm;
@@ -20,17 +20,17 @@ fn service(keytab: &str) -> Service {
 }
 
 /// The user, or why there is none.
-fn log_in(login: &Login, service: &Service) -> Result<String, String> {
-    let (mut client, mut message) = login.begin(HOST).map_err(said)?;
+fn log_in(credentials: &Login, service: &Service) -> Result<String, String> {
+    let (mut client, mut message) = credentials.begin(HOST).map_err(said)?;
     let mut server = service.begin().map_err(told)?;
     loop {
         match server.take(&message, service).map_err(told)? {
-            Answer::Continue(answer) => {
-                let next = client.answer(&answer).map_err(said)?;
+            Answer::Continue(challenge) => {
+                let next = client.handle_response(&challenge).map_err(said)?;
                 message = next.expect("the server has not said that it is done");
             }
             Answer::Done(user) => {
-                assert_eq!(client.answer(&[]).map_err(said)?, None);
+                assert_eq!(client.handle_response(&[]).map_err(said)?, None);
                 return Ok(user);
             }
         }
@@ -49,8 +49,8 @@ fn told(failure: Failure) -> String {
 }
 
 #[track_caller]
-fn fails(login: &Login, service: &Service, wants: [&str; 2]) {
-    let why = log_in(login, service).expect_err("no user");
+fn fails(credentials: &Login, service: &Service, wants: [&str; 2]) {
+    let why = log_in(credentials, service).expect_err("no user");
     assert!(wants.iter().all(|want| why.contains(want)), "{why}");
 }
 

@@ -42,7 +42,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         }
     };
     let mut client = options.connection.open("sordini-accounts", console).await?;
-    if options.prune && matches!(client.login(), Some(Login::Scram { by_token: true, .. })) {
+    if options.prune
+        && matches!(client.sasl_credentials(), Some(Login::Scram { by_token: true, .. }))
+    {
         return refuse(
             "--prune could remove the owner of this delegation token. Authenticate with a password.",
         );
@@ -50,7 +52,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let policy = Policy {
         prunes: options.prune,
         adopts: options.adopt,
-        caller: client.login().map(|login| login.user().to_owned()),
+        caller: client.sasl_credentials().map(|credentials| credentials.user().to_owned()),
     };
     let found = cluster::read(&mut client, &wanted).await?;
     let Plan { steps, warnings } = plan::make(&wanted, &found, &policy);

@@ -55,7 +55,7 @@ pub struct Options {
     #[arg(long, value_name = "type", default_value = "literal")]
     resource_pattern_type: String,
 
-    /// Who may do it, as User:name, or User:* for everybody; may be repeated
+    /// Who may do it, as User:name, or User:* for all users; may be repeated
     #[arg(long, value_name = "Type:name")]
     allow_principal: Vec<String>,
     /// Who may not do it, whatever else allows it; may be repeated
@@ -84,7 +84,7 @@ pub struct Options {
     /// List only entries for this principal; may be repeated
     #[arg(long, value_name = "Type:name")]
     principal: Vec<String>,
-    /// Do not ask before entries are removed
+    /// Do not prompt before entries are removed
     #[arg(long)]
     force: bool,
 }
@@ -379,12 +379,15 @@ fn is_confirmed(
 
 async fn list(
     client: &mut Client,
-    asked: &Lists,
+    requested: &Lists,
     principals: &[String],
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let resources =
-        if asked.is_empty() { vec![Resource::ANY] } else { asked.keys().cloned().collect() };
+    let resources = if requested.is_empty() {
+        vec![Resource::ANY]
+    } else {
+        requested.keys().cloned().collect()
+    };
     let mut found = Lists::new();
     for resource in resources {
         for acl in requests::describe(client, &resource).await? {

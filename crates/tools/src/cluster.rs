@@ -48,7 +48,7 @@ enum Action {
         /// The broker's id
         #[arg(short, long, value_name = "broker")]
         id: i32,
-        /// Do not ask if the broker is running; without a terminal the command never asks
+        /// Do not prompt if the broker is running; without a terminal the command never prompts
         #[arg(long)]
         force: bool,
     },
@@ -100,7 +100,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-/// Asks before a running broker is removed. A script cannot reply, so it only gets the warning.
+/// Prompts for confirmation before a running broker is removed. A script cannot reply, so it only gets the warning.
 async fn confirm_unregister(
     client: &mut Client,
     id: i32,

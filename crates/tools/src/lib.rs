@@ -146,13 +146,13 @@ struct Connection {
     /// Client properties: client.id, request.timeout.ms, default.api.timeout.ms
     #[arg(short, long, value_name = "file")]
     command_config: Option<PathBuf>,
-    /// If no broker answers, try again for up to default.api.timeout.ms, as Kafka's tools do
+    /// If no broker responds, try again for up to default.api.timeout.ms, as Kafka's tools do
     // May be given twice: the image's scripts give it, and so may their caller.
     #[arg(long, overrides_with = "wait")]
     wait: bool,
 }
 
-/// The connection of a tool that can ask controllers in place of brokers.
+/// The connection of a tool that can call controllers in place of brokers.
 #[derive(Debug, Args)]
 struct EitherConnection {
     #[command(flatten)]

@@ -299,7 +299,7 @@ fn unknown_logs(config: &Config, source: &Source) -> BTreeSet<String> {
     unknown.collect()
 }
 
-/// The voters that `names` ask for, by id, and whether the configuration says where they are.
+/// Returns the voters that `names` select, by id, and whether the configuration says where they are.
 fn voters(
     names: &[String],
     config: &Config,

@@ -94,7 +94,7 @@ pub struct Options {
     /// Compress with none, gzip, snappy, lz4 or zstd; gzip if no name follows
     #[arg(long, value_name = "codec", num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
-    /// Send each line in a request of its own, and wait for the answer
+    /// Send each line in a request of its own, and wait for the response
     #[arg(long)]
     sync: bool,
     /// The size of a batch
@@ -106,7 +106,7 @@ pub struct Options {
     /// Acknowledgements to wait for: 0, 1 or all
     #[arg(long, value_name = "acks", allow_negative_numbers = true)]
     request_required_acks: Option<String>,
-    /// How long to wait for the answer to a request
+    /// How long to wait for the response to a request
     #[arg(long, value_name = "ms")]
     request_timeout_ms: Option<u64>,
     /// How long to wait for the topic

@@ -95,7 +95,7 @@ pub struct Options {
     print_metrics: bool,
 }
 
-/// What the options ask for.
+/// The test that the options describe.
 #[derive(Debug)]
 struct Plan {
     count: u64,

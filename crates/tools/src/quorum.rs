@@ -119,7 +119,7 @@ async fn state(
     let nodes = response.nodes;
     let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let quorum = quorum.ok_or_else(|| {
-        Failure::Refused("the answer does not describe __cluster_metadata".to_owned())
+        Failure::Refused("the response does not describe __cluster_metadata".to_owned())
     })?;
     refused(quorum.error_code, quorum.error_message.as_ref())?;
     Ok((quorum, nodes))

@@ -101,7 +101,7 @@ pub struct Options {
     /// Leave out internal topics
     #[arg(long)]
     exclude_internal: bool,
-    /// The most partitions in one answer of the broker
+    /// The most partitions in one response of the broker
     #[arg(long, value_name = "count", default_value_t = 2000)]
     partition_size_limit_per_response: i32,
 }

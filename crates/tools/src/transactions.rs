@@ -41,7 +41,7 @@ enum Action {
     DescribeProducers {
         #[command(flatten)]
         partition: OnePartition,
-        /// Ask the replica on this broker instead of the leader
+        /// Query the replica on this broker instead of the leader
         #[arg(long, value_name = "broker")]
         broker_id: Option<i32>,
     },

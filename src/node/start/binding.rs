@@ -163,7 +163,7 @@ impl HttpPort {
         {
             warn!(
                 target: LOG,
-                "the console at {address} has no authentication, because the listener {} has none: everybody who reaches it is \
+                "the console at {address} has no authentication, because the listener {} has none: every visitor is \
                  User:ANONYMOUS. Set sordini.console.listener to a loopback address, or secure that listener",
                 security.name
             );

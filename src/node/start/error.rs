@@ -69,7 +69,10 @@ impl fmt::Display for StartError {
             }
             Self::Certificates(err) => err.fmt(f),
             Self::Keys { listener, source } => {
-                write!(f, "nobody can log in at the listener {listener} by Kerberos: {source}")
+                write!(
+                    f,
+                    "no client can authenticate at the listener {listener} by Kerberos: {source}"
+                )
             }
             Self::Controller(err) => write!(f, "the controller does not start: {err}"),
             Self::Metadata(err) => write!(f, "the broker cannot join its cluster: {err}"),

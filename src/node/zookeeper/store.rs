@@ -27,7 +27,7 @@ impl Store {
         let mut session = Session::connect(&zookeeper.servers).await?;
         if let Some((user, password)) = &zookeeper.credentials {
             match session.authenticate(user, password.reveal()).await {
-                // Many files have a password that their ZooKeeper does not ask for. One that does will refuse the next request.
+                // Many files have a password that their ZooKeeper does not require. One that does will refuse the next request.
                 Err(zookeeper::Error::Refused(_)) => {
                     session = Session::connect(&zookeeper.servers).await?
                 }

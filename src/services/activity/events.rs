@@ -85,9 +85,8 @@ fn with_cut_texts(mut kind: Kind) -> Kind {
             _ => (Some(client), vec![topic]),
         },
         Kind::OversizedRequest { client, .. } => (Some(client), Vec::new()),
-        Kind::InvalidRequest { client, reason, .. } | Kind::FailedLogin { client, reason, .. } => {
-            (Some(client), vec![reason])
-        }
+        Kind::InvalidRequest { client, reason, .. } => (Some(client), vec![reason]),
+        Kind::FailedLogin { client, reason, .. } => (Some(client), vec![reason]), // A released name.
         Kind::Denial { client, resource_name, rule, .. } => match rule {
             Some(rule) => {
                 (Some(client), vec![resource_name, &mut rule.resource_name, &mut rule.principal])

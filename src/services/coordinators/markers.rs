@@ -173,7 +173,7 @@ async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
                 Err(_) => tokio::time::sleep(RETRY).await,
             },
             Ok(other) => {
-                error!(target: LOG, ?other, "unexpected answer of the transaction coordinator");
+                error!(target: LOG, ?other, "unexpected response from the transaction coordinator");
                 return;
             }
             Err(ErrorCode::InvalidTxnState) => return,

@@ -6,7 +6,7 @@
 //!
 //! - A write needs no verification if the log already has the transaction open.
 //! - Before it calls the coordinator, the broker notes how many of the producer's markers the log has seen. If another marker arrives
-//!   before the append, the verification no longer counts. A late record therefore never begins a transaction that nobody ends.
+//!   before the append, the verification no longer counts. A late record therefore never begins a transaction that no coordinator ends.
 //! - While the markers of the previous transaction are being written, adding a partition waits for at most
 //!   `add.partitions.to.txn.retry.backoff.max.ms`.
 

@@ -2,7 +2,7 @@
 //!
 //! A thread in such a call cannot be interrupted, so the node works around it:
 //!
-//! - The directory's partitions are suspended. They respond with KAFKA_STORAGE_ERROR, and nobody waits for their locks.
+//! - The directory's partitions are suspended. They respond with KAFKA_STORAGE_ERROR, and no request waits for their locks.
 //! - Fetchers and periodic tasks are replaced, and connections that are stuck are closed. They may serve other directories too.
 //! - Heartbeats report the directory, and the controller lets [other replicas take over](controller::decisions::disks). The same report
 //!   names the directories that lack [room](super::room).

@@ -102,7 +102,7 @@ impl Disks {
         }
     }
 
-    /// The controller asks again if the report does not arrive.
+    /// The controller repeats its request if the report does not arrive.
     async fn send_load(&self, report: Report) {
         let report = report.with_strays(lock(&self.strays).clone());
         let request = AssignReplicasToDirsRequest::default()

@@ -12,7 +12,7 @@ use tracing::warn;
 use super::Disks;
 use crate::process::lock;
 
-const LOG: &str = "sordini::upkeep";
+const LOG: &str = "sordini::upkeep"; // A released name.
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

@@ -1,6 +1,6 @@
 //! The schemas with which one user may decode records.
 //!
-//! Anybody who may write to a topic can put any id into a record. A schema of another subject therefore needs the same permission as
+//! Any client that may write to a topic can put any id into a record. A schema of another subject therefore needs the same permission as
 //! at the REST API.
 
 use std::sync::Arc;

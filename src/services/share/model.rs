@@ -724,7 +724,7 @@ impl World<'_> {
             self.rows.push(row.to_bytes());
             self.machine.replay(record, at(offset));
         }
-        responses.pop().expect("an answer").1
+        responses.pop().expect("a response").1
     }
 
     /// Stops all faults and leader changes, and lets one member accept all remaining records.
@@ -758,7 +758,7 @@ impl World<'_> {
     }
 
     fn check(&self) -> Result<(), String> {
-        let start = self.start.ok_or("nobody has ever read")?;
+        let start = self.start.ok_or("no member has ever read")?;
         for (offset, known) in (0..).zip(&self.known).skip(index(start)) {
             let is_accepted = known.is_accepted || known.may_be_accepted;
             let is_given_up =

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn made_up_ids_displace_nobody() {
+    fn made_up_ids_displace_no_instance() {
         let mut instances = Instances::default();
         instances.insert(push("alice", 0));
         let dropped: usize = (0..20_000).map(|id| instances.insert(push("mallory", id))).sum();

@@ -1,9 +1,9 @@
-//! What one client is asked to push: the union of the subscriptions that match it (pure).
+//! The metrics that one client must push: the union of the subscriptions that match it (pure).
 
 use config::client_metrics::{Client, DEFAULT_INTERVAL_MS, Subscription};
 use twox_hash::XxHash3_64;
 
-/// A client without a subscription asks again after this time. Apache Kafka's five minutes are too long in an incident.
+/// A client without a subscription repeats its request after this time. Apache Kafka's five minutes are too long in an incident.
 const UNSUBSCRIBED_INTERVAL_MS: i32 = 30_000;
 
 const ALL: &str = "*";
@@ -90,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn librdkafka_2_5_0_is_asked_for_nothing() {
-        for (software_name, software_version, is_asked) in [
+    fn librdkafka_2_5_0_gets_no_subscription() {
+        for (software_name, software_version, is_subscribed) in [
             ("librdkafka", "2.5.0", false),
             ("confluent-kafka-python", "2.5.0-rdkafka-2.5.0", false),
             ("node-rdkafka", "3.1.0-librdkafka-2.5.0", false),
@@ -102,7 +102,7 @@ mod tests {
         ] {
             let client = Client { software_name, software_version, ..Client::default() };
             let Subscribed { prefixes, interval_ms, .. } = subscribed(&[["*", "100", ""]], &client);
-            let expected = if is_asked { (1, 100) } else { (0, 30_000) };
+            let expected = if is_subscribed { (1, 100) } else { (0, 30_000) };
             assert_eq!((prefixes.len(), interval_ms), expected, "{software_version}");
         }
     }

@@ -56,7 +56,7 @@ impl Tiering {
             match self.remote.bucket.has_manifest(&segment).await {
                 Ok(true) => (),
                 Ok(false) => plan.to_delete.push(segment),
-                // The next round asks again.
+                // The next round tries again.
                 Err(_) => break,
             }
         }

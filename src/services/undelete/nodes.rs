@@ -76,7 +76,7 @@ impl Survey {
     }
 }
 
-/// Asks all brokers that may lead.
+/// Queries all brokers that may lead.
 pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> Survey {
     let query = Query { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
     let ids: Vec<i32> = image.brokers.keys().copied().filter(|id| image.is_active(*id)).collect();
@@ -156,7 +156,7 @@ async fn gather(
     limit: Duration,
 ) -> (Survey, Option<(i32, Refusal)>) {
     let call = &request(tag::UNDELETE_BETWEEN_NODES, &Call::Report(query.clone()));
-    let ask = |id: i32| async move {
+    let query = |id: i32| async move {
         if id == host.node_id() {
             return report(host, query.clone()).await;
         }
@@ -165,7 +165,7 @@ async fn gather(
             .map_err(|_| Refusal::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
         outcome(&response, &format!("Broker {id}"))
     };
-    let outcomes = join_all(ids.iter().map(|id| timeout(limit, ask(*id)))).await;
+    let outcomes = join_all(ids.iter().map(|id| timeout(limit, query(*id)))).await;
     let mut survey = Survey::default();
     let mut failure = None;
     for (&id, outcome) in ids.iter().zip(outcomes) {

@@ -1,4 +1,4 @@
-//! A cluster that does what the balancer asks, and checks the rules of every move.
+//! A cluster that carries out the balancer's actions, and checks the rules of every move.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -214,7 +214,7 @@ fn healing_spreads_replicas_over_racks_and_relieves_a_disk_by_no_more_than_it_mu
 }
 
 #[test]
-fn a_move_to_a_broker_that_stays_offline_is_cancelled_and_goes_elsewhere() {
+fn a_move_to_a_broker_that_stays_offline_is_cancelled_and_goes_to_another_broker() {
     let mut cluster = loaded(5);
     cluster.call(decommission(3)).unwrap();
     let started = cluster.round().actions.start;

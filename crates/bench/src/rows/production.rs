@@ -28,7 +28,7 @@ pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Meas
 }
 
 /// Each turn of a broker loads a topic without `flush.messages=1`, and then one with it. Kafka has one turn, because it falls
-/// seconds behind with the syncs, and the other tables have its figures without them.
+/// seconds behind with the syncs, and the other tables have its results without them.
 pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<Measured> {
     let runs = in_turns_with_kafka_once(subjects, bench.runs, |_, subject| {
         let run = |synced| {

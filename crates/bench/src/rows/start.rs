@@ -65,7 +65,7 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
         connect_all(bench, &broker, || Ok(probe::connect(broker.port())?))?;
     let (tls_connection_kib, encrypted) = connect_all(bench, &broker, || {
         let mut connection = tls.connect(secured::port(side))?;
-        probe::ask(&mut connection)?;
+        probe::round_trip(&mut connection)?;
         Ok(connection)
     })?;
     drop((plain, encrypted));

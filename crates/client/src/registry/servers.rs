@@ -68,13 +68,13 @@ pub(super) fn read(
 impl Server {
     /// The value of `Authorization`. Fails if the issuer gives no token.
     pub(super) async fn authorization(&self) -> Result<Option<Secret>, String> {
-        let login = match &self.credentials {
+        let sasl = match &self.credentials {
             Credentials::None | Credentials::Withheld => return Ok(None),
             Credentials::Fixed(authorization) => return Ok(Some(authorization.clone())),
-            Credentials::Token(login) => login,
+            Credentials::Token(sasl) => sasl,
         };
-        login.prepare().await;
-        let step = login.begin("", clock::now());
+        sasl.prepare().await;
+        let step = sasl.begin("", clock::now());
         let message = oauthbearer::Message::parse(&step.map_err(|err| err.to_string())?.message);
         Ok(Some(bearer(&message.map_err(|err| err.reason)?.token)))
     }
@@ -142,7 +142,7 @@ fn inherited(kafka: &Settings, url: &Url) -> Result<Credentials, Error> {
         Some(Login::Plain { user, password } | Login::Scram { user, password, .. }) => {
             Credentials::Fixed(basic(format!("{user}:{}", password.reveal())))
         }
-        Some(login @ (Login::Unsecured { .. } | Login::Issued { .. })) => Credentials::Token(login),
+        Some(sasl @ (Login::Unsecured { .. } | Login::Issued { .. })) => Credentials::Token(sasl),
     })
 }
 

@@ -45,11 +45,11 @@ pub(super) fn read(
     variables: &Variables<'_>,
     read_file: &dyn Fn(&str) -> io::Result<String>,
 ) {
-    // That image generates the JAAS file, so `KAFKA_OPTS` may name one that nobody mounts.
+    // That image generates the JAAS file, so `KAFKA_OPTS` may name one that is not mounted.
     let named = all.jaas_file.take();
     let existing = named.clone().filter(|path| exists(path.trim_start_matches("file:"), read_file));
     all.jaas_file = existing.or_else(|| mounted("kafka_jaas.conf", read_file));
-    let is_replaced = logins(all, variables) || all.jaas_file.is_some();
+    let is_replaced = write_jaas_configs(all, variables) || all.jaas_file.is_some();
     match named {
         Some(named) if is_replaced && all.jaas_file.as_ref() != Some(&named) => {
             let used = all.jaas_file.as_deref().unwrap_or("the variables for users and passwords");
@@ -98,7 +98,7 @@ type Account<'a> = (&'a str, &'a str);
 
 /// Writes `sasl.jaas.config` for each listener and mechanism, as that image's start script does. A JAAS file goes before it.
 /// Returns whether a listener has accounts from either.
-fn logins(all: &mut Environment, variables: &Variables<'_>) -> bool {
+fn write_jaas_configs(all: &mut Environment, variables: &Variables<'_>) -> bool {
     let account = |users: [&'static str; 2], passwords: [&'static str; 2]| {
         let (_, user) = variables.first(&users)?;
         Some((user, variables.first(&passwords)?.1))
@@ -317,11 +317,11 @@ mod tests {
     #[test]
     fn mounted_files_count_without_a_variable_and_clients_need_certificates() {
         let store = "/bitnami/kafka/config/certs/kafka.keystore.jks";
-        let logins = "/opt/bitnami/kafka/config/kafka_jaas.conf";
-        let all = environment(&[store, logins]);
+        let jaas_file = "/opt/bitnami/kafka/config/kafka_jaas.conf";
+        let all = environment(&[store, jaas_file]);
         assert_eq!(all.get("ssl.keystore.location"), Some(store));
         assert_eq!(all.get("ssl.client.auth"), Some("required"));
-        assert_eq!(all.jaas_file.as_deref(), Some(logins));
+        assert_eq!(all.jaas_file.as_deref(), Some(jaas_file));
         assert_eq!(all.get("listener.name.client.plain.sasl.jaas.config"), None);
     }
 

@@ -12,8 +12,8 @@ sasl.mechanism.inter.broker.protocol=PLAIN
 security.inter.broker.protocol=SASL_PLAINTEXT";
 
 fn broker(overrides: &[&str]) -> Result<crate::Config, String> {
-    let login = format!("listener.name.safe.plain.sasl.jaas.config={PLAIN} username=a password=b;");
-    load(&format!("{BROKER}\n{login}"), &[], overrides).map_err(|err| err.to_string())
+    let jaas = format!("listener.name.safe.plain.sasl.jaas.config={PLAIN} username=a password=b;");
+    load(&format!("{BROKER}\n{jaas}"), &[], overrides).map_err(|err| err.to_string())
 }
 
 #[test]

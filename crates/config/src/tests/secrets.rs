@@ -1,6 +1,6 @@
 //! Settings on which the security of a node depends: none is misread, and no secret is shown.
 
-use super::{PLAIN, load, with_login};
+use super::{PLAIN, load, with_sasl};
 use crate::Users;
 
 const PROVIDERS: &str = "config.providers=file,dir,env,vault
@@ -13,7 +13,7 @@ config.providers.vault.class=com.acme.Vault";
 fn with_password(password: &str, more: &str) -> Result<crate::Config, String> {
     let jaas = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
     let jaas = format!("{jaas}={PLAIN} user_a=\"{password}\";");
-    with_login(&[PROVIDERS, &jaas, more], &["OF_A=third", "NOT_OF_A=x"])
+    with_sasl(&[PROVIDERS, &jaas, more], &["OF_A=third", "NOT_OF_A=x"])
 }
 
 #[test]
@@ -51,9 +51,9 @@ fn a_reference_without_a_value_is_never_a_password() {
         assert!(refused.contains(written) && refused.contains(why), "{refused}");
     }
     let key = "listener.name.new.plain.sasl.jaas.config";
-    let asked = [(key.to_owned(), "${env:OF_A}".to_owned())].into();
+    let changes = [(key.to_owned(), "${env:OF_A}".to_owned())].into();
     let config = with_password("b", "").expect("a configuration");
-    let refused = format!("{:?}", config.check_broker(&asked, &[].into()));
+    let refused = format!("{:?}", config.check_broker(&changes, &[].into()));
     assert!(refused.contains("only when the node starts"), "{refused}");
 }
 
@@ -83,7 +83,7 @@ fn a_password_inside_of_another_value_is_not_shown() {
         ),
         (of_tokens, "jwks.endpoint.url"),
     ] {
-        let refused = with_login(&[lines], &[]).expect_err(key);
+        let refused = with_sasl(&[lines], &[]).expect_err(key);
         assert!(refused.contains(key) && !refused.contains("geheim"), "{refused}");
     }
 }
@@ -97,12 +97,12 @@ fn a_jaas_file_is_read_as_java_reads_it() {
     std::fs::write(&file, [b"// f\xfcr alle\n", modules.as_bytes()].concat()).expect("written");
     let named = format!("KAFKA_OPTS=-Djava.security.auth.login.config={}", file.path().display());
 
-    let config = with_login(&[], &[&format!("{named} -Dpw=first")]).expect("a configuration");
-    let logins = [("a", "<first>"), ("b", "second"), ("a", "late"), ("a", "<${pw}>")];
-    let accepted = logins.map(|(user, password)| accepts(&config, user, password));
+    let config = with_sasl(&[], &[&format!("{named} -Dpw=first")]).expect("a configuration");
+    let attempts = [("a", "<first>"), ("b", "second"), ("a", "late"), ("a", "<${pw}>")];
+    let accepted = attempts.map(|(user, password)| accepts(&config, user, password));
     assert_eq!(accepted, [true, true, false, false]);
 
-    let refused = with_login(&[], &[&named]).expect_err("pw is not set");
+    let refused = with_sasl(&[], &[&named]).expect_err("pw is not set");
     assert!(refused.contains("user_a refers to a property"), "{refused}");
 }
 
@@ -143,14 +143,14 @@ fn a_valid_but_probably_unintended_setting_is_a_warning() {
         "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
          org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
     ];
-    let config = with_login(&lines, &[]).expect("a configuration");
+    let config = with_sasl(&lines, &[]).expect("a configuration");
     let warnings = config.warnings().join("\n");
     for told in [
         "has no more",
         "write User:admin",
         "semicolons",
         "listener.name.sasl_ssl.ssl.client.auth",
-        "anybody can log in as anybody",
+        "any client can authenticate as any user",
     ] {
         assert!(warnings.contains(told), "{warnings}");
     }

@@ -1,4 +1,4 @@
-//! The first page. It answers "Is it the cluster?", also while no controller is active.
+//! The first page. It shows whether the cluster is the cause of a problem, also while no controller is active.
 
 use std::collections::BTreeSet;
 

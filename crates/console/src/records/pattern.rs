@@ -1,7 +1,7 @@
 //! Regular expressions whose work within one record is bounded (pure).
 //!
 //! A match takes up to the pattern's size times the text's, and the library cannot be stopped. It is called where that product is small.
-//! Elsewhere its lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
+//! Otherwise its lazy DFA is stepped here: a known transition is free, and computing a new one costs the pattern's size.
 
 use std::{
     cell::Cell,

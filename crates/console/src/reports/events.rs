@@ -38,7 +38,7 @@ pub struct Event {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// Also a topic or a leader that a client has asked for in vain. `partition` is -1 if the whole topic is meant. `topic` is empty
+    /// This also covers a client's failed lookup of a topic or a leader. `partition` is -1 if the whole topic is meant. `topic` is empty
     /// if a broker of an earlier release reports a fenced producer.
     RefusedBatch {
         client: Client,

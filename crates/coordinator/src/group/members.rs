@@ -198,7 +198,7 @@ impl GroupCoordinator {
             Timer::Session(id) => (id, "its session has timed out"),
             Timer::Rebalance(id) => (id, "it has not given back in time what it has to"),
             Timer::Join(id) => (id, "it has not joined again in time"),
-            Timer::Sync(id) => (id, "it has not asked for its assignment in time"),
+            Timer::Sync(id) => (id, "it has not requested its assignment in time"),
         };
         let Some(group) = self.groups.get(group_id) else {
             return Effects::default();

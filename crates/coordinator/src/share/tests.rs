@@ -77,7 +77,7 @@ impl World {
 
     fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
-        self.carry_out(effects).expect("an answer")
+        self.carry_out(effects).expect("a response")
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {

@@ -64,7 +64,7 @@ fn a_reader_sees_committed_transactions_whole_and_nothing_else() {
 fn injected_faults_are_detected() {
     let config = Config::single_node(&[]).expect("a configuration");
     for broken in [
-        Broken::NobodyIsVerified,
+        Broken::NoProducerIsVerified,
         Broken::LooksTooLate,
         Broken::EpochsAreIgnored,
         Broken::MarkersAreForgotten,
@@ -83,7 +83,7 @@ fn injected_faults_are_detected() {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Broken {
     /// Partitions accept transactional writes without verification.
-    NobodyIsVerified,
+    NoProducerIsVerified,
     /// The log's producer state is noted after the coordinator's response instead of before it.
     LooksTooLate,
     /// Every client is taken for the current producer.
@@ -562,8 +562,8 @@ impl World<'_> {
 
     /// The producer id and epoch that the client claims.
     fn claimed(&self, client: &Client) -> Producer {
-        let nobody = Producer { id: -1, epoch: -1 };
-        let claimed = client.producer.unwrap_or(nobody);
+        let no_producer = Producer { id: -1, epoch: -1 };
+        let claimed = client.producer.unwrap_or(no_producer);
         let id = format!("id-{}", client.id);
         match self.machine.transactions.get(&*id) {
             Some(known) if self.is(Broken::EpochsAreIgnored) => known.state().producer,
@@ -573,7 +573,7 @@ impl World<'_> {
 
     fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
-        self.carry_out(effects).expect("an answer")
+        self.carry_out(effects).expect("a response")
     }
 
     fn with_env<T>(
@@ -708,7 +708,7 @@ impl World<'_> {
         let producer = self.claimed(client);
         let log = &self.logs[writing.index];
         match writing.stage {
-            Stage::Looks if self.is(Broken::NobodyIsVerified) => {
+            Stage::Looks if self.is(Broken::NoProducerIsVerified) => {
                 Ok(Some(Stage::Appends(VerificationGuard::Unverified)))
             }
             Stage::Looks => Ok(Some(match log.verification_guard(producer, client.bumps)? {

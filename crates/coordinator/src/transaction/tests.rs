@@ -555,7 +555,7 @@ impl World {
 
     fn call(&mut self, request: Request) -> String {
         let effects = self.with_env(|machine, env| machine.handle(Ticket::new(0), request, env));
-        match self.carry_out(effects).expect("an answer") {
+        match self.carry_out(effects).expect("a response") {
             Ok(Response::Producer(Producer { id, epoch })) => format!("{id}/{epoch}"),
             Ok(Response::Missing(missing)) if missing.is_empty() => "all".to_owned(),
             Ok(Response::Missing(missing)) => format!("not {}", names(&missing).join(" ")),

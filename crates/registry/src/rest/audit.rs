@@ -27,7 +27,7 @@ pub struct Finding {
     fault: String,
 }
 
-struct Anybody;
+struct AllowAll;
 
 /// The findings of all versions, by subject and version. A soft-deleted version only has to read and check records.
 pub fn findings(state: &State) -> Vec<Finding> {
@@ -38,7 +38,7 @@ pub fn findings(state: &State) -> Vec<Finding> {
         compatibility: Level::Backward,
         records_size_max: 0,
     };
-    let call = Call { state, server: &server, authorizer: &Anybody, query: &Query::default() };
+    let call = Call { state, server: &server, authorizer: &AllowAll, query: &Query::default() };
     let mut findings = Vec::new();
     for (name, subject) in state.subjects() {
         for version in subject.versions() {
@@ -115,7 +115,7 @@ impl Call<'_> {
     }
 }
 
-impl Authorizer for Anybody {
+impl Authorizer for AllowAll {
     fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
         true
     }

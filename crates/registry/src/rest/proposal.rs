@@ -44,7 +44,7 @@ pub(super) struct Proposal<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Spelling {
     Printed,
-    /// As the client asked for it. Java's serializer then counts its indexes in the normalized file.
+    /// The client has requested normalization. Java's serializer then counts its indexes in the normalized file.
     Normalized,
     /// Normalized, although the client counts its indexes in the file that it sent.
     Equivalent,

@@ -13,7 +13,7 @@ pub(super) struct Query {
     /// With its context.
     pub(super) subject: String,
     subject_prefix: Option<String>,
-    /// The name of a parameter that selects by associations. Serializers send one when they ask for those.
+    /// The name of a parameter that selects by associations. Serializers send one when they look those up.
     pub(super) association_filter: Option<String>,
     pub(super) context_prefix: String,
     pub(super) format: String,

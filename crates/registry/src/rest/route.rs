@@ -246,15 +246,15 @@ fn config(mut fields: Fields) -> Result<Box<ConfigChange>, Error> {
     Ok(Box::new(ConfigChange { set, removed }))
 }
 
-/// Refuses those of the fields that ask for something. Clients send the others with empty values.
+/// Refuses a request in which one of these fields has a value. Clients send the unused ones with empty values.
 fn refuse_unserved(fields: &Fields, names: &[&str]) -> Result<(), Error> {
-    let asks = |name: &&&str| match fields.get(name) {
+    let has_value = |name: &&&str| match fields.get(name) {
         None | Some(Json::Bool(false)) => false,
         Some(Json::String(text)) => !text.is_empty(),
         Some(Json::Array(items)) => !items.is_empty(),
         Some(_) => true,
     };
-    names.iter().find(asks).map_or(Ok(()), |name| Err(Error::not_served(name)))
+    names.iter().find(has_value).map_or(Ok(()), |name| Err(Error::not_served(name)))
 }
 
 fn mode(mut fields: Fields) -> Result<Mode, Error> {

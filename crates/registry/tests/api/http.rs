@@ -9,7 +9,7 @@ fn negotiate(header: &'static str, value: &str) -> Result<String, u16> {
     let mut request = request("PUT /config {}");
     request.headers_mut().insert(header, value.parse().unwrap());
     let request = Request::parse(&request).map_err(|error| error.response().status().as_u16())?;
-    let response = request.decide(&State::default(), &server(), &Anybody).response;
+    let response = request.decide(&State::default(), &server(), &AllowAll).response;
     Ok(response.headers()["content-type"].to_str().unwrap().into())
 }
 
@@ -112,18 +112,18 @@ fn an_old_state_serves_only_what_cannot_change() {
         (&by_guid, true, true),
         ("/schemas/ids/1?format=serialized", true, true),
         ("/schemas/ids/1?format=resolved", false, true),
-        ("/schemas/ids/1?subject=elsewhere", false, true),
+        ("/schemas/ids/1?subject=unrelated", false, true),
         ("/schemas/ids/1?fetchMaxId=true", false, false),
         ("/schemas/ids/1/versions", false, false),
         ("/schemas/ids/2", false, false),
         ("/subjects/s/versions/latest", false, false),
     ] {
         let request = Request::parse(&request(&format!("GET {path}"))).unwrap();
-        let decided = request.decide(&registry.state, &server(), &Anybody).response.into_body();
+        let decided = request.decide(&registry.state, &server(), &AllowAll).response.into_body();
         let body = |response: Option<::http::Response<Bytes>>| response.map(|it| it.into_body());
-        let known = body(request.known(&registry.state, &server(), &Anybody));
+        let known = body(request.known(&registry.state, &server(), &AllowAll));
         assert_eq!(known, is_known.then(|| decided.clone()), "{path}");
-        let known = body(request.known_slowly(&registry.state, &server(), &Anybody));
+        let known = body(request.known_slowly(&registry.state, &server(), &AllowAll));
         assert_eq!(known, is_known_slowly.then_some(decided), "{path}");
     }
 }

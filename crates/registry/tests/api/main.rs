@@ -36,9 +36,9 @@ struct Registry {
     end_offset: i64,
 }
 
-struct Anybody;
+struct AllowAll;
 
-impl Authorizer for Anybody {
+impl Authorizer for AllowAll {
     fn allows(&self, _: Operation, _: Resource<'_>) -> bool {
         true
     }
@@ -120,7 +120,7 @@ impl Registry {
     }
 
     fn call(&mut self, line: &str) -> Result<Value, u64> {
-        self.call_as(&Anybody, line)
+        self.call_as(&AllowAll, line)
     }
 
     #[track_caller]
@@ -133,7 +133,7 @@ impl Registry {
 
     fn message(&self, line: &str) -> String {
         let response = match Request::parse(&request(line)) {
-            Ok(request) => request.decide(&self.state, &server(), &Anybody).response,
+            Ok(request) => request.decide(&self.state, &server(), &AllowAll).response,
             Err(error) => error.response(),
         };
         let body: Value = serde_json::from_slice(response.body()).unwrap();

@@ -4,7 +4,7 @@
 //! 2. All entries count whose pattern fits the resource: its name, a prefix of it, or `*`.
 //! 3. If one of them denies the operation to the client, it is denied, whatever else they say.
 //! 4. If one of them allows it, it is allowed.
-//! 5. If there is any entry for the resource, whoever it names, the operation is denied. Otherwise
+//! 5. If there is any entry for the resource, whichever principal it names, the operation is denied. Otherwise
 //!    `allow.everyone.if.no.acl.found` decides.
 
 use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
@@ -23,7 +23,7 @@ pub struct Authorizer {
     pub allow_if_no_acl: bool,
 }
 
-/// Who asks.
+/// The client whose operation is authorized.
 #[derive(Debug, Clone, Copy)]
 pub struct Client<'a> {
     pub principal: &'a Principal,
@@ -106,7 +106,7 @@ impl Authorizer {
     /// May the client do this to any resource of the type, whichever it is? `entries` are those that are [of the client's
     /// principal](Acls::of_principal), or all.
     ///
-    /// Apache Kafka first asks whether the client may read a resource that is called `hardcode`. Only the operation
+    /// Apache Kafka first checks whether the client may read a resource that is called `hardcode`. Only the operation
     /// itself and `ALL` count, and ranges of hosts do, which 4.4.0 forgets here (KAFKA-20816).
     pub fn allows_any<'a>(
         &self,
@@ -124,7 +124,8 @@ impl Authorizer {
         for acl in entries {
             let is_meant = acl.resource_type == resource_type
                 && [Operation::ALL, operation].contains(&acl.operation)
-                && [client.principal.as_str(), super::EVERYBODY].contains(&&*acl.principal)
+                && [client.principal.as_str(), super::WILDCARD_PRINCIPAL]
+                    .contains(&&*acl.principal)
                 && acl.hosts.contain(client.host);
             if !is_meant {
                 continue;

@@ -1,4 +1,4 @@
-//! Which entries somebody means who lists or deletes them.
+//! The filter that selects the entries to list or to delete.
 
 use super::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
@@ -6,7 +6,7 @@ use super::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filter {
     pub resource_type: ResourceType,
-    /// [`PatternType::MATCH`] finds all entries that are asked about a resource of this name.
+    /// [`PatternType::MATCH`] finds all entries that apply to a resource of this name.
     pub pattern_type: PatternType,
     pub name: Option<String>,
     pub principal: Option<String>,

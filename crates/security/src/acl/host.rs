@@ -16,7 +16,7 @@ enum Fit {
     One(IpAddr),
     /// The first address, and how many bits of it count.
     Range(IpAddr, u8),
-    /// A name: nobody looks names up, as in Apache Kafka.
+    /// A host name. Names are never resolved, as in Apache Kafka.
     None,
 }
 
@@ -85,7 +85,7 @@ mod tests {
             ("*", "10.0.0.1", true),
             ("10.0.0.1", "10.0.0.1", true),
             ("10.0.0.1", "10.0.0.2", false),
-            // As Java writes it, and as everybody else does.
+            // The form that Java writes, and the usual one.
             ("0:0:0:0:0:0:0:1", "::1", true),
             ("::1", "::1", true),
             ("::ffff:10.0.0.1", "10.0.0.1", true),

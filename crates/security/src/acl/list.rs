@@ -2,7 +2,7 @@
 //!
 //! - A list that has been published never changes. Copies share what they have in common: a change of one entry copies
 //!   some hundred pointers, however many entries there are.
-//! - To ask costs a look at the resource's name, at `*`, and at each length that a prefix has somewhere.
+//! - A query costs one lookup for the resource's name, one for `*`, and one for each length that any prefix has.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,7 +10,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{Acl, EVERYBODY, PatternType, Permission, ResourceType, WILDCARD, filter::Filter};
+use super::{
+    Acl, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL, filter::Filter,
+};
 
 /// Into how many pieces each map is cut.
 const PIECES: usize = 1024;
@@ -66,9 +68,10 @@ impl Acls {
         self.with_ids().map(|(_, acl)| acl)
     }
 
-    /// The entries for this principal, and those for everybody. Looks at every entry.
+    /// Returns the entries for this principal, and those for `User:*`. This visits every entry.
     pub fn of_principal(&self, principal: &str) -> impl Iterator<Item = &Arc<Acl>> {
-        let is_meant = move |acl: &&Arc<Acl>| [principal, EVERYBODY].contains(&&*acl.principal);
+        let is_meant =
+            move |acl: &&Arc<Acl>| [principal, WILDCARD_PRINCIPAL].contains(&&*acl.principal);
         self.iter().filter(is_meant)
     }
 
@@ -166,7 +169,7 @@ impl Acls {
         Some(acl)
     }
 
-    /// What is said of `principal`, or of everybody, for a resource: one that denies comes before all others.
+    /// Finds the entry of a resource for `principal` or for `User:*`. An entry that denies comes before all others.
     pub(super) fn find(
         &self,
         principal: &str,
@@ -178,7 +181,7 @@ impl Acls {
         if self.is_empty() {
             return found;
         }
-        let principals = [principal, EVERYBODY].map(|it| (it, Key::of_principal(it)));
+        let principals = [principal, WILDCARD_PRINCIPAL].map(|it| (it, Key::of_principal(it)));
         let mut look = |pattern_type: PatternType, key: Key, name: &str| {
             let is_this =
                 |one: (ResourceType, PatternType, &str)| one == (resource_type, pattern_type, name);
@@ -226,7 +229,7 @@ impl Acls {
         for &(_, size) in self.prefix_sizes.range(sizes).map(|(size, _)| size) {
             key = key.bytes(&name.as_bytes()[end..size]);
             end = size;
-            // Elsewhere a character goes on.
+            // A prefix cannot end in the middle of a character.
             let Some(prefix) = name.get(..size) else {
                 continue;
             };

@@ -1,7 +1,7 @@
 //! What each name has used, in bounded memory however many names a peer makes up.
 //!
 //! A bucket is dropped when it is as good as a new one. If there are too many that are not, the names that come later share
-//! one bucket: nobody gains by inventing names.
+//! one bucket: a client gains nothing by inventing names.
 
 use std::{
     collections::HashMap,

@@ -12,7 +12,7 @@ pub const IP: &str = "ip";
 pub enum Key {
     /// Bytes of Produce requests a second.
     ProducerByteRate,
-    /// Bytes of answers to Fetch a second.
+    /// The bytes of Fetch responses per second.
     ConsumerByteRate,
     /// Time of the broker's threads, in percent of one thread.
     RequestPercentage,

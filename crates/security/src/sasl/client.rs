@@ -7,8 +7,9 @@ use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
 /// How long a token lives that this side makes for itself, if nothing else is said.
 const UNSECURED_LIFETIME_SECONDS: i64 = 3600;
 
-/// Whom this side says that it is.
+/// The credentials with which this side authenticates.
 #[derive(Debug, Clone)]
+// RENAME: SaslCredentials released
 pub enum Login {
     Plain {
         user: String,
@@ -40,7 +41,7 @@ pub trait Tokens: fmt::Debug + Send + Sync {
     /// Returns when there is a token, or when waiting for one is of no use.
     fn prepare(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 
-    /// The first message of a login, or why there is no token.
+    /// Returns the first message of an authentication, or the reason why there is no token.
     fn message(&self, now_ms: i64) -> Result<Vec<u8>, String>;
 
     /// A server has refused the token. The issuer may have withdrawn its key, so a new token may help.
@@ -55,17 +56,17 @@ pub enum Error {
     /// The server refuses the token, for the reason in its words.
     #[error("the server refuses the token: {0}")]
     Token(String),
-    /// The issuer has given no token. This is only a text, so that nobody takes the issuer's IO error for that of the server.
+    /// The issuer has given no token. This is only a text, so that no caller mistakes the issuer's IO error for that of the server.
     #[error("{0}")]
     Issuer(String),
     #[error(transparent)]
     Kerberos(gssapi::Error),
     /// The server has more to say when everything was said.
-    #[error("the server's answer is malformed")]
+    #[error("the server's response is malformed")]
     Unexpected,
 }
 
-/// What to send next, and whether an answer to it can be the last one.
+/// The message to send next, and whether the response to it can be the last one.
 #[derive(Debug)]
 pub struct Step {
     pub message: Vec<u8>,
@@ -95,7 +96,7 @@ impl Login {
         })
     }
 
-    /// What a JAAS text says of this side. Kerberos has [more to say](gssapi::Login::new).
+    /// Reads this side's credentials from a JAAS entry. Kerberos [needs more](gssapi::KerberosCredentials::new).
     pub fn of(entry: &jaas::Entry, mechanism: Mechanism) -> Option<Self> {
         let option = |name: &str| entry.option(name).map(Secret::reveal);
         if mechanism == Mechanism::OAuthBearer {
@@ -106,11 +107,11 @@ impl Login {
             });
         }
         let (user, password) = entry.credentials()?;
-        let mut login = Self::new(mechanism, user, password)?;
-        if let Self::Scram { by_token, .. } = &mut login {
+        let mut credentials = Self::new(mechanism, user, password)?;
+        if let Self::Scram { by_token, .. } = &mut credentials {
             *by_token = option("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
         }
-        Some(login)
+        Some(credentials)
     }
 
     pub fn mechanism(&self) -> Mechanism {
@@ -128,7 +129,7 @@ impl Login {
             | Self::Scram { user, .. }
             | Self::Unsecured { user, .. }
             | Self::Issued { user, .. } => user,
-            Self::Kerberos(login) => login.user(),
+            Self::Kerberos(credentials) => credentials.user(),
         }
     }
 
@@ -139,14 +140,14 @@ impl Login {
         }
     }
 
-    /// Notes why a login has failed.
+    /// Notes why an authentication has failed.
     pub fn note_failure(&self, err: &Error) {
         if let (Self::Issued { tokens, .. }, Error::Token(_)) = (self, err) {
             tokens.note_refusal();
         }
     }
 
-    /// What is sent first to `host`. `now_ms` is the time of day. May take a while: Kerberos asks for a ticket.
+    /// Returns the first message for `host`. `now_ms` is the time of day. This may block, because Kerberos requests a ticket.
     pub fn begin(&self, host: &str, now_ms: i64) -> Result<Step, Error> {
         let (message, next) = match self {
             Self::Plain { user, password } => (plain::message(user, password), Awaited::Nothing),
@@ -164,8 +165,8 @@ impl Login {
                 let message = tokens.message(now_ms).map_err(Error::Issuer)?;
                 (message, Awaited::Verdict)
             }
-            Self::Kerberos(login) => {
-                let (client, message) = login.begin(host).map_err(Error::Kerberos)?;
+            Self::Kerberos(credentials) => {
+                let (client, message) = credentials.begin(host).map_err(Error::Kerberos)?;
                 (message, Awaited::Context(client))
             }
         };
@@ -174,7 +175,8 @@ impl Login {
 }
 
 impl Next {
-    /// Reads the server's answer. `None`: this side is logged in.
+    /// Reads the server's response. Returns `None` once this side is authenticated.
+    // RENAME: handle_response released
     pub fn answer(self, message: &[u8]) -> Result<Option<Step>, Error> {
         match self.0 {
             Awaited::Challenge(client) => {
@@ -187,7 +189,7 @@ impl Next {
                 Ok(None)
             }
             Awaited::Context(mut client) => {
-                let message = client.answer(message).map_err(Error::Kerberos)?;
+                let message = client.handle_response(message).map_err(Error::Kerberos)?;
                 Ok(message.map(|message| Step { message, next: Next(Awaited::Context(client)) }))
             }
             Awaited::Nothing | Awaited::Verdict if message.is_empty() => Ok(None),

@@ -1,4 +1,4 @@
-//! GSSAPI: logins by Kerberos, as in RFC 4752.
+//! GSSAPI: authentication by Kerberos, as in RFC 4752.
 //!
 //! ```text
 //! client                                          server
@@ -9,7 +9,7 @@
 //!
 //! - There is no such layer here: TLS encrypts connections.
 //! - The ticket says who the client is. The name that it sends at the end has no meaning, as in Apache Kafka.
-//! - Everything here may read files, and clients ask the key distribution center. It is not for threads that serve others.
+//! - Everything here may read files, and clients call the key distribution center. It is not for threads that serve others.
 
 #[cfg(feature = "gssapi")]
 mod library;
@@ -45,7 +45,7 @@ struct Keys {
     principal: String,
 }
 
-/// How this side logs in at others.
+/// The credentials with which this side authenticates by Kerberos.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
     /// The first part of the others' names.
@@ -61,7 +61,7 @@ enum Tickets {
     In(Option<String>),
 }
 
-/// The server's side of one login.
+/// The server's side of one authentication.
 #[derive(Debug)]
 pub struct Server {
     context: Context,
@@ -76,8 +76,9 @@ enum Awaited {
     Layer,
 }
 
-/// What a client's message leads to.
+/// The server's next step after a client's message.
 #[derive(Debug)]
+// RENAME: ServerStep released
 pub enum Answer {
     Continue(Vec<u8>),
     /// The user has logged in. There is nothing more to say.
@@ -92,7 +93,7 @@ pub enum Failure {
     Temporary(String),
 }
 
-/// The client's side of one login.
+/// The client's side of one authentication.
 #[derive(Debug)]
 pub struct Client {
     context: Context,
@@ -144,7 +145,7 @@ impl Service {
         }
         let keys = Keys::of(entry)?;
         let name = keys.principal.split('@').next().unwrap_or_default();
-        // Clients ask for a ticket to the host that they connect to.
+        // Clients request a ticket to the host that they connect to.
         if name.split('/').filter(|part| !part.is_empty()).count() != 2 {
             return Err(format!(
                 "has the principal {}, and that of a broker is service/host@REALM",
@@ -220,7 +221,7 @@ impl Login {
         Ok(Self { service: service(entry, set)?, tickets })
     }
 
-    /// Whoever has run `kinit`.
+    /// Uses the ticket cache of the user who has run `kinit`.
     pub fn by_tickets(service: &str) -> Self {
         Self { service: service.to_owned(), tickets: Tickets::In(None) }
     }
@@ -243,7 +244,7 @@ impl Login {
 
 impl Client {
     /// What to send next; `None`: this side is logged in.
-    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         if !self.context.is_complete() {
             return self.context.step(Some(message)).map(Some);
         }
@@ -251,7 +252,7 @@ impl Client {
             return if message.is_empty() {
                 Ok(None)
             } else {
-                Err(Error::new("the server's last answer is malformed"))
+                Err(Error::new("the server's last response is malformed"))
             };
         }
         let offer = self.context.unwrap(message)?;
@@ -315,12 +316,12 @@ mod tests {
 
     #[test]
     fn this_side_logs_in_by_keys_or_by_the_tickets_of_kinit() {
-        let login = |options: &str| Login::new(&entry(options), Some("kafka"));
-        let by_keys = login("useKeyTab=true principal=\"a@X\"").expect("a login");
+        let credentials = |options: &str| Login::new(&entry(options), Some("kafka"));
+        let by_keys = credentials("useKeyTab=true principal=\"a@X\"").expect("credentials");
         assert_eq!(by_keys.user(), "a@X");
-        let cache = login("useTicketCache=true ticketCache=\"/tmp/a\"").expect("a login");
+        let cache = credentials("useTicketCache=true ticketCache=\"/tmp/a\"").expect("credentials");
         assert_eq!(cache.tickets, Tickets::In(Some("/tmp/a".to_owned())));
-        assert_eq!(login("useTicketCache=true"), Ok(Login::by_tickets("kafka")));
-        assert!(login("principal=\"a@X\"").is_err());
+        assert_eq!(credentials("useTicketCache=true"), Ok(Login::by_tickets("kafka")));
+        assert!(credentials("principal=\"a@X\"").is_err());
     }
 }

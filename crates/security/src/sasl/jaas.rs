@@ -1,4 +1,4 @@
-//! JAAS texts: how Kafka's users write down logins.
+//! JAAS texts: the format in which Kafka's users configure credentials.
 //!
 //! ```text
 //! sasl.jaas.config    org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b";

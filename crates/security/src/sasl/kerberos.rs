@@ -171,7 +171,7 @@ mod tests {
         Rules::parse(&rules).expect("rules").user(principal, "EXAMPLE.COM")
     }
 
-    /// All answers are those of Apache Kafka 4.4.0.
+    /// All expected results are those of Apache Kafka 4.4.0.
     #[test]
     fn the_first_rule_that_fits_makes_the_user() {
         let partners = r"RULE:[1:$1@$0](.*@OTHER\.ORG)s/@.*//, DEFAULT";

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! client -> server   n,,^Aauth=Bearer TOKEN^A^A          Message   (^A is the byte 1)
-//! client <- server   nothing, or why the token is refused as JSON. The client answers ^A, and hears that it failed
+//! client <- server   nothing, or why the token is refused as JSON. The client replies with ^A, and learns that it failed
 //! ```
 //!
-//! Without more settings, tokens are [`Unsecured`], as in Kafka: anybody can make one. That is for tests. [`Signed`] ones are
+//! Without more settings, tokens are [`Unsecured`], as in Kafka: any client can make one. That is for tests. [`Signed`] ones are
 //! checked with the issuer's keys.
 
 pub mod issued;
@@ -52,7 +52,7 @@ impl Invalid {
         Self { missing_scope: None, reason: reason.into() }
     }
 
-    /// What the client is told, first as an answer and then as the error's text.
+    /// Returns the JSON that the client gets, first as a challenge and then as the error's text.
     pub fn json(&self) -> String {
         match &self.missing_scope {
             None => r#"{"status":"invalid_token"}"#.to_owned(),
@@ -102,19 +102,19 @@ impl Message {
         format!("n,,\x01auth=Bearer {}\x01\x01", self.token).into_bytes()
     }
 
-    /// A client may name the user that its token names, and nobody else.
+    /// A client may name the user that its token names, and no other.
     pub fn check_user(&self, claims: &Claims) -> Result<(), Refused> {
         if self.authzid.is_empty() || self.authzid == claims.user {
             return Ok(());
         }
-        let asked = &self.authzid;
+        let requested = &self.authzid;
         let user = &claims.user;
         Err(Refused {
             told: Some(format!(
-                "Authentication failed: Client requested an authorization id ({asked}) that is different from the token's \
+                "Authentication failed: Client requested an authorization id ({requested}) that is different from the token's \
                  principal name ({user})"
             )),
-            reason: format!("user {} wants to act as {}", shown(user), shown(asked)),
+            reason: format!("user {} wants to act as {}", shown(user), shown(requested)),
         })
     }
 }
@@ -125,7 +125,7 @@ impl std::fmt::Debug for Message {
     }
 }
 
-/// Takes tokens that nobody has signed.
+/// A validator that accepts unsigned tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsecured {
     user_claim: String,
@@ -185,7 +185,7 @@ impl Unsecured {
     }
 }
 
-/// A token that nobody has signed, for `user`, as clients in tests make them.
+/// Returns an unsigned token for `user`, as clients in tests make them.
 pub fn unsecured_token(user: &str, now_ms: i64, lifetime_ms: i64) -> String {
     let part = |value: &Value| BASE64.encode(value.to_string());
     let seconds = |ms: i64| ms as f64 / 1000.0;

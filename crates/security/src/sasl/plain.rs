@@ -1,6 +1,6 @@
 //! PLAIN: name and password in one message.
 //!
-//! `[authzid] NUL user NUL password`. The first part may name the user again, and nobody else.
+//! `[authzid] NUL user NUL password`. The first part may name the user again, but no other user.
 
 use std::collections::BTreeMap;
 

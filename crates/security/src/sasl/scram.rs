@@ -19,10 +19,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{Refused, Secret, shown};
 
-/// Rounds that Kafka takes from whoever makes an account.
+/// The iteration counts that Kafka accepts for a new account.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
 
-/// A server that asks for more would only keep this side busy.
+/// A server that demands more iterations would only keep this side busy.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,7 +84,7 @@ impl Hash {
     }
 }
 
-/// What a server keeps of a password. It is enough to check a login, and not enough to log in.
+/// The server's stored form of a password. It is enough to verify a client, and not enough to authenticate as one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
     pub salt: Vec<u8>,
@@ -117,7 +117,7 @@ impl Credential {
     /// For a user that does not exist: looks as the credential of one who does, and fits no password. It is the same each time,
     /// on every broker that has the same `secret`.
     ///
-    /// Anybody can ask for the salt. The secret must therefore not come from a password: the salt would confirm guesses of it.
+    /// Any client can request the salt. The secret must therefore not come from a password: the salt would confirm guesses of it.
     pub fn decoy(hash: Hash, user: &str, secret: &[u8], iterations: u32) -> Self {
         let seed = hash.hmac(secret, user.as_bytes());
         Self {
@@ -150,14 +150,14 @@ pub fn new_salt() -> Vec<u8> {
     readable(&random())
 }
 
-/// What one side adds to a login, so that nobody can repeat it.
+/// Returns the random text that one side adds to an exchange, so that the exchange cannot be replayed.
 pub fn new_nonce() -> String {
     String::from_utf8_lossy(&readable(&random())).into_owned()
 }
 
 fn random() -> [u8; 32] {
     let mut bytes = [0; 32];
-    // Fails if the system has no random numbers at all. A login that anybody could repeat is worse than none.
+    // Fails if the system has no random numbers at all. An authentication that can be replayed is worse than none.
     rand::fill(&mut bytes).expect("the system has random numbers");
     bytes
 }
@@ -188,7 +188,7 @@ impl ClientFirst {
         let malformed = || Refused::silently("the first message of SCRAM is malformed");
         let text = std::str::from_utf8(message).map_err(|_| malformed())?;
         let text = text.strip_prefix("n,").ok_or_else(|| {
-            Refused::silently("the client asks for channel binding, which Kafka does not have")
+            Refused::silently("the client requests channel binding, which Kafka does not have")
         })?;
         let (authzid, bare) = text.split_once(',').ok_or_else(malformed)?;
         let mut fields = bare.split(',').map(|field| field.split_once('='));
@@ -205,7 +205,7 @@ impl ClientFirst {
             let named = authzid.strip_prefix("a=").and_then(unescape);
             if named.ok_or_else(malformed)? != user {
                 return Err(Refused::silently(format!(
-                    "user {} asks to act as another one",
+                    "user {} wants to act as another one",
                     shown(&user)
                 )));
             }
@@ -239,7 +239,7 @@ fn unescape(name: &str) -> Option<String> {
     (!text.is_empty() && !text.contains('\0')).then_some(text)
 }
 
-/// The side that checks, after its first answer.
+/// The verifying side, after its first response.
 #[derive(Debug)]
 pub struct Server {
     hash: Hash,
@@ -250,7 +250,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Returns the answer to the client's first message too.
+    /// Returns the response to the client's first message too.
     pub fn begin(
         hash: Hash,
         first: &ClientFirst,
@@ -258,13 +258,13 @@ impl Server {
         nonce: &str,
     ) -> (Self, Vec<u8>) {
         let nonce = format!("{}{nonce}", first.nonce);
-        let answer = format!(
+        let response = format!(
             "r={nonce},s={},i={}",
             STANDARD.encode(&credential.salt),
             credential.iterations
         );
-        let server = Self { hash, credential, nonce, said: format!("{},{answer}", first.bare) };
-        (server, answer.into_bytes())
+        let server = Self { hash, credential, nonce, said: format!("{},{response}", first.bare) };
+        (server, response.into_bytes())
     }
 
     /// Checks the client's proof, and returns the server's own.
@@ -280,7 +280,7 @@ impl Server {
             return Err(malformed());
         };
         if !nonce.ends_with(&self.nonce) {
-            return Err(Refused::silently("the client's last message belongs to another login"));
+            return Err(Refused::silently("the client's last message belongs to another exchange"));
         }
         let said = format!("{},{signed}", self.said);
         let signature = self.hash.hmac(&self.credential.stored_key, said.as_bytes());
@@ -312,14 +312,14 @@ pub struct Expected(String);
 /// Why the side that logs in goes no further.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    #[error("the server's answer is malformed")]
+    #[error("the server's response is malformed")]
     Malformed,
-    /// The answer belongs to another login.
-    #[error("the server's answer belongs to another login")]
+    /// The response belongs to another exchange.
+    #[error("the server's response belongs to another exchange")]
     Nonce,
-    /// More rounds than anybody needs, or fewer than are safe.
+    /// The iteration count is higher than any server needs, or too low to be safe.
     #[error(
-        "the server asks for {0} iterations, and {min} to {ITERATIONS_MAX} are accepted",
+        "the server demands {0} iterations, and {min} to {ITERATIONS_MAX} are accepted",
         min = ITERATIONS.start()
     )]
     Iterations(u32),
@@ -345,10 +345,10 @@ impl Client {
         (client, message)
     }
 
-    /// Answers the server's first message.
+    /// Responds to the server's first message.
     pub fn prove(self, message: &[u8]) -> Result<(Expected, Vec<u8>), ClientError> {
-        let answer = std::str::from_utf8(message).map_err(|_| ClientError::Malformed)?;
-        let mut fields = answer.split(',');
+        let response = std::str::from_utf8(message).map_err(|_| ClientError::Malformed)?;
+        let mut fields = response.split(',');
         let mut next = |name| {
             let field = fields.next().and_then(|field| field.strip_prefix(name));
             field.ok_or(ClientError::Malformed)
@@ -366,7 +366,7 @@ impl Client {
         }
         let salted = self.hash.salted_password(&self.password, &salt, iterations);
         let signed = format!("c=biws,r={nonce}");
-        let said = format!("{},{answer},{signed}", self.bare);
+        let said = format!("{},{response},{signed}", self.bare);
         let client_key = self.hash.hmac(&salted, b"Client Key");
         let stored_key = self.hash.hash(&client_key);
         let signature = self.hash.hmac(&stored_key, said.as_bytes());
@@ -400,7 +400,7 @@ mod tests {
         Credential::new(hash, &Secret::new(password), b"salt".to_vec(), 4096)
     }
 
-    /// A whole login of `user`, whose messages `change` may spoil.
+    /// Runs a whole authentication of `user`, whose messages `change` may spoil.
     fn log_in(
         hash: Hash,
         known: &Credential,
@@ -411,8 +411,8 @@ mod tests {
         let password = Secret::new(password);
         let (client, message) = Client::begin(hash, user, &password, false, "abc");
         let first = ClientFirst::parse(&message).map_err(|err| err.reason)?;
-        let (server, answer) = Server::begin(hash, &first, known.clone(), "XYZ");
-        let (expected, proof) = client.prove(&answer).map_err(|err| err.to_string())?;
+        let (server, response) = Server::begin(hash, &first, known.clone(), "XYZ");
+        let (expected, proof) = client.prove(&response).map_err(|err| err.to_string())?;
         let signature = server.finish(&change(proof)).map_err(|err| err.reason)?;
         expected.verify(&signature).map_err(|err| err.to_string())?;
         Ok(first.user)
@@ -425,8 +425,8 @@ mod tests {
         let nonce = "rOprNGfwEbeRWgbNEkqO";
         let (client, first) = Client::begin(Hash::Sha256, "user", &password, false, nonce);
         assert_eq!(first, b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
-        let answer = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        let (expected, last) = client.prove(answer.as_bytes()).expect("an answer");
+        let response = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
+        let (expected, last) = client.prove(response.as_bytes()).expect("a response");
         assert_eq!(
             String::from_utf8_lossy(&last),
             "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
@@ -456,17 +456,17 @@ mod tests {
 
     /// As librdkafka before 2.6.1 does. Debian 12 has it.
     #[test]
-    fn a_nonce_that_has_the_clients_part_twice_is_accepted_and_another_logins_is_not() {
+    fn a_nonce_that_has_the_clients_part_twice_is_accepted_and_that_of_another_exchange_is_not() {
         let hash = Hash::Sha256;
         let known = credential(hash, "geheim");
         let first = ClientFirst::parse(b"n,,n=alice,r=abc").expect("a message");
         for (nonce, is_accepted) in
             [("abcXYZ", true), ("abcabcXYZ", true), ("XYZ", false), ("abcXYZ1", false), ("", false)]
         {
-            let (server, answer) = Server::begin(hash, &first, known.clone(), "XYZ");
+            let (server, response) = Server::begin(hash, &first, known.clone(), "XYZ");
             // The proof is right for each of them.
             let said =
-                format!("{},{},c=biws,r={nonce}", first.bare, String::from_utf8_lossy(&answer));
+                format!("{},{},c=biws,r={nonce}", first.bare, String::from_utf8_lossy(&response));
             let salted = hash.salted_password(&Secret::new("geheim"), b"salt", 4096);
             let key = hash.hmac(&salted, b"Client Key");
             let proof = xor(&key, &hash.hmac(&known.stored_key, said.as_bytes()));

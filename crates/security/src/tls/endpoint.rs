@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{principal::Principal, sasl::Secret};
 
-/// Where systems keep the authorities that everybody trusts.
+/// The paths at which operating systems keep the public certificate authorities.
 const COMMON_AUTHORITIES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -60,7 +60,7 @@ struct Current<C> {
     to_nodes: Option<ToNodes>,
 }
 
-/// What this node shows to others, and whom they trust if their settings are the same.
+/// The certificate that this node presents to other nodes, and the authorities that they trust if their settings are the same.
 #[derive(Debug)]
 struct ToNodes {
     key: Arc<CertifiedKey>,
@@ -85,7 +85,7 @@ struct Tried {
     again_at: Option<u64>,
 }
 
-/// A file, with what changes when somebody writes it, changes who may read it, or puts another in its place. `None`: it is not there.
+/// A file's path, and the metadata that changes when it is written, replaced or given other permissions. `None` if it is missing.
 type Seen = (PathBuf, Option<(i64, i64, u64, u64)>);
 
 /// What makes a configuration of rustls of what was read.
@@ -191,7 +191,7 @@ impl Endpoint<ServerConfig> {
     }
 }
 
-/// As in Kafka: a certificate of somebody else is more likely a mistake than a wish.
+/// Refuses a certificate with another identity, as Kafka does: such a change is more likely a mistake than intended.
 fn check_identity<C>(old: &Current<C>, new: &Current<C>) -> Result<(), Error> {
     const KEY: &str = "ssl.keystore.location";
     let (Some(before), Some(after)) = (&old.identity, &new.identity) else {
@@ -307,21 +307,21 @@ impl Side for ServerConfig {
             .map_err(|err| Error::of("ssl.cipher.suites", err.to_string()))?;
         let builder = match settings.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
-            asked => {
+            client_auth => {
                 let (trusted, source, keywords) = match read.trusted {
                     Some(own) => (Some(own), &settings.truststore, TRUSTSTORE),
                     None => {
                         (default_trusted(settings)?, &settings.default_trust.source, DEFAULT_TRUST)
                     }
                 };
-                // Java would trust everybody who has a certificate of a public authority.
+                // Java would trust every client that has a certificate of a public authority.
                 let trusted = trusted.ok_or_else(|| Error::of(
                     "ssl.truststore.location",
-                    "it is not set, and clients are asked for certificates (ssl.client.auth): a store must say whose are accepted",
+                    "it is not set, and certificates are requested from clients (ssl.client.auth): a store must say whose are accepted",
                 ))?;
                 let trust = Trust::new(&trusted, &read.lists, Purpose::Client, &read.provider)
                     .map_err(|why| Error::of(CRL_LOCATION, why))?;
-                let clients = Clients::new(trust, asked == ClientAuth::Required)
+                let clients = Clients::new(trust, client_auth == ClientAuth::Required)
                     .map_err(|why| at(source, keywords, why))?;
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
@@ -503,7 +503,7 @@ fn certified(
     Ok(CertifiedKey::new(key.chain, signing))
 }
 
-/// Nobody, if this machine has no list.
+/// Returns the system's public authorities, or none if this machine has no list.
 fn common_authorities() -> Vec<Trusted> {
     let mut found = COMMON_AUTHORITIES.iter().filter_map(|path| fs::read(path).ok());
     let list = found.find_map(|bytes| store::trusted(&bytes, None).ok());

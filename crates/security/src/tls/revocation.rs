@@ -195,7 +195,7 @@ impl List {
         let _version = fields.take(INTEGER);
         signed.compare_algorithm(fields.take(SEQUENCE)?);
         let issuer = Name::read(fields.take(SEQUENCE)?.encoded)?;
-        // A list from a CA whose clock is ahead must not lock everybody out, so `thisUpdate` does not count.
+        // A list from a CA whose clock is ahead must not lock all clients out, so `thisUpdate` does not count.
         fields.time()?;
         let next_update = if fields.is_at_time() { fields.time()? } else { u64::MAX };
         let mut serial_numbers = HashSet::new();

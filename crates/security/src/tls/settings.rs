@@ -87,7 +87,7 @@ pub enum ClientAuth {
 }
 
 impl Settings {
-    /// Reads the settings from whoever knows them. Lists have commas. `None` stands for Kafka's default.
+    /// Reads the settings through `get`. Lists have commas. `None` stands for Kafka's default.
     pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Self, Error> {
         let mut secret = |key| get(key).map(Secret::new);
         let key_password = secret("ssl.key.password");

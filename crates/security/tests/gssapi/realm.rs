@@ -52,7 +52,7 @@ impl Drop for Center {
     }
 }
 
-/// Runs the body of the test `name` in a realm that nobody else uses.
+/// Runs the body of the test `name` in a realm that no other test uses.
 pub(crate) fn within(name: &str, test: impl FnOnce(&Realm)) {
     if let Some(center) = env::var_os(CENTER_SETTINGS) {
         let dir = Path::new(&center).parent().expect("a directory").to_owned();
@@ -77,7 +77,7 @@ fn in_realm<'a>(command: &'a mut Command, dir: &Path) -> &'a mut Command {
 impl Center {
     fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        // The port stays free when it is given back, because nobody else uses this host.
+        // The port stays free when it is given back, because no other process uses this host.
         let [.., high, low] = std::process::id().to_be_bytes();
         let free = TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).expect("a free port");
         let address = free.local_addr().expect("its address");
@@ -138,28 +138,28 @@ fn run(command: &mut Command, dir: &Path) {
 }
 
 impl Realm {
-    fn ask(&self, query: &str) {
+    fn kadmin(&self, query: &str) {
         run(Command::new("kadmin.local").args(["-q", query]), &self.dir);
     }
 
     /// The file with new keys of this principal, in place of those that it had before.
     pub(crate) fn keys(&self, principal: &str, file: &str) -> String {
         let file = self.path(file);
-        self.ask(&format!("addprinc -randkey {principal}"));
-        self.ask(&format!("ktadd -k {file} {principal}"));
+        self.kadmin(&format!("addprinc -randkey {principal}"));
+        self.kadmin(&format!("ktadd -k {file} {principal}"));
         file
     }
 
-    /// There is nobody of this name any more.
+    /// Deletes the principal.
     pub(crate) fn forget(&self, principal: &str) {
-        self.ask(&format!("delprinc -force {principal}"));
+        self.kadmin(&format!("delprinc -force {principal}"));
     }
 
-    /// Whoever has new keys of this principal.
+    /// Returns credentials with new keys of this principal.
     pub(crate) fn owner(&self, principal: &str) -> gssapi::Login {
         let keytab = self.keys(principal, &format!("{principal}.keytab"));
-        let login = gssapi::Login::new(&entry(&keytab, principal), Some("kafka"));
-        login.expect("a login")
+        let credentials = gssapi::Login::new(&entry(&keytab, principal), Some("kafka"));
+        credentials.expect("credentials")
     }
 
     pub(crate) fn path(&self, file: &str) -> String {

@@ -11,7 +11,7 @@ const JAAS: [&str; 2] = [
     r#"KafkaServer { /* a */ org.apache.kafka.common.security.plain.PlainLoginModule required user_a='b'; };"#,
 ];
 
-const LOGINS: [&str; 4] = [
+const SASL_MESSAGES: [&str; 4] = [
     "alice\0alice\0geheim",
     "n,a=alice,n=alice,r=abc,tokenauth=true",
     "c=biws,r=abcXYZ,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=",
@@ -25,8 +25,8 @@ proptest! {
     }
 
     #[test]
-    fn messages_of_logins(data in changed(LOGINS.map(Vec::from))) {
-        bodies::login(&data);
+    fn sasl_messages(data in changed(SASL_MESSAGES.map(Vec::from))) {
+        bodies::sasl(&data);
     }
 
     #[test]

@@ -124,7 +124,7 @@ fn no_part_of_a_damaged_key_is_in_the_error() {
     }
 }
 
-/// As in Java. The authority behind the key may be one that issues certificates to everybody.
+/// Java does the same. The authority behind the key may be a public one, which issues certificates to any applicant.
 #[test]
 fn a_key_store_that_is_used_as_trust_store_vouches_only_for_its_own_certificate() {
     for file in ["keytool.p12", "openssl.p12", "keytool.jks", "keytool-keypass.jks"] {
@@ -137,7 +137,7 @@ fn a_key_store_that_is_used_as_trust_store_vouches_only_for_its_own_certificate(
     }
 }
 
-/// What Apache Kafka answers to each of them, with the same stores.
+/// The expected results are those of Apache Kafka, with the same stores.
 #[test]
 fn clients_are_who_their_certificates_say() {
     let server = server("server", "required");
@@ -186,7 +186,7 @@ fn a_chain_counts_as_far_as_each_of_its_certificates_may_issue_the_next() {
 }
 
 #[test]
-fn a_server_must_be_the_host_that_was_asked_for_unless_nobody_cares() {
+fn a_server_must_be_the_expected_host_unless_the_check_is_off() {
     // (the server's certificate, the host, is it accepted?)
     let cases = [
         ("server", "127.0.0.1", true),
@@ -387,7 +387,7 @@ fn a_certificate_is_exchanged_when_its_file_changes_and_a_bad_one_is_not() {
     assert!(shake(&server, &client("ec.pem", "", "localhost")).is_ok());
 }
 
-/// A renewal often writes the file for another user, and somebody corrects that.
+/// A renewal often writes the file for another user, and an operator corrects that.
 #[test]
 fn a_store_is_read_again_when_its_permissions_change() {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -468,7 +468,7 @@ fn server(name: &str, client_auth: &str) -> Server {
     Server::open(settings(&of_server(name, client_auth)).unwrap()).unwrap()
 }
 
-/// A client that trusts the certificates of a file, has its own certificate or none, and asks for this host.
+/// A client that trusts the certificates of a file, has its own certificate or none, and expects this host.
 fn client<'a>(trusted: &str, name: &str, host: &'a str) -> (Client, &'a str) {
     let mut client = vec![("ssl.truststore.location", path(trusted))];
     if !name.is_empty() {

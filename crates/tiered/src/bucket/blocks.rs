@@ -25,7 +25,7 @@ pub(super) const BLOCK_SIZE: u64 = 256 << 10;
 /// The plug-in's usual chunk. A request for smaller chunks downloads this much.
 const CHUNK_SIZE: u64 = 4 << 20;
 
-/// The plug-in compresses at zstd's default level, whose window is 2 MiB. A damaged frame may ask for any.
+/// The plug-in compresses at zstd's default level, whose window is 2 MiB. A damaged frame may demand any size.
 const WINDOW_LOG_MAX: u32 = 23;
 
 /// The `.log` object of one segment.

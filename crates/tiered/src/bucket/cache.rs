@@ -113,7 +113,7 @@ impl Cache {
         self.capacity_bytes() - (self.room.available_permits() * UNIT) as u64
     }
 
-    /// The entry, and the duty to download it if nobody has begun to. Waits for room for `size` bytes in that case.
+    /// Returns the entry, and the duty to download it if no reader has begun to. Waits for room for `size` bytes in that case.
     pub(super) async fn demand(
         self: &Arc<Self>,
         key: Key,

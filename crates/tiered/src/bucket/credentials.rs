@@ -1,6 +1,6 @@
 //! The endpoint and the credentials of a cloud store, from the settings and the variables.
 //!
-//! `object_store` asks the machine's metadata address whenever it is given no credentials. It therefore never reads variables
+//! `object_store` queries the machine's metadata address whenever it is given no credentials. It therefore never reads variables
 //! itself, and gets either complete credentials from here, or none if the operator has switched that address on.
 
 use std::{collections::BTreeMap, fs, path::Path};

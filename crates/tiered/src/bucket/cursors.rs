@@ -23,7 +23,7 @@ pub(super) struct Cursors(Mutex<Vec<(Cursor, Instant)>>);
 #[derive(Debug, Clone)]
 pub(super) struct Cursor {
     pub(super) segment_id: Uuid,
-    /// From the offset that the last read asked for to the one that follows its result.
+    /// The range from the last read's requested offset to the one that follows its result.
     pub(super) offsets: RangeInclusive<i64>,
     /// The two ends of that result. A caller may use only a part of it, and come back for the rest.
     pub(super) from: Place,

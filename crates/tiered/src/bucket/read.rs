@@ -39,7 +39,7 @@ struct Window<'a> {
     segment: &'a Segment,
     start: u64,
     bytes: Vec<u8>,
-    /// The size up to which more is copied than was asked for.
+    /// The size up to which more is copied than was requested.
     goal: u64,
     /// The position up to which blocks are read ahead.
     horizon: u64,

@@ -119,7 +119,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 proptest! {
     #[test]
-    fn a_record_that_nobody_has_deleted_is_readable_somewhere(
+    fn a_record_that_was_not_deleted_is_readable_somewhere(
         events in prop::collection::vec((event(), any::<bool>()), 1000),
     ) {
         let mut world = World::new();

@@ -193,7 +193,7 @@ pub(crate) async fn commit(
         let at = Committed { offset, leader_epoch: -1 };
         (partition.clone(), at)
     });
-    let committer = &Committer::NOBODY;
+    let committer = &Committer::NON_MEMBER;
     client.commit(group, committer, &moved.collect()).await?;
     Ok(())
 }

@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use super::{
     CLIENT_ID,
-    facts::{Cluster, Node, Progress, Software, Unanswered},
+    facts::{Cluster, FailedRequest, Node, Progress, Software},
 };
 use crate::{
     configs::{Kind, describe_request},
@@ -153,7 +153,7 @@ impl Survey {
         let Err(err) = read else { return };
         let denials = [ErrorCode::ClusterAuthorizationFailed, ErrorCode::TopicAuthorizationFailed];
         let is_denied = matches!(&err, Error::Refused(it) if denials.contains(&it.code));
-        self.cluster.unanswered.push(Unanswered {
+        self.cluster.failed_requests.push(FailedRequest {
             subject,
             node,
             why: if is_denied { "not authorized".to_owned() } else { err.to_string() },

@@ -40,7 +40,7 @@ pub(super) struct Cluster {
     pub(super) moving: Vec<String>,
     /// The dynamic settings of all brokers.
     pub(super) broker_defaults: Dynamic,
-    pub(super) unanswered: Vec<Unanswered>,
+    pub(super) failed_requests: Vec<FailedRequest>,
 }
 
 #[derive(Debug, Default)]
@@ -96,7 +96,7 @@ pub(super) struct Topic {
 
 /// A request that has failed.
 #[derive(Debug)]
-pub(super) struct Unanswered {
+pub(super) struct FailedRequest {
     /// What is unknown for that reason, such as `the quorum`.
     pub(super) subject: &'static str,
     pub(super) node: Option<i32>,

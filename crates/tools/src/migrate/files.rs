@@ -165,11 +165,12 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
     let to_controllers = config.controller_listener_name.as_deref().unwrap_or_default();
     let to_brokers = &config.inter_broker_listener_name;
     let ways: [(_, _, AddressOf); 2] = [
-        (to_controllers, &config.controller_login, |it| it.controller_address.clone()),
-        (to_brokers, &config.inter_broker_login, |it| it.inter_broker_address.clone()),
+        (to_controllers, &config.controller_login, |it| it.controller_address.clone()), // A released name.
+        (to_brokers, &config.inter_broker_login, |it| it.inter_broker_address.clone()), // A released name.
     ];
-    for (listener, login, address) in ways.into_iter().take(1 + usize::from(config.is_broker)) {
-        let security = match security(config, listener, login.clone()) {
+    for (listener, credentials, address) in ways.into_iter().take(1 + usize::from(config.is_broker))
+    {
+        let security = match security(config, listener, credentials.clone()) {
             Ok(security) => security,
             Err(err) => {
                 failures.push(format!("the listener {listener} has no TLS: {err}"));
@@ -200,8 +201,9 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
 fn security(
     config: &Config,
     listener: &str,
-    login: Option<Arc<Login>>,
+    credentials: Option<Arc<Login>>,
 ) -> Result<Security, tls::Error> {
     let tls = config.tls.get(listener).cloned().map(tls::Client::open);
-    Ok(Security { tls: tls.transpose()?.map(Arc::new), login })
+    let tls = tls.transpose()?.map(Arc::new);
+    Ok(Security { tls, login: credentials }) // A released name.
 }

@@ -17,7 +17,7 @@ const BEHIND_MAX_MS: i64 = 2000;
 /// Empty if any one node may be stopped.
 pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut found = Vec::new();
-    for it in &cluster.unanswered {
+    for it in &cluster.failed_requests {
         let remedy = match it.acl {
             Some(acl) => format!("Use credentials with {acl} (--command-config)."),
             None => "Run the command again when the cluster responds.".to_owned(),
@@ -76,7 +76,7 @@ fn of_majority(cluster: &Cluster) -> Option<Finding> {
         }
         Some(_) => false,
         // There may be an active controller that the client is not allowed to see.
-        None if cluster.unanswered.iter().any(|it| it.acl.is_some()) => false,
+        None if cluster.failed_requests.iter().any(|it| it.acl.is_some()) => false,
         None if cluster.are_voters_unknown => {
             let controllers = || cluster.nodes.values().filter(|it| it.is_controller);
             let fact = format!(
@@ -143,7 +143,7 @@ fn of_node(cluster: &Cluster, id: i32, node: &Node) -> Option<Finding> {
 mod tests {
     use super::{
         super::{
-            facts::{Progress, Unanswered},
+            facts::{FailedRequest, Progress},
             finding::{Kind, assert_findings},
         },
         *,
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn every_fault_is_named_at_once() {
         let faults = |it: &mut Cluster| {
-            it.unanswered.push(Unanswered {
+            it.failed_requests.push(FailedRequest {
                 subject: "the quorum",
                 node: None,
                 why: "denied".to_owned(),

@@ -227,9 +227,10 @@ fn of_super_users(files: &[NodeFile]) -> Vec<Finding> {
 
 /// A controller's principal at the others. `None` if a certificate, a token or Kerberos decides it.
 fn principal(config: &Config) -> Option<Principal> {
-    if let Some(login) = &config.controller_login {
-        let is_named = matches!(login.mechanism(), Mechanism::Plain | Mechanism::Scram(_));
-        return is_named.then(|| Principal::user(login.user()));
+    let credentials = &config.controller_login; // A released name.
+    if let Some(credentials) = credentials {
+        let is_named = matches!(credentials.mechanism(), Mechanism::Plain | Mechanism::Scram(_));
+        return is_named.then(|| Principal::user(credentials.user()));
     }
     let tls = config.tls.get(config.controller_listener_name.as_ref()?);
     tls.is_none_or(|it| it.client_auth == ClientAuth::None).then(Principal::anonymous)
@@ -293,8 +294,8 @@ mod tests {
         );
         check("replica.selector.class=com.acme.Near", &[(Obstacle, "com.acme.Near")]);
         check(
-            "listener.name.a.plain.sasl.login.class=com.acme.Login",
-            &[(Obstacle, "com.acme.Login")],
+            "listener.name.a.plain.sasl.login.class=com.acme.Custom",
+            &[(Obstacle, "com.acme.Custom")],
         );
         check("group.consumer.assignors=uniform,range", &[]);
         check(

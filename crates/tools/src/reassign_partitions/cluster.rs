@@ -125,13 +125,13 @@ pub(super) async fn homes(
     replicas: impl IntoIterator<Item = Replica>,
     client: &mut Client,
 ) -> Result<BTreeMap<Replica, Home>, Failure> {
-    let mut asked: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
+    let mut by_broker: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for (topic, index, broker) in replicas {
-        let topics = asked.entry(broker).or_default();
+        let topics = by_broker.entry(broker).or_default();
         topics.entry(topic).or_default().push(index);
     }
     let mut homes: BTreeMap<Replica, Home> = BTreeMap::new();
-    for (broker, topics) in asked {
+    for (broker, topics) in by_broker {
         let topics = topics.into_iter().map(|(topic, indexes)| {
             DescribableLogDirTopic::default()
                 .with_topic(topic_name(&topic))

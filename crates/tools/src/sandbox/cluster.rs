@@ -63,7 +63,7 @@ impl Cluster {
         for id in 1..=options.nodes {
             let mut node = Node::new(id, dir_of(id), port.take().unwrap_or(0))?;
             node.registry = options.schema_registry.then(|| Port::reserve(0)).transpose()?;
-            if overrides.ask_for_security() {
+            if overrides.enable_security() {
                 node.internal = Some((Port::reserve(0)?, password.clone()));
             }
             nodes.push(node);

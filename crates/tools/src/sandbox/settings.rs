@@ -1,6 +1,6 @@
 //! The `server.properties` of each node: the sandbox's defaults, the user's overrides, and what no user may change.
 //!
-//! If the overrides ask for authentication or an authorizer, they apply to the clients' listener alone. The nodes and the sandbox then
+//! If the overrides enable authentication or an authorizer, they apply to the clients' listener alone. The nodes and the sandbox then
 //! use two other listeners, as a super user whose password is drawn at the start.
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ impl Overrides {
         Ok(Self(all))
     }
 
-    pub(super) fn ask_for_security(&self) -> bool {
+    pub(super) fn enable_security(&self) -> bool {
         let is_set = |key: &&str| self.0.get(*key).is_some_and(|it| !it.trim().is_empty());
         [PROTOCOLS, "authorizer.class.name"].iter().any(is_set)
     }

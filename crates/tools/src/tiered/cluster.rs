@@ -104,7 +104,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks for the topics that can be undeleted, if any segment has a topic id that the cluster lacks.
+    /// Requests the topics that can be undeleted, if any segment has a topic id that the cluster lacks.
     pub(super) async fn find_deleted_topics(&mut self, listed: &[Listed]) -> Result<(), Failure> {
         let survey = &self.survey;
         let recorded = survey.catalog.segments().map(|it| (it.topic.as_str(), it.partition));

@@ -10,7 +10,7 @@ use crate::{
     console::Console,
 };
 
-/// How often the broker is asked for the result, which it learns a moment after the controller.
+/// The number of times that the broker is polled for the result, which it learns a moment after the controller.
 const CHECKS_MAX: usize = 20;
 
 pub(super) async fn alter(

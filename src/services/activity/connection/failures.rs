@@ -67,9 +67,12 @@ impl Activity {
         });
     }
 
+    // RENAME: record_failed_authentication
     pub(crate) fn record_failed_login(&self, mechanism: &str, reason: &str) {
-        let key = ("login", &self.listener, mechanism, reason);
-        self.record(key, |client| Kind::FailedLogin {
+        use Kind::FailedLogin as FailedAuthentication; // A released name.
+
+        let key = ("authentication", &self.listener, mechanism, reason);
+        self.record(key, |client| FailedAuthentication {
             client: Client { principal: String::new(), ..client },
             listener: self.listener.to_string(),
             mechanism: mechanism.to_owned(),

@@ -189,7 +189,7 @@ impl Progress {
         let topics = &group.topics;
         self.skips.retain(|(name, _), _| topics.binary_search_by(|it| it.name.cmp(name)).is_ok());
         let totals = is_complete.then_some(totals);
-        // Nobody has consumed the records of a skip.
+        // No member has consumed the records of a skip.
         let has_skipped = self.skips.values().any(|it| it.time_ms == now);
         let consumed = self.count(totals.filter(|_| !has_skipped), now);
         self.lagging = lagging;

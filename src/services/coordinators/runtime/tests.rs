@@ -63,7 +63,7 @@ impl Machine for Counter {
     fn handle(&mut self, ticket: Ticket, request: Call, _: &mut Env<'_>) -> Effects<Self> {
         match request {
             Call::Count => Effects::append(vec![()], ticket, self.count),
-            Call::Fail => panic!("a fault of the machine, as the test asks for"),
+            Call::Fail => panic!("a fault of the machine, as the test requires"),
         }
     }
 

@@ -175,7 +175,7 @@ fn records_that_the_log_has_lost_are_skipped() {
     partition.finish(&write, true);
     assert_eq!(get(&mut partition, "b", "6-9 15-19", 100), "6-9x2 15-19x1");
     assert_eq!(partition.start(), 6);
-    assert!(!partition.log_starts(6), "nobody is to be woken for it");
+    assert!(!partition.log_starts(6), "no member is to be woken for it");
     assert!(partition.log_starts(8));
     assert_eq!(partition.start(), 8);
     assert_eq!(ack_type(&mut partition, "b", "6-7 accept"), Ok(None), "of no account");

@@ -35,7 +35,7 @@ const DEFAULT_ENTITY: &str = "<default>";
 const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
 
 const ACL: &[Field] = &[
-    Field::required("principal", "Principal").hint("Such as User:alice. User:* is everybody."),
+    Field::required("principal", "Principal").hint("Such as User:alice. User:* means all users."),
     Field::required("permission", "Permission").one_of(&["ALLOW", "DENY"]),
     Field::required("operation", "Operation").one_of(&[
         "READ",
@@ -111,7 +111,7 @@ pub(super) const SET_PASSWORD: Action = Action {
     title: "Set password",
     section: Section::Access,
     fields: &[
-        Field::required("user", "User").hint("The password is asked for in the next step."),
+        Field::required("user", "User").hint("You enter the password in the next step."),
         Field::required("mechanism", "Mechanism").one_of(&[
             "both",
             "SCRAM-SHA-256",
@@ -151,7 +151,7 @@ fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         Ok("Added the ACL.".to_owned())
     });
     let closes = html! {
-        "A resource without any ACL is open to everybody here. With this ACL, it is closed to all that no ACL allows, but for super users."
+        "A resource without any ACL is open to all users here. With this ACL, it is closed to all that no ACL allows, but for super users."
     };
     let plan = plan.effect(html! { "A new ACL " (rule(&acl)) "." });
     Ok(plan.warning_if(decides_openness(cx, &acl), closes))
@@ -183,7 +183,7 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         }
         Ok(format!("Removed {}.", counted(count, "ACL")))
     });
-    let opens = html! { "This is the last ACL of its pattern. A resource without any ACL is open to everybody here." };
+    let opens = html! { "This is the last ACL of its pattern. A resource without any ACL is open to all users here." };
     let plan = plan.effect(html! { "The ACL is removed that " (rule(&acl)) "." });
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
 }

@@ -41,7 +41,7 @@ pub(super) const SET: Action = Action {
         Field::required("operation", "Operation")
             .one_of(&["set", "delete"])
             .hint("After a delete, the default holds again."),
-        Field::optional("value", "Value", "A password is asked for in the next step."),
+        Field::optional("value", "Value", "You enter a password in the next step."),
     ],
     plan: |cx, form| Box::pin(set(cx, form)),
 };
@@ -74,8 +74,8 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     }
     let value = is_set.then(|| form.get("value").trim().to_owned());
     let is_secret = is_secret(&form);
-    let is_asked = is_secret && is_set;
-    if !is_asked {
+    let needs_prompt = is_secret && is_set;
+    if !needs_prompt {
         resource.alter(cx.client(), vec![(key, value.clone())], true).await?;
     }
     let old = resource.describe(cx.client(), key).await?;
@@ -111,16 +111,16 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
         @if form.get("type") == "broker-loggers" { " The change lasts until the node restarts." }
     };
     let may_delete = (is_set || has_own) && may_delete_records(key, old_value, new_value);
-    let command = command(&cx, &form, is_asked);
+    let command = command(&cx, &form, needs_prompt);
     let basis = format!("{old_value:?}");
     let done = format!("Changed {key} for {subject}.");
     let key = key.to_owned();
     let mut plan = Plan::new(&cx, command, back, move |client, secret| async move {
-        let value = is_asked.then(|| secret.reveal().to_owned()).or(value);
+        let value = needs_prompt.then(|| secret.reveal().to_owned()).or(value);
         resource.alter(client, vec![(&key, value)], false).await?;
         Ok(done)
     });
-    plan.secret_label = is_asked.then_some("Value");
+    plan.secret_label = needs_prompt.then_some("Value");
     let warning = html! { "With this value, the brokers may delete records that they keep now. Undoing the change does not bring those back." };
     let plan = plan.effect(effect).warning_if(may_delete, warning);
     Ok(plan.details("Value", ui::facts(&facts)).basis(basis))

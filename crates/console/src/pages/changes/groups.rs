@@ -128,7 +128,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         let new = new.into_iter();
         let new = new.map(|(at, offset)| (at, Committed { offset, leader_epoch }));
         let new: BTreeMap<_, _> = new.collect();
-        client.commit(&id, &Committer::NOBODY, &new).await?;
+        client.commit(&id, &Committer::NON_MEMBER, &new).await?;
         Ok(done)
     });
     let creates = html! { "There is no group of this kind and name. The reset creates it, unless a group of another kind has the name." };

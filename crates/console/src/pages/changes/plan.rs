@@ -37,7 +37,7 @@ pub(super) struct Plan {
     pub(super) basis: String,
     /// A deletion is confirmed by typing this.
     pub(super) name_to_type: Option<String>,
-    /// The confirmation asks for a password, which therefore never passes through a page.
+    /// The confirmation prompts for a password, which therefore never passes through a page.
     pub(super) secret_label: Option<&'static str>,
     /// False if the findings say why the broker would refuse.
     pub(super) is_possible: bool,
@@ -52,7 +52,7 @@ pub(super) struct Back {
 }
 
 impl Plan {
-    /// `run` gets a client that acts as the user, and the password if the plan asks for one.
+    /// `run` gets a client that acts as the user, and the password if the plan prompts for one.
     pub(super) fn new<F: Future<Output = Outcome> + Send + 'static>(
         cx: &Cx,
         command: Command,

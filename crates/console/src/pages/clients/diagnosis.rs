@@ -41,7 +41,7 @@ pub(super) const RECENT_MS: i64 = 300_000;
 /// The label of a refusal that is history.
 pub(super) const EARLIER: &str = "Refused earlier";
 
-/// A client that has asked for a missing topic this often is in trouble.
+/// A client that has looked up a missing topic this often is in trouble.
 const LOOKUPS_MAX: u64 = 3;
 
 /// The state of the cluster that a diagnosis compares events with.
@@ -96,7 +96,7 @@ impl<'a> Facts<'a> {
     }
 
     fn refusal(&self, event: &Event) -> Cause {
-        // Tools look for a topic before they create it. A client that needs the topic keeps asking.
+        // Tools look for a topic before they create it. A client that needs the topic keeps looking it up.
         let is_lookup = matches!(&event.kind, Kind::RefusedBatch { partition: ..0, reason, .. } if reason.is_unavailable())
             && event.count < LOOKUPS_MAX;
         let is_recent = self.now - event.last_ms < RECENT_MS && !is_lookup;
@@ -143,7 +143,7 @@ impl<'a> Facts<'a> {
                     (_, "DESCRIBE", "TOPIC", "Metadata") => vec![allow("WRITE"), allow("READ")],
                     (_, "DESCRIBE", "GROUP", "FindCoordinator") => vec![allow("READ")],
                     (_, "DESCRIBE", "TRANSACTIONAL_ID", "FindCoordinator") => vec![allow("WRITE")],
-                    // The request names no topic, so the form asks for it.
+                    // The request names no topic, so the form has a field for it.
                     (_, "IDEMPOTENT_WRITE", ..) => vec![Remedy {
                         label: "Allow WRITE on a topic".to_owned(),
                         ..Remedy::allow(&client.principal, "WRITE", "TOPIC", "")

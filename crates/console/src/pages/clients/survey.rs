@@ -203,7 +203,7 @@ impl Client {
                 .filter(|it| it.name == connection.listener)
                 .map(|it| it.address().to_string());
             let sentence = html! {
-                "No broker refuses this client, but it asks only for metadata. It is idle, or it cannot reach what the listener "
+                "No broker refuses this client, but it requests only metadata. It is idle, or it cannot reach what the listener "
                 (connection.listener) " advertises: " (few(addresses.collect())) "."
             };
             return info("Only metadata", sentence);

@@ -436,7 +436,7 @@ impl Facts<'_> {
             html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
         let (label, level, sentence) = match self.catch_up_ms() {
-            // Such a member asks for no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
+            // Such a member requests no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
             _ if self.partitions.is_empty() && self.kind == "consumer" && !self.has_assignment => (
                 "no partitions",
                 Level::Warning,

@@ -168,7 +168,7 @@ impl Survey {
         let brokers = self.brokers.iter().filter(|(_, it)| !it.is_kafka());
         let known = brokers.clone().map(|(id, broker)| {
             let since_ms = broker.lines.get(metric).map(Line::start_ms);
-            // A fencing that nobody has seen was before all samples.
+            // A fencing that no broker has seen happened before all samples.
             let fenced_ms = broker.is_fenced.then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
             (*id, Known { since_ms, fenced_ms })
         });

@@ -110,7 +110,7 @@ fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
     let producers = ui::url("/topic/producers", &[("name", topic)]);
     let sentence = html! {
         (link::partition(topic, batch.partition)) " has got records that were already older than retention.ms, last at "
-        (fmt::time(batch.arrived_ms)) ", so retention may delete them before anybody reads them. "
+        (fmt::time(batch.arrived_ms)) ", so retention may delete them before a consumer reads them. "
         @if is_in_seconds {
             "Their timestamp " (batch.timestamp) " is in seconds: the " a href=(producers) { "producer" } " must send milliseconds."
         } @else {

@@ -142,7 +142,7 @@ impl Health {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let sentence = |(state, affected): (&State, &Affected)| {
             let why = match state {
-                State::Offline => " Without a leader, nobody can read or write.",
+                State::Offline => " Without a leader, no client can read or write.",
                 State::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",
                 State::UnderReplicated => {
                     " A replica is away, or does not keep up with its leader."

@@ -1,4 +1,4 @@
-//! The partitions that wait for a leader: for whom and why, and what the election of each replica would give up.
+//! The partitions that wait for a leader: for which replicas and why, and what the election of each replica would give up.
 
 use client::refused;
 use controller::decisions::recovery::description::{self, Description, Replica};

@@ -64,7 +64,7 @@ fn may_read(cx: &Cx, topic: &str) -> bool {
     cx.access().operations(read, ResourceType::TOPIC, topic) == read
 }
 
-/// Asks the leaders of the partitions from `first` on.
+/// Queries the leaders of the partitions from `first` on.
 async fn describe(cx: &Cx, topic: &Topic, first: i32) -> Gathered<Vec<Producer>> {
     let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
     if !may_read(cx, &topic.name) {

@@ -24,9 +24,9 @@ pub(in crate::group) fn assign(
         by_subscription.entry(member.topics).or_default().push(index);
     }
     if by_subscription.len() == 1 {
-        let everybody: Vec<usize> = (0..members.len()).collect();
+        let all_members: Vec<usize> = (0..members.len()).collect();
         let read = available.iter().filter(|(topic, _)| members[0].topics.contains(topic));
-        share_out(members, &everybody, &list(read), &mut assigned);
+        share_out(members, &all_members, &list(read), &mut assigned);
         return assigned;
     }
     for topic in available {

@@ -38,7 +38,7 @@ impl GroupCoordinator {
         }
         let members = &leave.body.members;
         let Some((group, mut turn)) = self.classic(group_id, env) else {
-            return nobody(ticket, &leave.body);
+            return refuse_all(ticket, &leave.body);
         };
         let left = group.leave(&mut turn, members);
         group.write_departures(&mut turn);
@@ -50,8 +50,8 @@ impl GroupCoordinator {
     }
 }
 
-/// None of them is known.
-pub(super) fn nobody(ticket: Ticket, leave: &LeaveGroupRequest) -> Effects {
+/// Responds with UNKNOWN_MEMBER_ID for every member in the request.
+pub(super) fn refuse_all(ticket: Ticket, leave: &LeaveGroupRequest) -> Effects {
     let unknown = |member| member_response(member, Err(ErrorCode::UnknownMemberId));
     let members = leave.members.iter().map(unknown).collect();
     let response = LeaveGroupResponse::default().with_members(members);

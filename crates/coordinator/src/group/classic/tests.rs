@@ -33,7 +33,7 @@ struct Bench {
     /// The next append fails with this.
     failure: Option<ErrorCode>,
     /// The responses that the test has not read yet, by ticket.
-    answered: Vec<(u64, Outcome<GroupCoordinator>)>,
+    completed: Vec<(u64, Outcome<GroupCoordinator>)>,
 }
 
 impl Bench {
@@ -48,7 +48,7 @@ impl Bench {
             waiting: HashSet::new(),
             log: Vec::new(),
             failure: None,
-            answered: Vec::new(),
+            completed: Vec::new(),
         }
     }
 
@@ -138,7 +138,7 @@ impl Bench {
         let number = ticket.number();
         // Every ticket gets exactly one response.
         assert!(self.waiting.remove(&number), "{response:?} was not waited for");
-        self.answered.push((number, response));
+        self.completed.push((number, response));
     }
 
     fn group(&self, group_id: &str) -> String {

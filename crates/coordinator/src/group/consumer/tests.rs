@@ -202,7 +202,7 @@ impl World {
     }
 
     fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
-        self.call_and_wait(request).expect("an answer")
+        self.call_and_wait(request).expect("a response")
     }
 
     /// `None` if the response is deferred.
@@ -624,7 +624,7 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
     let request = Sent { client: client(1), body: request };
     let response = match world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
         Ok(Response::ConsumerHeartbeat(response)) => response,
-        Ok(other) => panic!("not the answer to a heartbeat: {other:?}"),
+        Ok(other) => panic!("not the response to a heartbeat: {other:?}"),
         Err(code) => return format!("{code:?}"),
     };
     if response.error_code != 0 {
@@ -668,7 +668,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
             let codes = it.members.iter().map(|it| ErrorCode::try_from_code(it.error_code));
             codes.map(|code| code.map_or("ok".to_owned(), |code| format!("{code:?}"))).collect()
         }
-        Ok(other) => panic!("not the answer to this: {other:?}"),
+        Ok(other) => panic!("not the response to this: {other:?}"),
     };
     match *words {
         ["join", ref words @ ..] => {
@@ -1767,7 +1767,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
     let Ok(Response::ConsumerHeartbeat(response)) =
         world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
     else {
-        panic!("not the answer to a heartbeat");
+        panic!("not the response to a heartbeat");
     };
     let consumer = &mut consumers[at];
     consumer.silent_since = world.now;

@@ -136,7 +136,7 @@ impl World {
         while let Some(effects) = self.with_env(Machine::tick) {
             response = response.or(self.carry_out(effects));
         }
-        response.expect("an answer")
+        response.expect("a response")
     }
 
     /// Appends and replays, and returns the response if there is one.
@@ -164,7 +164,7 @@ impl World {
             let more = self.with_env(|machine, env| then.run(machine, written, env));
             responses.extend(more.into_iter().map(|(_, response)| response));
         }
-        assert!(responses.len() <= 1, "one has asked");
+        assert!(responses.len() <= 1, "there was one request");
         responses.pop()
     }
 
@@ -359,7 +359,7 @@ impl World {
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
         let Ok(Response::Join(joined)) = self.call(Request::Join(from(3, join))) else {
-            panic!("nobody joined");
+            panic!("no member joined");
         };
         self.member_id = joined.member_id.to_string();
         self.generation = joined.generation_id;

@@ -71,7 +71,7 @@ impl World {
     fn call(&mut self, request: Request) -> Result<Response, ErrorCode> {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
         let response = self.carry_out(effects);
-        response.expect("an answer")
+        response.expect("a response")
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
@@ -316,7 +316,7 @@ fn a_request_that_contradicts_the_group_is_refused() {
     assert_eq!(world.say("b 1"), "UnknownMemberId");
     assert_eq!(world.say("a 9"), "FencedMemberEpoch");
     assert_eq!(world.say("a 0 t"), "3 t[0]", "it may always join again");
-    assert_eq!(world.say("a 2"), "3", "the answer to its last heartbeat was lost");
+    assert_eq!(world.say("a 2"), "3", "the response to its last heartbeat was lost");
     world.say("b 0 t");
     world.say("c 0 t");
     assert_eq!(world.say("d 0 t"), "GroupMaxSizeReached");

@@ -93,7 +93,7 @@ impl World {
 
     fn call(&mut self, request: Request) -> Response {
         let effects = self.with(|machine, env| machine.handle(Ticket::new(0), request, env));
-        let response = self.carry_out(effects).expect("an answer");
+        let response = self.carry_out(effects).expect("a response");
         response.expect("no code of its own")
     }
 
@@ -662,7 +662,7 @@ fn a_new_coordinator_reads_from_the_log_since_when_the_group_is_empty() {
 fn groups_are_described_and_can_be_deleted_when_empty() {
     let mut world = World::hasty();
     world.say("a 0");
-    let ids = || vec![Arc::from(GROUP), Arc::from("nobody")];
+    let ids = || vec![Arc::from(GROUP), Arc::from("missing")];
     let described = world.call(Request::StreamsDescribe(DescribeStreamsGroups(ids())));
     let Response::StreamsDescribe(described) = described else {
         panic!("{described:?}");

@@ -332,7 +332,7 @@ fn values<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<Values, Inv
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// A message is cut anyway, and a producer can ask for it with each record.
+        /// A message is cut anyway, and a producer can cause one with each record.
         const VALUES_SHOWN_MAX: usize = 20;
         let unit = |of: &Type| match of {
             Type::String => "characters",

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, hint::black_box, sync::Arc, time::Instant};
 use proptest::prelude::*;
 
 use super::*;
-use crate::acl::{CLUSTER_NAME, EVERYBODY, Parts, filter::Filter};
+use crate::acl::{CLUSTER_NAME, Parts, WILDCARD_PRINCIPAL, filter::Filter};
 
 const ALICE: &str = "User:alice";
 
@@ -46,7 +46,7 @@ fn model(
             };
             acl.permission == permission
                 && granted
-                && [principal, EVERYBODY].contains(&&*acl.principal)
+                && [principal, WILDCARD_PRINCIPAL].contains(&&*acl.principal)
                 && ["*", host].contains(&acl.host())
         })
     };
@@ -65,7 +65,7 @@ prop_compose! {
         resource_type in 2i8..4,
         pattern_type in 3i8..5,
         name in names(),
-        principal in prop_oneof![Just(ALICE), Just("User:bob"), Just(EVERYBODY)],
+        principal in prop_oneof![Just(ALICE), Just("User:bob"), Just(WILDCARD_PRINCIPAL)],
         host in prop_oneof![Just("*"), Just("10.0.0.1"), Just("10.0.0.2")],
         operation in 2i8..13,
         permission in prop_oneof![Just(2i8), Just(3), Just(3)],
@@ -149,7 +149,7 @@ fn check(authorizer: &Authorizer, script: &str) {
                 });
                 acls.insert(id, acl);
             }
-            [principal, wanted, kind, name, "=", answer] => {
+            [principal, wanted, kind, name, "=", verdict] => {
                 let principal = Principal::parse(principal).expect("a principal");
                 let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
                 let wanted = operation(wanted);
@@ -167,7 +167,7 @@ fn check(authorizer: &Authorizer, script: &str) {
                         rule => rule.to_string(),
                     },
                 };
-                assert_eq!(shown, answer, "{line}");
+                assert_eq!(shown, verdict, "{line}");
             }
             _ => panic!("unknown: {line}"),
         }

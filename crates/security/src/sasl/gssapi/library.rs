@@ -1,4 +1,4 @@
-//! What is asked of the system's Kerberos library.
+//! The calls into the system's Kerberos library.
 //!
 //! `libgssapi` has all of it but one thing: credentials from a file that the caller names. Its own come from the file that the
 //! environment names, and listeners may have a file each.
@@ -52,7 +52,7 @@ impl Context {
         Ok(Self::Server(ServerCtx::new(Some(credentials))))
     }
 
-    /// For a login at a service of another host.
+    /// Creates the context for authenticating to a service on another host.
     pub(super) fn initiate(tickets: &Tickets, service: &str, host: &str) -> Result<Self, Error> {
         let credentials = match tickets {
             Tickets::ByKeys(Keys { keytab, principal }) => {
@@ -179,7 +179,7 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
         )
     };
     checked(major, minor)?;
-    // SAFETY: they were just made, and nobody else has them.
+    // SAFETY: they were just made, and nothing else owns them.
     Ok(unsafe { Cred::from_c(credentials) })
 }
 
@@ -206,7 +206,7 @@ impl RawName {
 impl Drop for RawName {
     fn drop(&mut self) {
         let mut minor = 0;
-        // SAFETY: the name was made by `new`, and is used by nobody after this.
+        // SAFETY: the name was made by `new`, and is not used after this.
         unsafe { gss_release_name(&raw mut minor, &raw mut self.0) };
     }
 }

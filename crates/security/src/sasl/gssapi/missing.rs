@@ -4,7 +4,7 @@ use super::{Error, Keys, Tickets};
 
 pub(super) const IS_PRESENT: bool = false;
 
-/// Nobody has one.
+/// This type has no values, because no context can be created without the library.
 #[derive(Debug)]
 pub(super) enum Context {}
 

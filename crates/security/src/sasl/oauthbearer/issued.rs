@@ -1,4 +1,4 @@
-//! The token that this side gets from an issuer for its own logins, by the grant `client_credentials` of RFC 6749 (pure).
+//! The token that this side gets from an issuer to authenticate itself, by the grant `client_credentials` of RFC 6749 (pure).
 //!
 //! No error repeats a text of the issuer, because an issuer may repeat the secret that it was sent.
 
@@ -91,13 +91,14 @@ impl Extensions {
 }
 
 impl Token {
-    /// Reads an issuer's answer to a [`Grant`].
-    pub fn of_answer(answer: &str, now_ms: i64) -> Result<Self, String> {
-        let answer: Value = serde_json::from_str(answer).unwrap_or_default();
+    /// Reads an issuer's response to a [`Grant`].
+    // RENAME: from_response released
+    pub fn of_answer(response: &str, now_ms: i64) -> Result<Self, String> {
+        let response: Value = serde_json::from_str(response).unwrap_or_default();
         // Kafka takes the second too.
         let text =
-            ["access_token", "id_token"].into_iter().find_map(|name| answer.get(name)?.as_str());
-        Self::parse(text.ok_or("the answer has no access_token")?, now_ms)
+            ["access_token", "id_token"].into_iter().find_map(|name| response.get(name)?.as_str());
+        Self::parse(text.ok_or("the response has no access_token")?, now_ms)
     }
 
     /// Reads only when the token ends. The server checks the rest.
@@ -115,7 +116,7 @@ impl Token {
         })
     }
 
-    /// The first message of a login.
+    /// Returns the first message of an authentication.
     pub fn message(&self, extensions: &Extensions) -> Vec<u8> {
         let token = self.text.reveal();
         let extensions = extensions.0.reveal();
@@ -157,10 +158,10 @@ impl Cache {
     }
 }
 
-/// The standard reason in the answer by which an issuer refuses a [`Grant`].
-pub fn refusal(answer: &str) -> Option<&'static str> {
-    let answer: Value = serde_json::from_str(answer).ok()?;
-    let error = answer.get("error")?.as_str()?;
+/// Returns the standard reason in the response by which an issuer refuses a [`Grant`].
+pub fn refusal(response: &str) -> Option<&'static str> {
+    let response: Value = serde_json::from_str(response).ok()?;
+    let error = response.get("error")?.as_str()?;
     REFUSALS.into_iter().find(|known| *known == error)
 }
 
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_used_until_it_ends_while_the_issuer_is_asked_less_and_less() {
+    fn a_token_is_used_until_it_ends_while_the_issuer_is_called_less_and_less() {
         let mut cache = Cache::default();
         cache.note(for_100_seconds(0));
         for seconds in [1, 2, 4, 8, 10, 10] {
@@ -207,18 +208,18 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_a_living_token_is_a_failure() {
-        let answer = |token: &str| serde_json::json!({"access_token": token}).to_string();
+    fn a_response_without_a_living_token_is_a_failure() {
+        let response = |token: &str| serde_json::json!({"access_token": token}).to_string();
         let endless = unsecured_token("a", 0, i64::MAX);
-        assert!(Token::of_answer(&answer(&endless), 5000).is_ok());
-        for (answer, why) in [
+        assert!(Token::of_answer(&response(&endless), 5000).is_ok());
+        for (response, why) in [
             ("<html>".to_owned(), "no access_token"),
-            (answer("opaque"), "no JWT"),
-            (answer(&format!("{endless}\x01a=b")), "no JWT"),
-            (answer("e30.e30."), "no claim exp"),
-            (answer(&unsecured_token("a", 0, 5000)), "has expired"),
+            (response("opaque"), "no JWT"),
+            (response(&format!("{endless}\x01a=b")), "no JWT"),
+            (response("e30.e30."), "no claim exp"),
+            (response(&unsecured_token("a", 0, 5000)), "has expired"),
         ] {
-            let failure = Token::of_answer(&answer, 5000).expect_err(why);
+            let failure = Token::of_answer(&response, 5000).expect_err(why);
             assert!(failure.contains(why), "{failure}");
         }
     }

@@ -1,6 +1,6 @@
 //! The public keys of an issuer of tokens: a JWK set (RFC 7517), and the signatures that its keys verify (RFC 7518).
 //!
-//! Shared secrets are never used: everybody who can read the set could make a token with one.
+//! Shared secrets are never used: any party that can read the set could make a token with one.
 
 use std::fmt;
 

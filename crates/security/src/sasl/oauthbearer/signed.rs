@@ -171,7 +171,7 @@ mod tests {
         );
         let unsecured = super::super::unsecured_token("alice", NOW, 1000);
         assert!(matches!(check(&unsecured), Err(NotAccepted::Invalid(_))));
-        // The set has a shared secret, which everybody who reads the set can sign with.
+        // The set has a shared secret, which any reader of the set can sign with.
         let mut header = Header::new(Algorithm::HS256);
         header.kid = Some("secret".to_owned());
         let forged = encode(&header, &good, &EncodingKey::from_secret(b"secret").unwrap()).unwrap();

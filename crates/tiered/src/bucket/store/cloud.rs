@@ -144,12 +144,12 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
     let has = |option| access.options.contains_key(option);
     let mut urls = ["endpoint", "base_url"].into_iter();
     let is_plain = urls.any(|it| has(it) && access.options[it].starts_with("http://"));
-    let mut logins = ["role_arn", "tenant_id", "application_credentials"].into_iter();
+    let mut identity_keys = ["role_arn", "tenant_id", "application_credentials"].into_iter();
     let options = sender::Options {
         // Plain HTTP is used only where the operator has written it.
         allows_http: is_plain,
         // The library fails on a machine without certificates, even if it will need none.
-        needs_no_certificates: is_plain && !logins.any(has),
+        needs_no_certificates: is_plain && !identity_keys.any(has),
         allows_invalid_certificates: has("allow_invalid_certificates"),
         attempt_timeout: settings.attempt_timeout(),
     };

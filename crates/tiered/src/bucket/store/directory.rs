@@ -160,7 +160,7 @@ impl Backend for Directory {
 
     fn size<'a>(&'a self, key: &'a str) -> Request<'a, u64> {
         let path = path_of(&self.root, key);
-        // NFS asks its server when a file is opened, and may answer a bare stat from its cache.
+        // NFS contacts its server when a file is opened, and may serve a bare stat from its cache.
         self.run(move |_| Ok(File::open(path)?.metadata()?.len()))
     }
 

@@ -325,7 +325,7 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
 }
 
 #[test]
-fn a_group_that_commits_elsewhere_may_only_be_slow() {
+fn a_group_that_commits_on_other_partitions_may_only_be_slow() {
     let is_doubted = |consumed| {
         let text = verdict(|it| (it.commit.standing_ms, it.rates) = (10_000, rates(9.0, consumed)));
         text.contains("may only be too slow to get to this one")

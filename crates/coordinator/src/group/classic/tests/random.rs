@@ -110,7 +110,7 @@ impl World {
             Event::Wait(ms) => self.wait(ms),
             Event::Reload => {
                 self.bench.reload();
-                self.bench.answered.clear();
+                self.bench.completed.clear();
                 for consumer in &mut self.consumers {
                     // Its connection has ended.
                     if consumer.waits_for.take().is_some() {
@@ -143,9 +143,9 @@ impl World {
     /// Lets every client act until nothing is left to do.
     fn settle(&mut self) {
         loop {
-            let answered = std::mem::take(&mut self.bench.answered);
-            let mut idle = answered.is_empty();
-            for (ticket, response) in answered {
+            let completed = std::mem::take(&mut self.bench.completed);
+            let mut idle = completed.is_empty();
+            for (ticket, response) in completed {
                 let waits = |consumer: &Consumer| consumer.waits_for == Some(ticket);
                 if let Some(index) = self.consumers.iter().position(waits) {
                     self.consumers[index].waits_for = None;

@@ -187,7 +187,7 @@ impl Script {
             .collect();
         self.written = self.bench.log.len();
         let mut responses: Vec<String> = Vec::new();
-        for (ticket, response) in std::mem::take(&mut self.bench.answered) {
+        for (ticket, response) in std::mem::take(&mut self.bench.completed) {
             let client = self.waiting.remove(&ticket).expect("a client");
             let shown = shown(&response);
             if let Ok(Response::Join(joined)) = &response

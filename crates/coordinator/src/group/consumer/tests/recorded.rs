@@ -313,7 +313,7 @@ fn check(group: &str, log: &str, steps: &str) {
             }
             ["delete"] => {
                 let groups = DeleteGroups(vec![group.into()]);
-                world.call(Request::Delete(groups)).expect("an answer");
+                world.call(Request::Delete(groups)).expect("a response");
             }
             [member, epoch, ref rest @ ..] => {
                 let mut request = ConsumerGroupHeartbeatRequest::default()
@@ -348,7 +348,7 @@ fn check(group: &str, log: &str, steps: &str) {
                 let heartbeat = Sent { client, body: request };
                 world
                     .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(heartbeat)))
-                    .expect("an answer");
+                    .expect("a response");
             }
             _ => panic!("unknown step: {step}"),
         }

@@ -115,7 +115,7 @@ impl HttpService for Limited {
 }
 
 fn report(checksum: Option<Checksum>) {
-    // Outside of `reported_checksum`, nobody needs it.
+    // Outside of `reported_checksum`, no caller needs the checksum.
     let _ = REPORTED.try_with(|reported| reported.set(checksum));
 }
 

@@ -100,7 +100,7 @@ fn issued(
         ));
     }
     if value(RETRIEVER).is_some_and(|class| !is_among(&class, &RETRIEVERS)) {
-        return Err(format!("{RETRIEVER} asks for another grant, and {ONLY_GRANT}"));
+        return Err(format!("{RETRIEVER} selects another grant, and {ONLY_GRANT}"));
     }
     let source = Source::parse(&url, trust(entry, default_trust)?);
     let source = source.map_err(|why| format!("{URL} cannot be used: {why}"))?;
@@ -115,7 +115,7 @@ fn issued(
 /// The client's id, and its request. A key goes before the option of the login module, as in Kafka.
 fn grant(entry: &Entry, value: &mut Values<'_>) -> Result<(String, Grant), String> {
     if let Some(key) = ASSERTIONS.into_iter().find(|key| value(key).is_some()) {
-        return Err(format!("{key} asks for an assertion, and {ONLY_GRANT}"));
+        return Err(format!("{key} requires an assertion, and {ONLY_GRANT}"));
     }
     let encoded = match value(URLENCODE).map(|it| it.to_lowercase()).as_deref() {
         Some("true") => url_encoded,
@@ -181,9 +181,9 @@ mod tests {
 
     #[test]
     fn a_node_makes_its_own_token_only_where_its_listener_wants_no_signature() {
-        let both = format!("{GOOD} unsecuredLoginStringClaim_sub=anybody");
+        let both = format!("{GOOD} unsecuredLoginStringClaim_sub=alice");
         let signed = ("sasl.oauthbearer.jwks.endpoint.url", ISSUER);
-        assert_eq!(check(&both, &[IN_CLUSTER]), Ok(Some("anybody".to_owned())));
+        assert_eq!(check(&both, &[IN_CLUSTER]), Ok(Some("alice".to_owned())));
         assert_eq!(check(&both, &[IN_CLUSTER, signed]), Ok(Some("node".to_owned())));
     }
 
@@ -214,10 +214,10 @@ mod tests {
             &all,
         );
         let config = config.map_err(|err| err.to_string())?;
-        let is_told = config.warnings().iter().any(|it| it.contains("no login"));
-        let login = config.inter_broker_login;
-        assert_eq!(is_told, login.is_none());
-        assert!(!format!("{login:?}").contains("geheim"));
-        Ok(login.map(|login| login.user().to_owned()))
+        let is_told = config.warnings().iter().any(|it| it.contains("no credentials"));
+        let credentials = config.inter_broker_login; // A released name.
+        assert_eq!(is_told, credentials.is_none());
+        assert!(!format!("{credentials:?}").contains("geheim"));
+        Ok(credentials.map(|credentials| credentials.user().to_owned()))
     }
 }

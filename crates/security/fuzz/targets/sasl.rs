@@ -4,4 +4,4 @@
 #[path = "../bodies.rs"]
 mod bodies;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| bodies::login(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| bodies::sasl(data));
