@@ -114,7 +114,7 @@ impl ActiveController {
         }
     }
 
-    /// What decides, and what has been decided.
+    /// Returns the controller, which makes the decisions and holds their results.
     pub(crate) fn decisions(&self) -> &Controller {
         &self.controller
     }

@@ -26,7 +26,7 @@ use hyper::{
 };
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use network::stream::Stream;
-use security::{http::Allowed, principal::Principal, tls};
+use security::{http::AllowedCredentials, principal::Principal, tls};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, watch},
@@ -41,7 +41,7 @@ const LOG: &str = "sordini::metrics::endpoint";
 /// The addresses of Kafka clients that have connected here.
 static MISTAKES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
-/// For the TLS handshake and the head of the first request.
+/// The timeout for the TLS handshake and the head of the first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The bounds of one listener.
@@ -64,7 +64,7 @@ impl Limits {
         keep_alive: false,
     };
 
-    /// For a service whose clients keep their connections, and may send large tokens.
+    /// Returns the limits for a service whose clients keep their connections, and may send large tokens.
     pub(crate) fn of_service(connections: usize) -> Self {
         Self {
             connections,
@@ -84,7 +84,7 @@ pub struct Access {
     /// `None`: connections are not encrypted.
     pub tls: Option<Arc<tls::Server>>,
     /// The credentials that a scrape needs. Probes need none.
-    pub readers: Allowed,
+    pub readers: AllowedCredentials,
 }
 
 struct Connection {
@@ -240,7 +240,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_get_of_a_probe_needs_no_credentials() {
-        let readers = Allowed::new(None, Some("t0ken"));
+        let readers = AllowedCredentials::new(None, Some("t0ken"));
         let late = |_| async { Err("late".to_owned()) };
         let address = start(monitoring::routes(Arc::default(), readers, late)).await;
         let token = "Authorization: Bearer t0ken\r\n";

@@ -63,7 +63,7 @@ pub(crate) struct Totals {
 
 type Collector = Box<dyn Fn(&mut Scrape<'_>) + Send + Sync>;
 
-/// What is left from one scrape for the next.
+/// The state that is left from one scrape for the next.
 struct Scraper {
     windows: Windows,
     turned: Instant,
@@ -125,7 +125,7 @@ impl Metrics {
         self.topics.traffic(topic)
     }
 
-    /// Of the Produce requests since the second last call with this window. `None` if there were none.
+    /// Returns the 99th percentile of the Produce requests since the second last call with this window. `None` if there were none.
     pub(crate) fn produce_p99(&self, window: &mut Window) -> Option<Duration> {
         self.requests.p99(ApiKey::Produce, window)
     }
@@ -140,7 +140,7 @@ impl Metrics {
         self.render_parts(Instant::now()).concat()
     }
 
-    /// As [`Self::render`], in at least one part.
+    /// Works like [`Self::render`], in at least one part.
     pub(crate) fn render_parts(&self, now: Instant) -> Vec<String> {
         let mut scraper = lock(&self.scraper);
         let turn = TURN <= now.saturating_duration_since(scraper.turned);

@@ -4,7 +4,7 @@ use config::{Config, Voter};
 
 use super::ActiveController;
 
-/// What this node's configuration says of the quorum.
+/// The quorum's addresses in this node's configuration.
 pub(super) struct Addresses {
     /// The first of `controller.listener.names`.
     listener: Option<String>,

@@ -25,7 +25,7 @@ use network::{clock, task};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-use self::logging::Logged;
+use self::logging::LoggedObstacles;
 use super::{ActiveController, internal_topics, loads::AGE_MAX_MS};
 use crate::{process::lock, request::Error};
 
@@ -51,16 +51,16 @@ const INTERVAL_FACTOR: u32 = 200;
 /// So many calls wait in the queue. Further ones wait in their handlers.
 const CALLS_MAX: usize = 16;
 
-type Queued = (Call, oneshot::Sender<Result<Status, Error>>);
+type QueuedCall = (Call, oneshot::Sender<Result<Status, Error>>);
 
-/// What handlers share with the task.
+/// The state that handlers share with the task.
 #[derive(Default)]
 pub(super) struct Balancing {
     /// `None` while this controller is not active.
-    calls: Mutex<Option<mpsc::Sender<Queued>>>,
+    calls: Mutex<Option<mpsc::Sender<QueuedCall>>>,
     /// Partitions that operators have reassigned since the last round.
     reassigned: Mutex<HashSet<Key>>,
-    /// Of the last round. `None` without work.
+    /// The status of the last round. `None` without work.
     status: Mutex<Option<Arc<Status>>>,
 }
 
@@ -69,7 +69,7 @@ struct Runner<'a> {
     balancer: Balancer,
     /// The controller's configuration with these dynamic values of the cluster.
     config: (Configs, Arc<Config>),
-    logged: Logged,
+    logged: LoggedObstacles,
 }
 
 impl ActiveController {
@@ -109,7 +109,7 @@ impl ActiveController {
             controller: self,
             balancer: Balancer::default(),
             config: (Configs::new(), Arc::new(self.fixed_config.clone())),
-            logged: Logged::default(),
+            logged: LoggedObstacles::default(),
         };
         loop {
             images.mark_unchanged();

@@ -27,7 +27,7 @@ use crate::process::lock;
 /// The first pause between tries. A broker listens a moment after it was unfenced.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 
-/// For how long after a broker was unfenced its name may still resolve to an old address. Kubernetes caches names for 30 seconds.
+/// A broker's name may resolve to an old address for this long after it was unfenced. Kubernetes caches names for 30 seconds.
 const STALE_NAME_MAX: Duration = Duration::from_secs(60);
 const STALE_NAME_PAUSE: Duration = Duration::from_millis(500);
 

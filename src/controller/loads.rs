@@ -22,14 +22,14 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Loads {
     /// By broker id.
-    received: watch::Sender<BTreeMap<i32, Received>>,
+    received: watch::Sender<BTreeMap<i32, ReceivedReport>>,
     /// Reports from before this time (ms) are to be replaced.
     wanted_since: Mutex<Option<i64>>,
-    /// For the broker of this node, which may send no heartbeats.
+    /// Notifies the broker of this node, which may send no heartbeats.
     requested: Notify,
 }
 
-struct Received {
+struct ReceivedReport {
     broker_epoch: i64,
     at: i64,
     report: Arc<Report>,
@@ -52,7 +52,7 @@ impl Loads {
         let at = clock::steady_now();
         let report = Arc::new(report);
         self.received.send_modify(|all| {
-            all.insert(id, Received { broker_epoch, at, report });
+            all.insert(id, ReceivedReport { broker_epoch, at, report });
         });
     }
 
@@ -67,7 +67,7 @@ impl Loads {
     pub(super) async fn wait(&self, image: &ClusterImage, age_ms: i64) {
         self.request(age_ms);
         let since = clock::steady_now() - age_ms;
-        let are_fresh = |received: &BTreeMap<i32, Received>| {
+        let are_fresh = |received: &BTreeMap<i32, ReceivedReport>| {
             let mut reporting = image
                 .brokers
                 .values()
@@ -98,6 +98,6 @@ impl Loads {
     }
 }
 
-fn is_since(received: Option<&Received>, broker_epoch: i64, since: i64) -> bool {
+fn is_since(received: Option<&ReceivedReport>, broker_epoch: i64, since: i64) -> bool {
     received.is_some_and(|it| it.broker_epoch == broker_epoch && since <= it.at)
 }

@@ -131,7 +131,7 @@ impl Leader<'_> {
         batches(data.await?.records)
     }
 
-    /// As [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
+    /// Works like [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
     pub(crate) async fn fetch_from(
         &self,
         follower: i32,
@@ -148,7 +148,7 @@ impl Leader<'_> {
         batches(data.await?.records)
     }
 
-    /// As [`Self::fetch`], from any other replica and within its replication throttle.
+    /// Works like [`Self::fetch`], from any other replica and within its replication throttle.
     pub(crate) async fn fetch_to_repair(
         &self,
         broker: i32,

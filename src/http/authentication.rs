@@ -30,7 +30,7 @@ use crate::{
 pub(crate) struct Authenticator {
     broker: Arc<Broker>,
     listener: String,
-    /// As at the start: a Kafka listener that is removed later must not leave this one open.
+    /// The SASL settings from the start: a Kafka listener that is removed later must not leave this one open.
     sasl: Option<Arc<Sasl>>,
     verifier: Arc<Verifier>,
     /// One key derivation at a time, so that wrong passwords cannot take more than one processor.

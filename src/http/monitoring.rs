@@ -14,7 +14,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::stream;
 use network::task;
-use security::http::Allowed;
+use security::http::AllowedCredentials;
 use tokio::sync::Semaphore;
 
 use super::with_permit;
@@ -47,7 +47,7 @@ pub(crate) enum Probe {
 /// The error of `check` is one line that says why the probe fails.
 pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
     metrics: Arc<Metrics>,
-    readers: Allowed,
+    readers: AllowedCredentials,
     check: impl Fn(Probe) -> F + Clone + Send + Sync + 'static,
 ) -> Router {
     let mut router = Router::new();
@@ -68,7 +68,11 @@ pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
 }
 
 /// Passes on only GET requests, and without credentials only those for a probe.
-async fn authenticate(readers: State<Arc<Allowed>>, request: Request, next: Next) -> Response {
+async fn authenticate(
+    readers: State<Arc<AllowedCredentials>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let is_get = request.method() == Method::GET;
     let path = request.uri().path();
     let is_probe = is_get && (path == LIVE || PROBES.iter().any(|(_, it, _)| path == *it));

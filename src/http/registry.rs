@@ -43,9 +43,9 @@ struct Service {
     large_responses: Arc<Semaphore>,
 }
 
-/// What is known of a request, as far as it has come.
+/// The facts that are known of a request, as far as it has been processed.
 #[derive(Default)]
-struct Known {
+struct RequestFacts {
     principal: Option<Principal>,
     subject: Option<String>,
 }
@@ -75,7 +75,7 @@ async fn handle(
 ) -> Response {
     let (head, mut body) = request.into_parts();
     let is_read = head.method.is_safe();
-    let mut known = Known::default();
+    let mut known = RequestFacts::default();
     let served = service.serve(&client, head, &mut body, &mut known).await;
     // A connection that is closed with unread bytes is reset, and the client would not see the error.
     let _ = timeout(BODY_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
@@ -100,7 +100,7 @@ impl Service {
         client: &Visitor,
         head: Parts,
         body: &mut Body,
-        known: &mut Known,
+        known: &mut RequestFacts,
     ) -> Result<Response<Bytes>, Error> {
         if !self.hosts.allow(&head.headers) {
             let why = "The broker does not know the name in the Host header. Add it to sordini.registry.hosts.";
@@ -133,7 +133,7 @@ impl Service {
     fn record_error(
         &self,
         client: &Visitor,
-        known: &Known,
+        known: &RequestFacts,
         is_read: bool,
         response: &Response<Bytes>,
     ) {

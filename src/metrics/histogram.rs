@@ -41,7 +41,7 @@ impl Histogram {
 
 type Counts = [u64; BUCKET_COUNT];
 
-/// What some histograms have recorded together.
+/// The values that some histograms have recorded together.
 pub(super) struct Snapshot {
     counts: Counts,
     pub(super) sum: u64,
@@ -61,7 +61,7 @@ impl Snapshot {
     }
 }
 
-/// What the scraper remembers of a histogram: its counts at the last two turns of the window.
+/// The scraper's memory of a histogram: its counts at the last two turns of the window.
 pub(crate) struct Window {
     older: Box<Counts>,
     newer: Box<Counts>,
@@ -73,8 +73,8 @@ impl Default for Window {
     }
 }
 
-/// What a scrape shows of a histogram.
-pub(super) struct Shown<const N: usize> {
+/// The values that a scrape shows of a histogram.
+pub(super) struct HistogramSummary<const N: usize> {
     /// `None` when nothing was recorded lately.
     pub(super) quantiles: Option<[u64; N]>,
     pub(super) count: u64,
@@ -87,7 +87,7 @@ impl Window {
         histogram: &Snapshot,
         wanted: [f64; N],
         turn: bool,
-    ) -> Shown<N> {
+    ) -> HistogramSummary<N> {
         let now = histogram.counts;
         let recent: Counts = array::from_fn(|bucket| now[bucket] - self.older[bucket]);
         if turn {
@@ -95,7 +95,7 @@ impl Window {
             *self.newer = now;
         }
         let total: u64 = recent.iter().sum();
-        Shown {
+        HistogramSummary {
             quantiles: (total > 0).then(|| wanted.map(|quantile| at(&recent, total, quantile))),
             count: now.iter().sum(),
         }

@@ -28,7 +28,7 @@ const UNKNOWN: &str = "unknown";
 pub struct Listener {
     pub created: AtomicU64,
     pub closed: AtomicU64,
-    /// Of the closed ones, those that were idle for too long.
+    /// The number of connections that were closed because they were idle for too long.
     pub expired: AtomicU64,
     /// Turned away before they were counted as created.
     pub refused: AtomicU64,

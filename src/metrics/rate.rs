@@ -18,7 +18,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Rate(Mutex<[(Instant, f64); 2]>);
 
 impl Default for Rate {
-    /// For a total that is 0 now.
+    /// Returns the rate of a total that is 0 now.
     fn default() -> Rate {
         Rate::starting(Instant::now(), 0.0)
     }

@@ -232,7 +232,7 @@ fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&Api]) {
     to.sizes(&list::RESPONSE_BYTES, &labels, &sum(|api| &api.response_bytes));
 }
 
-/// As Kafka spells its errors in metrics: `UNKNOWN_TOPIC_OR_PARTITION`.
+/// Returns an error's name as Kafka spells it in metrics: `UNKNOWN_TOPIC_OR_PARTITION`.
 fn error_name(code: i16) -> String {
     if code == 0 {
         return "NONE".to_owned();

@@ -24,7 +24,7 @@ use super::{
     list::{self, Kind},
 };
 
-/// As `jmx_exporter` writes Kafka's percentiles.
+/// The quantiles, with the labels that `jmx_exporter` gives Kafka's percentiles.
 const QUANTILES: [(f64, &str); 6] = [
     (0.5, "0.50"),
     (0.75, "0.75"),
@@ -72,7 +72,7 @@ struct Usage {
     series_left_out: usize,
 }
 
-/// What a series is about. Its labels tell.
+/// The subject of a series, which its labels tell.
 #[derive(Clone, Copy)]
 enum Subject {
     Groups,

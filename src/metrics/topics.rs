@@ -10,7 +10,7 @@ use std::{
 
 use super::{Metric, Scrape, list};
 
-/// What is counted for each topic.
+/// The counters of each topic.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub bytes_in: AtomicU64,
@@ -38,7 +38,7 @@ pub(super) struct Topics {
     recompressed_records: AtomicU64,
 }
 
-/// What topics have counted, also those that are gone: a sum over all of them must not shrink.
+/// The counters of topics, also of those that are gone: a sum over all of them must not shrink.
 #[derive(Default)]
 struct ByName {
     live: HashMap<String, Counts>,

@@ -30,7 +30,7 @@ pub(crate) struct Disks {
     is_metadata_stale: AtomicBool,
     /// The active controller has requested a report of the load.
     load_wanted: Notify,
-    /// As they were last measured.
+    /// The stray logs, as they were last measured.
     strays: Mutex<Vec<Stray>>,
 }
 

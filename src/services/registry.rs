@@ -84,7 +84,7 @@ pub(crate) struct Registry {
     getting: Arc<Semaphore>,
     proposing: Arc<Semaphore>,
     leading: Arc<Semaphore>,
-    /// For the checks of records that need a blocking thread.
+    /// The turns for the checks of records that need a blocking thread.
     pub(crate) validating: Turns,
     skipped_count: AtomicU64,
     /// By the first digit of the HTTP status.

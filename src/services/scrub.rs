@@ -79,7 +79,7 @@ struct State {
     requests: BTreeMap<Uuid, Progress>,
 }
 
-/// What outlasts a restart. Times are in ms since the epoch.
+/// The state that outlasts a restart. Times are in ms since the epoch.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Note {

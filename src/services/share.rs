@@ -57,7 +57,7 @@ pub(crate) use self::{
     reading::{Delivery, Limits},
 };
 use self::{
-    partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, Stored, Write},
+    partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, StoredRange, Write},
     session::{Member, Sessions, TopicIdPartition},
     stats::{Counts, Stats},
 };
@@ -117,12 +117,12 @@ pub(crate) struct Share {
 
 enum Phase {
     Loading,
-    Ready(Ready),
+    Ready(LoadedShare),
     /// The state could not be loaded, or this broker was fenced.
     Failed(ErrorCode),
 }
 
-struct Ready {
+struct LoadedShare {
     state_epoch: i32,
     records: SharePartition,
 }
@@ -352,9 +352,9 @@ impl Share {
         self: &Arc<Self>,
         isolation: Isolation,
         waiter: &Arc<Waiter>,
-    ) -> Listening {
+    ) -> WaiterRegistration {
         self.changes.register(waiter);
-        Listening {
+        WaiterRegistration {
             _records: self.partition.listen(isolation, waiter),
             share: Arc::clone(self),
             waiter: Arc::clone(waiter),
@@ -409,7 +409,10 @@ impl Share {
     }
 
     /// Runs a function on the state. Fails unless the state is loaded.
-    fn with_state<T>(&self, with_state: impl FnOnce(&mut Ready) -> T) -> Result<T, ErrorCode> {
+    fn with_state<T>(
+        &self,
+        with_state: impl FnOnce(&mut LoadedShare) -> T,
+    ) -> Result<T, ErrorCode> {
         match &mut *lock(&self.state) {
             Phase::Ready(ready) => Ok(with_state(ready)),
             Phase::Loading => Err(ErrorCode::UnknownTopicOrPartition),
@@ -438,13 +441,13 @@ impl Share {
 }
 
 /// Registers a waiter with a share as long as it lives.
-pub(crate) struct Listening {
+pub(crate) struct WaiterRegistration {
     _records: replication::partition::Listening,
     share: Arc<Share>,
     waiter: Arc<Waiter>,
 }
 
-impl Drop for Listening {
+impl Drop for WaiterRegistration {
     fn drop(&mut self) {
         self.share.changes.forget(&self.waiter);
     }
@@ -528,7 +531,11 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
     }
 }
 
-async fn begin(shares: &Arc<Shares>, share: &Arc<Share>, state: State) -> Result<Ready, ErrorCode> {
+async fn begin(
+    shares: &Arc<Shares>,
+    share: &Arc<Share>,
+    state: State,
+) -> Result<LoadedShare, ErrorCode> {
     let log = share.partition.log();
     let start = match state.start_offset {
         0.. => state.start_offset,
@@ -559,10 +566,10 @@ async fn begin(shares: &Arc<Shares>, share: &Arc<Share>, state: State) -> Result
         );
     }
     let batches = state.batches.iter().filter_map(persister::stored);
-    let batches: Vec<Stored> = batches.collect();
+    let batches: Vec<StoredRange> = batches.collect();
     let mut records = SharePartition::restore(start, &batches);
     records.log_starts(log.start_offset());
-    Ok(Ready { state_epoch: state.state_epoch, records })
+    Ok(LoadedShare { state_epoch: state.state_epoch, records })
 }
 
 /// The first record that is not older than this time (ms since the epoch).

@@ -39,7 +39,7 @@ use tokio::{sync::Semaphore, time::timeout};
 use tracing::warn;
 use uuid::Uuid;
 
-use self::{instances::Instances, points::Points, subscriptions::Subscribed};
+use self::{instances::Instances, points::Points, subscriptions::ClientSubscription};
 use super::activity::connection::Activity;
 use crate::{process::lock, request::Context};
 
@@ -103,13 +103,13 @@ impl Telemetry {
         self.subscriptions.store(Arc::new(subscriptions));
     }
 
-    /// What the sender of a request is to push.
+    /// Returns the metrics that the sender of a request is to push.
     pub(crate) fn subscribed(
         &self,
         ctx: &Context,
         activity: Option<&Activity>,
         instance_id: Uuid,
-    ) -> Subscribed {
+    ) -> ClientSubscription {
         let software = activity.map(Activity::software).unwrap_or_default();
         let (software_name, software_version) = software.split_once(' ').unwrap_or_default();
         let client = Client {
@@ -120,7 +120,7 @@ impl Telemetry {
             address: &as_in_java(ctx.peer),
             port: &ctx.port.to_string(),
         };
-        Subscribed::of(&self.subscriptions.load(), &client)
+        ClientSubscription::of(&self.subscriptions.load(), &client)
     }
 
     pub(crate) fn instances(&self) -> MutexGuard<'_, Instances> {

@@ -93,7 +93,7 @@ pub(crate) struct RemoteStorage {
     pending: PendingReads,
     limits: Limits,
     running: Mutex<HashSet<Task>>,
-    /// For each replica, the offset below which this broker has found the copies of its local segments in the bucket.
+    /// The offset of each replica below which this broker has found the copies of its local segments in the bucket.
     found_ends: Mutex<HashMap<PartitionId, i64>>,
     /// When this process has opened remote storage, in ms since the epoch.
     opened_at: i64,
@@ -174,7 +174,7 @@ impl RemoteStorage {
         &self.stats
     }
 
-    /// Of the metadata partitions that this broker leads.
+    /// Returns the unowned bytes of the metadata partitions that this broker leads.
     pub(crate) fn unowned_bytes(&self) -> u64 {
         lock(&self.unowned_bytes).values().sum()
     }

@@ -15,7 +15,7 @@ use client::{
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
     check, is_outdated,
-    plan::{Choice, Deletion, Ending, HOLD_MS, Plan, choose},
+    plan::{Choice, Deletion, HOLD_MS, Plan, TransactionEnding, choose},
 };
 use kafka_protocol::messages::CreateTopicsResponse;
 use network::clock;
@@ -271,7 +271,7 @@ fn warnings(
     image: &ClusterImage,
     deletion: &Deletion,
     choices: &[Choice],
-    endings: &[Ending],
+    endings: &[TransactionEnding],
 ) -> Vec<String> {
     let warning = |is_meant: &dyn Fn(&Choice) -> bool, text: &str| {
         let meant: Vec<String> =

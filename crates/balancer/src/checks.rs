@@ -1,4 +1,4 @@
-//! What a client's call changes, and why it is refused. A refused call changes nothing.
+//! The effects of a client's call, and the reasons to refuse it. A refused call changes nothing.
 
 use std::collections::BTreeSet;
 

@@ -16,13 +16,13 @@ use crate::{
     model::{Model, Role},
 };
 
-/// For one pair of brokers about so many partitions are tried, of all sizes.
+/// The approximate number of partitions, of all sizes, that are tried for one pair of brokers.
 const SAMPLES: usize = 128;
 
 /// A source is given up for a rack after so many of its brokers have taken nothing.
 const FAILURES_PER_RACK: u8 = 4;
 
-/// What is evened out.
+/// The scope that is evened out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// This kind of load, and those that rank below it.
@@ -164,7 +164,7 @@ impl Field {
             let sizes = model.partitions[partitions.clone()].iter().map(|it| it.peak_bytes);
             let average = sizes.sum::<u64>() / partitions.len() as u64;
             // Partitions of average size keep the bytes in step with the counts.
-            let mut held = Held::new(partitions, |model, at| {
+            let mut held = MovablePartitions::new(partitions, |model, at| {
                 model.partitions[at].peak_bytes.abs_diff(average)
             });
             let level = |model: &Model<'_>, broker| {
@@ -210,7 +210,7 @@ impl Field {
         };
         // An even count is not worth the copy of a giant.
         let counted_bytes_max = self.of_replicas[0].gap_to_begin();
-        let mut held = Held::new(0..model.partitions.len(), order);
+        let mut held = MovablePartitions::new(0..model.partitions.len(), order);
         let level = |model: &Model<'_>, broker| (measure.level(model, broker), 0.0);
         self.pair_off(model, gap, level, |model, from, to| {
             let candidates = held.on(self, model, role, from);
@@ -249,11 +249,12 @@ impl Field {
         }
     }
 
-    /// For two brokers that share no partition which `from` leads: a third takes one leadership from `from`, and gives another to `to`.
+    /// Moves a leadership between two brokers that share no partition which `from` leads: a third takes one leadership from `from`, and
+    /// gives another to `to`.
     fn lead_by_way_of_third<K: Ord>(
         &self,
         model: &mut Model<'_>,
-        held: &mut Held<K, impl Fn(&Model<'_>, usize) -> K>,
+        held: &mut MovablePartitions<K, impl Fn(&Model<'_>, usize) -> K>,
         from: usize,
         to: usize,
     ) -> Option<()> {
@@ -361,14 +362,14 @@ impl Field {
 }
 
 /// The partitions that each broker could give away, sorted by `order`. What a broker receives waits for the next pass.
-struct Held<K, F: Fn(&Model<'_>, usize) -> K> {
+struct MovablePartitions<K, F: Fn(&Model<'_>, usize) -> K> {
     partitions: std::ops::Range<usize>,
     order: F,
     /// By broker, and whether that list is sorted yet. Empty until the first is needed.
     lists: Vec<(Vec<usize>, bool)>,
 }
 
-impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> Held<K, F> {
+impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> MovablePartitions<K, F> {
     fn new(partitions: std::ops::Range<usize>, order: F) -> Self {
         let lists = Vec::new();
         Self { partitions, order, lists }

@@ -32,6 +32,7 @@ const PATH_MAX: usize = 4096;
 pub type Reports = BTreeMap<i32, Arc<Report>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME: LoadReport released
 pub struct Report {
     disks: Vec<Disk>,
     /// The largest ones. All of them count in [`Disk::other_bytes`].
@@ -71,7 +72,7 @@ pub struct Replica {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WriteRate {
     pub bytes_per_second: u64,
-    /// For how long it was measured, up to five minutes.
+    /// The length of the measurement, up to five minutes.
     pub measured_ms: u32,
 }
 

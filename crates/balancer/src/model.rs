@@ -70,7 +70,7 @@ pub(crate) struct Topic<'a> {
     pub(crate) is_excluded: bool,
     /// `sordini.leader.racks`, without the racks that no broker has.
     pub(crate) leader_racks: Vec<usize>,
-    /// For each [`Role`]: how many of the topic's partitions each broker has.
+    /// The number of the topic's partitions on each broker, for each [`Role`].
     counts: [BTreeMap<usize, u32>; 2],
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Partition<'a> {
     pub(crate) replicas: Vec<usize>,
     /// The broker that leads. A change of the preferred leader is also an election.
     pub(crate) leader: Option<usize>,
-    /// Of its largest replica. A smaller one may still grow.
+    /// The size of its largest replica. A smaller one may still grow.
     pub(crate) size_bytes: u64,
     /// Its greatest [size of late](crate::sizes), by which bytes are evened out.
     pub(crate) peak_bytes: u64,
@@ -96,7 +96,7 @@ pub(crate) struct Partition<'a> {
     pub(crate) is_healthy: bool,
 }
 
-/// What a broker is for a partition.
+/// The role of a broker in a partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Replica,

@@ -20,7 +20,7 @@ pub struct Move {
     /// The first is the preferred leader.
     pub after: Vec<i32>,
     pub reason: Reason,
-    /// What the added replica must copy. 0 if there is none.
+    /// The bytes that the added replica must copy. 0 if there is none.
     pub size_bytes: u64,
 }
 

@@ -10,7 +10,7 @@ const NAMED_MAX: usize = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Goal {
     Factor(usize),
-    /// Of a broker.
+    /// The decommission of the broker with this id.
     Decommission(i32),
     Replace(i32),
     Racks,

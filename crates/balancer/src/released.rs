@@ -3,3 +3,7 @@
 pub(crate) mod load {
     pub use protocol::extensions::tag::LOAD_REPORT as TAG;
 }
+
+pub(crate) mod status {
+    pub use crate::status::MoveProgress as Moving;
+}

@@ -279,7 +279,7 @@ fn target_in_best_rack(model: &Model<'_>, at: usize, from: Option<usize>) -> Res
     })
 }
 
-/// Of the brokers that fit and are allowed, the one that serves the later goals best.
+/// Returns the broker that serves the later goals best, among those that fit and are allowed.
 fn best_target(
     model: &Model<'_>,
     at: usize,

@@ -14,7 +14,7 @@ use crate::{
 /// The most moves of one round that copy nothing. Each can change a leader, which its clients notice.
 const INSTANT_MAX: usize = 100;
 
-/// What the controller is to decide, all in one batch.
+/// The actions that the controller is to decide, all in one batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Actions {
     pub start: Vec<Move>,
@@ -31,7 +31,7 @@ impl Actions {
     }
 }
 
-/// What the moves in progress occupy.
+/// The slots that the moves in progress occupy.
 #[derive(Default)]
 struct Slots<'a> {
     /// By broker id: the copies that it sends as the leader, or receives.

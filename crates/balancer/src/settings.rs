@@ -32,9 +32,9 @@ pub struct Settings {
     /// Bytes a second that a broker receives for moves, beyond what producers write to those partitions.
     pub throttled_rate: u64,
     pub exclude_topics: Vec<TopicPattern>,
-    /// For topics without their own, best first.
+    /// The leader racks of topics without their own, best first.
     pub leader_racks: Vec<String>,
-    /// For topics without their own.
+    /// The `min.insync.replicas` of topics without their own.
     pub min_insync_replicas: usize,
     /// The topics whose leaders load a coordinator or another service.
     pub internal_topics: Vec<String>,

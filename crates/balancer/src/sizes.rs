@@ -40,7 +40,7 @@ impl Sizes {
         }
     }
 
-    /// Of the window and the present size.
+    /// Returns the extremes of the window and the present size.
     pub(crate) fn extremes(&self, key: Key, size_bytes: u64) -> Extremes {
         let known = [&self.newer, &self.older].into_iter().filter_map(|it| it.get(&key));
         known.copied().fold((size_bytes, size_bytes), widen)

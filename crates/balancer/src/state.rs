@@ -24,7 +24,7 @@ use crate::{
 /// How long a partition that an operator has moved is left where it is, and how long the balancer's own copies count.
 const REST_MS: i64 = 60 * 60 * 1000;
 
-/// For an even load, a partition is copied at most so often for each of its replicas within [`REST_MS`]. A load that stands still needs fewer.
+/// To even out the load, each replica of a partition is copied at most this often within [`REST_MS`]. A steady load needs fewer copies.
 const COPIES_PER_REPLICA: usize = 6;
 
 /// The mode `continuous` evens out a difference that has lasted so long. That is longer than a burst stays in a write rate, and than most
@@ -45,7 +45,7 @@ pub struct Balancer {
     /// By broker id (ms).
     fenced_since: BTreeMap<i32, i64>,
     rests: HashMap<Key, Rest>,
-    /// Of the moves in progress.
+    /// The progress of the copies of the moves in progress.
     copies: HashMap<Key, Progress>,
     /// The elections of this balancing, with the partition epochs that they were planned on.
     elections: HashMap<Key, i32>,
@@ -56,7 +56,7 @@ pub struct Balancer {
     begun: Option<Kind>,
 }
 
-/// What the balancer decides on.
+/// The input of the balancer's decisions.
 #[derive(Debug, Clone, Copy)]
 pub struct Input<'a> {
     pub image: &'a ClusterImage,
@@ -79,7 +79,7 @@ pub struct Round {
 /// Keeps a load that swings from moving one partition again and again.
 #[derive(Debug, Default)]
 struct Rest {
-    /// For an even load, how many more times the partition may be copied before `until`.
+    /// The number of times that the partition may still be copied before `until`, to even out the load.
     copies_left: usize,
     until: i64,
 }
@@ -185,7 +185,7 @@ impl Balancer {
         Round { actions, status }
     }
 
-    /// What a client's call changes, and the status once that is decided. An error is a message for the client.
+    /// Returns the changes of a client's call, and the status once they are decided. An error is a message for the client.
     pub fn call(&mut self, input: Input<'_>, call: &Call) -> Result<Round, String> {
         self.observe(input.image, input.settings, input.now);
         let mut tasks = Tasks::of(input.image);

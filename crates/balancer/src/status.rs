@@ -7,6 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::Move;
+pub use crate::released::status::*;
 
 /// Each call returns the [`Status`] after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,11 +40,11 @@ pub struct Status {
     /// Ascending by id. It includes unregistered brokers that still have replicas.
     pub brokers: Vec<BrokerStatus>,
     /// The balancer's reassignments in progress. One whose partition has no leader is among the obstacles instead.
-    pub moving: Vec<Moving>,
+    pub moving: Vec<MoveProgress>,
     /// The first of the moves that have not started, in their order.
     pub planned: Vec<Move>,
     pub planned_count: usize,
-    /// What the moves in progress and all planned ones still have to copy.
+    /// The bytes that the moves in progress and all planned ones still have to copy.
     pub remaining_bytes: u64,
     /// Sentences on what cannot be done now, and why. The response to a call also names the brokers' stray logs.
     pub obstacles: Vec<String>,
@@ -57,7 +58,7 @@ pub struct BrokerStatus {
     pub is_decommissioned: bool,
     /// The size of its disks. 0 without a report.
     pub total_bytes: u64,
-    /// What they hold besides replicas.
+    /// The bytes that the broker's disks hold besides replicas.
     pub other_bytes: u64,
     /// A replica that is being added counts at both ends.
     pub now: Load,
@@ -93,7 +94,7 @@ pub struct Load {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moving {
+pub struct MoveProgress {
     #[serde(flatten)]
     pub started: Move,
     /// By the target's last report.

@@ -1,4 +1,4 @@
-//! What every row works with: the programs, the sizes, and a scratch directory that is gone afterwards.
+//! The environment that every row works with: the programs, the sizes, and a scratch directory that is gone afterwards.
 
 use std::{
     env, fs,

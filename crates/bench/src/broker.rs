@@ -22,7 +22,7 @@ use nix::{
 
 use crate::{Result, bench::Bench, probe, process};
 
-/// What `ulimit -n` says for both, where the machine allows it: 10,000 partitions must do with it.
+/// The `ulimit -n` of both brokers, where the machine allows it. It must suffice for 10,000 partitions.
 const OPEN_FILES: u64 = 20_000;
 const START_LIMIT: Duration = Duration::from_secs(300);
 const STOP_LIMIT: Duration = Duration::from_secs(300);
@@ -36,7 +36,7 @@ pub(crate) enum Side {
     Released,
 }
 
-/// What the load goes to: one node, or a cluster of several.
+/// The target of the load: one node, or a cluster of several.
 pub(crate) trait Subject {
     /// The start of a row's name, in a table that has one node and three.
     const LABEL: &str;
@@ -50,7 +50,7 @@ pub(crate) trait Subject {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// What `work` returns, and the CPU time that all nodes spent on it.
+    /// Returns the result of `work`, and the CPU time that all nodes spent on it.
     fn cpu_time_of<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)> {
         let spent = || -> Result<Duration> {
             let nodes = self.nodes();
@@ -234,7 +234,7 @@ impl Broker {
         Ok(())
     }
 
-    /// What it has logged since its start.
+    /// Returns everything that the broker has logged since its start.
     pub(crate) fn log(&self) -> Result<String> {
         Ok(fs::read_to_string(self.dir.join("log"))?)
     }

@@ -27,20 +27,20 @@ impl Shape {
     pub(crate) const HEAVY: Shape = Shape { rate: 50_000, ..Shape::MODERATE };
 }
 
-/// What the clients saw in the measured window.
+/// The results that the clients saw in the measured window.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Window {
     pub(crate) p99_ms: f64,
-    /// Of all nodes together.
+    /// The CPU cores that all nodes used together.
     pub(crate) cores: f64,
 }
 
-/// What the transactional producers achieved in the measured window.
+/// The results that the transactional producers achieved in the measured window.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Transacted {
+pub(crate) struct TransactionResult {
     /// Transactions per second.
     pub(crate) rate: f64,
-    /// Of all nodes together.
+    /// The CPU cores that all nodes used together.
     pub(crate) cores: f64,
 }
 
@@ -82,14 +82,14 @@ impl Generator {
         subject: &impl Subject,
         producers: u32,
         window: Duration,
-    ) -> Result<Transacted> {
+    ) -> Result<TransactionResult> {
         let mut command = self.command(subject, window);
         let line = kafka::run(command.args([
             "-topic=transactions",
             "-partitions=12",
             &format!("-transactional-producers={producers}"),
         ]))?;
-        Ok(Transacted {
+        Ok(TransactionResult {
             rate: field(&line, "transactions")? / field(&line, "seconds")?,
             cores: field(&line, "cores")?,
         })

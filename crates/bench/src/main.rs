@@ -42,7 +42,7 @@ use clap::{Parser, ValueEnum};
 use crate::{
     bench::Bench,
     broker::Side,
-    report::Report,
+    report::BenchmarkReport,
     rows::{Part, Table},
 };
 
@@ -97,7 +97,7 @@ fn run(options: &Options) -> Result<()> {
         network::enter()
             .map_err(|err| format!("the table `network` needs a network namespace: {err}"))?;
     }
-    let mut report = Report::new(write.then(report::page));
+    let mut report = BenchmarkReport::new(write.then(report::page));
     report.publish("machine", &machine::describe(&bench))?;
 
     // The brokers of one step are gone before those of the next start, because they use the same ports.
@@ -113,7 +113,7 @@ fn measure<S>(
     parts: &[Part<S>],
     chosen: impl Fn(Table) -> bool,
     start: impl FnOnce(&Bench) -> Result<S>,
-    report: &mut Report,
+    report: &mut BenchmarkReport,
 ) -> Result<()> {
     let parts = Vec::from_iter(parts.iter().filter(|(table, _)| chosen(*table)));
     if parts.is_empty() {

@@ -1,4 +1,4 @@
-//! What the kernel knows about a process.
+//! The kernel's statistics of a process.
 
 use std::{fs, path::Path, time::Duration};
 

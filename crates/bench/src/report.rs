@@ -12,16 +12,16 @@ use crate::{Result, broker::Side, rows::Table, stats::Samples, turns::BySide};
 const COLUMNS: [&str; 6] = ["work", "unit", "sordini", "Kafka", "ratio", "last release"];
 
 /// Publishes each table as soon as all its parts are measured, so that a later failure does not lose it.
-pub(crate) struct Report {
+pub(crate) struct BenchmarkReport {
     /// The file that gets the tables too.
     page: Option<PathBuf>,
     /// A part that has failed is `None`.
-    parts: BTreeMap<Table, Vec<Option<Measured>>>,
+    parts: BTreeMap<Table, Vec<Option<TablePart>>>,
 }
 
 /// The rows of one part of a table.
 #[derive(Debug)]
-pub(crate) struct Measured {
+pub(crate) struct TablePart {
     pub(crate) rows: Vec<Row>,
     /// How often each side had its turn.
     pub(crate) runs: u32,
@@ -43,12 +43,12 @@ pub(crate) fn page() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks.md")
 }
 
-impl Report {
-    pub(crate) fn new(page: Option<PathBuf>) -> Report {
-        Report { page, parts: BTreeMap::new() }
+impl BenchmarkReport {
+    pub(crate) fn new(page: Option<PathBuf>) -> BenchmarkReport {
+        BenchmarkReport { page, parts: BTreeMap::new() }
     }
 
-    pub(crate) fn add(&mut self, table: Table, part: Result<Measured>) -> Result<()> {
+    pub(crate) fn add(&mut self, table: Table, part: Result<TablePart>) -> Result<()> {
         // The reason is on the terminal only, because it may name this machine's paths.
         let part = part.inspect_err(|err| eprintln!("sordini-bench: {}: {err}", table.name()));
         let parts = self.parts.entry(table).or_default();
@@ -110,7 +110,7 @@ impl Row {
         (kafka > 0.0).then_some(self.sordini.as_ref()?.median() / kafka)
     }
 
-    /// For the [`COLUMNS`].
+    /// Returns the cells for the [`COLUMNS`].
     fn cells(&self) -> [String; 6] {
         // A difference of resident memory is negative if a heap shrinks meanwhile, and then says nothing.
         let cell = |samples: &Option<Samples>| {
@@ -127,8 +127,8 @@ impl Row {
     }
 }
 
-fn section(title: &str, parts: &[Option<Measured>]) -> String {
-    let parts: Option<Vec<&Measured>> = parts.iter().map(Option::as_ref).collect();
+fn section(title: &str, parts: &[Option<TablePart>]) -> String {
+    let parts: Option<Vec<&TablePart>> = parts.iter().map(Option::as_ref).collect();
     let Some(parts @ [first, ..]) = parts.as_deref() else {
         return format!("### {title}\n\nThe last measurement of this table failed.");
     };
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn a_table_has_the_rows_of_all_its_parts_or_none() {
         let part = |sordini| {
-            Some(Measured { rows: vec![row(sordini, None)], runs: 1, note: "A note.".into() })
+            Some(TablePart { rows: vec![row(sordini, None)], runs: 1, note: "A note.".into() })
         };
         assert_eq!(
             section("Title", &[part(100.0), part(200.0)]),

@@ -16,7 +16,7 @@ mod transactions;
 use clap::ValueEnum;
 
 use crate::{
-    Result, bench::Bench, broker::Broker, cluster::Cluster, report::Measured, turns::BySide,
+    Result, bench::Bench, broker::Broker, cluster::Cluster, report::TablePart, turns::BySide,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -42,7 +42,7 @@ pub(crate) enum Table {
 }
 
 /// A table, and the function that measures its rows on the brokers `S`.
-pub(crate) type Part<S> = (Table, fn(&Bench, &mut S) -> Result<Measured>);
+pub(crate) type Part<S> = (Table, fn(&Bench, &mut S) -> Result<TablePart>);
 
 pub(crate) const ONE_NODE: &[Part<BySide<Broker>>] = &[
     (Table::Production, production::one_node),

@@ -1,4 +1,4 @@
-//! What several runs of the same thing amount to.
+//! The statistics of several runs of one measurement.
 
 /// One figure per run, in the order they were taken. Never empty.
 #[derive(Debug, Clone)]

@@ -1,4 +1,4 @@
-//! Who goes when: the two brokers take turns, and change places every round.
+//! The order of the runs: the two brokers take turns, and change places every round.
 
 use crate::{Result, broker::Side, stats::Samples};
 
@@ -56,7 +56,7 @@ pub(crate) fn in_turns_after_warm_up<S, T>(
     in_turns(subjects, runs, work)
 }
 
-/// For work that restarts brokers. Kafka takes minutes for it, and so has only one turn.
+/// Runs work that restarts brokers. Kafka takes minutes for it, and so has only one turn.
 pub(crate) fn kafka_once<T>(
     sides: &[Side],
     runs: u32,
@@ -66,7 +66,7 @@ pub(crate) fn kafka_once<T>(
     in_turns_with_kafka_once(&mut subjects, runs, |side, _| work(side))
 }
 
-/// As [`in_turns`], but Kafka has only its first turn.
+/// Works like [`in_turns`], but Kafka has only its first turn.
 pub(crate) fn in_turns_with_kafka_once<S, T>(
     subjects: &mut BySide<S>,
     runs: u32,

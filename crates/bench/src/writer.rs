@@ -38,9 +38,9 @@ const SETTINGS: [(&str, &str); 9] = [
     ("message.timeout.ms", "120000"),
 ];
 
-/// What was noted of the records that were acknowledged meanwhile.
+/// A summary of the records that were acknowledged meanwhile.
 #[derive(Debug, Default)]
-struct Noted {
+struct AckSummary {
     /// Between two acknowledgements.
     longest_gap: Duration,
     count: usize,
@@ -49,10 +49,10 @@ struct Noted {
 }
 
 #[derive(Default)]
-struct Notes(Mutex<Noted>);
+struct Notes(Mutex<AckSummary>);
 
 impl Notes {
-    fn lock(&self) -> MutexGuard<'_, Noted> {
+    fn lock(&self) -> MutexGuard<'_, AckSummary> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -113,7 +113,7 @@ pub(crate) fn write_during(
         let measured = (|| {
             notes.wait_for(RECORDS_AROUND)?;
             let last = notes.lock().last;
-            *notes.lock() = Noted { last, ..Noted::default() };
+            *notes.lock() = AckSummary { last, ..AckSummary::default() };
             work()?;
             notes.wait_for(RECORDS_AROUND)
         })();

@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 pub use self::{chunk::Chunk, config::Config};
 use self::{fetcher::Fetcher, membership::Membership};
-use crate::{Client, Committed, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused};
+use crate::{Client, CommittedOffset, EARLIEST, Error, Metric, Partition, RETRY_PAUSE, refused};
 
 /// How long a poll waits for a response.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// What a consumer reads.
+/// The topics or partitions that a consumer reads.
 pub enum Subscription {
     /// The cluster creates the topic if it allows that.
     Topic(String),
@@ -45,7 +45,7 @@ pub struct Consumer {
     topics_changed: bool,
     refreshed_at: Instant,
     /// The positions to commit.
-    consumed: BTreeMap<Partition, Committed>,
+    consumed: BTreeMap<Partition, CommittedOffset>,
     /// When records last arrived, or the consumer got its partitions.
     active_at: Instant,
     rebalance_time: Duration,
@@ -103,7 +103,7 @@ impl Consumer {
     }
 
     /// Notes where the group is to go on in a partition of the last poll.
-    pub fn consumed(&mut self, partition: &Partition, position: Committed) {
+    pub fn consumed(&mut self, partition: &Partition, position: CommittedOffset) {
         match self.consumed.get_mut(partition) {
             Some(known) => *known = position,
             None => _ = self.consumed.insert(partition.clone(), position),
@@ -264,7 +264,7 @@ impl Consumer {
         self.fetcher.begin(starts).await?;
         // The starting offsets are committed too, so that the group misses no records written before a member returns.
         for (partition, &offset) in self.fetcher.positions() {
-            let position = Committed { offset, leader_epoch: -1 };
+            let position = CommittedOffset { offset, leader_epoch: -1 };
             self.consumed.insert(partition.clone(), position);
         }
         Ok(())

@@ -47,9 +47,9 @@ pub type Assignment = BTreeMap<String, Vec<i32>>;
 
 /// An offset a group has committed, or is to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedOffset {
     pub offset: i64,
-    /// Of the last record read: a log that was cut since is noticed by it. -1: unknown.
+    /// The leader epoch of the last record read, which reveals a later truncation of the log. -1 if it is unknown.
     pub leader_epoch: i32,
 }
 
@@ -219,7 +219,10 @@ impl Client {
     }
 
     /// All offsets a group has committed.
-    pub async fn committed(&mut self, id: &str) -> Result<BTreeMap<Partition, Committed>, Error> {
+    pub async fn committed(
+        &mut self,
+        id: &str,
+    ) -> Result<BTreeMap<Partition, CommittedOffset>, Error> {
         let coordinator = self.coordinator(id).await?;
         let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS)?;
         let group = GroupId(id.to_owned().into());
@@ -239,7 +242,7 @@ impl Client {
         let mut committed = BTreeMap::new();
         let mut found = |partition: Partition, offset: i64, leader_epoch: i32| {
             if 0 <= offset {
-                let at = Committed { offset, leader_epoch };
+                let at = CommittedOffset { offset, leader_epoch };
                 committed.insert(partition, at);
             }
         };
@@ -268,7 +271,7 @@ impl Client {
         &mut self,
         id: &str,
         committer: &Committer,
-        offsets: &BTreeMap<Partition, Committed>,
+        offsets: &BTreeMap<Partition, CommittedOffset>,
     ) -> Result<(), Error> {
         let partitions = offsets.iter().map(|((topic, index), at)| {
             let partition = OffsetCommitRequestPartition::default()

@@ -61,11 +61,14 @@ use protocol::{address::host_and_port, error::ErrorCode};
 
 pub use error::{Error, Refusal};
 pub use groups::{
-    Assignment, Committed, Committer, Group, Member, decode_assignment, decode_embedded,
+    Assignment, CommittedOffset, Committer, Group, Member, decode_assignment, decode_embedded,
 };
 pub use metrics::Metric;
+pub use released::*;
 pub use settings::{Settings, literal_properties, resolved_properties};
-pub use topics::{EARLIEST, LATEST, Listed, Partition, by_topic, leaderless, unknown_partition};
+pub use topics::{
+    EARLIEST, LATEST, ListedOffset, Partition, by_topic, leaderless, unknown_partition,
+};
 pub use transactions::Abort;
 
 /// The backoff between two attempts after a transient error.

@@ -22,10 +22,11 @@ use tokio::{
 use uuid::Uuid;
 
 use self::{
-    accumulator::{Accumulator, NO_LEADER, Pending},
+    accumulator::{Accumulator, NO_LEADER, OpenBatch},
     transactions::Coordinator,
 };
-pub use self::{config::Config, transactions::Ending};
+pub use self::{config::Config, transactions::TransactionOutcome};
+pub use crate::released::producer::*;
 use crate::{
     Client, Error, Metric, RETRY_PAUSE, Refusal, leaderless,
     outage::Outage,
@@ -55,7 +56,7 @@ pub struct Record<'a> {
 /// A batch that is complete.
 #[derive(Debug)]
 pub struct Outcome<N> {
-    /// What the caller has noted on the batch's records.
+    /// The caller's note on the batch's records.
     pub note: N,
     /// Why the batch has failed. After a timeout or a broken connection it may have been written all the same.
     pub error: Option<Arc<Error>>,
@@ -69,7 +70,7 @@ pub struct Producer<N> {
     config: Config,
     request_timeout_ms: i32,
     accumulator: Accumulator<N>,
-    pipelines: Pipelines<ProduceRequest, Vec<Pending<N>>>,
+    pipelines: Pipelines<ProduceRequest, Vec<OpenBatch<N>>>,
     /// `None` if the producer is not idempotent.
     coordinator: Option<Coordinator>,
     addresses: BTreeMap<i32, String>,
@@ -200,7 +201,7 @@ impl<N: Default> Producer<N> {
     ///
     /// # Errors
     /// If the coordinator refuses, or is not available for `max.block.ms`.
-    pub async fn end_transaction(&mut self, ending: Ending) -> Result<(), Error> {
+    pub async fn end_transaction(&mut self, ending: TransactionOutcome) -> Result<(), Error> {
         if let Some(coordinator) = &mut self.coordinator {
             coordinator.end(ending).await?;
             self.accumulator.end_transaction(coordinator.identity);
@@ -269,8 +270,8 @@ impl<N: Default> Producer<N> {
         Some(wake_at)
     }
 
-    fn request(&self, batches: &[Pending<N>]) -> ProduceRequest {
-        let data = |batch: &Pending<N>| {
+    fn request(&self, batches: &[OpenBatch<N>]) -> ProduceRequest {
+        let data = |batch: &OpenBatch<N>| {
             PartitionProduceData::default()
                 .with_index(batch.partition())
                 .with_records(Some(batch.bytes()))
@@ -286,7 +287,7 @@ impl<N: Default> Producer<N> {
             .with_topic_data(vec![topic])
     }
 
-    fn handle(&mut self, event: Event<ProduceRequest, Vec<Pending<N>>>) {
+    fn handle(&mut self, event: Event<ProduceRequest, Vec<OpenBatch<N>>>) {
         let now = self.opened_at.elapsed();
         match event {
             Event::Completed { state: batches, mut response, .. } => {
@@ -356,7 +357,10 @@ impl Lookups {
 
 /// The result for a batch in a response whose partitions are sorted. Without a response it is success. The errors of single
 /// records are noted on the batch.
-fn result_of<N>(batch: &mut Pending<N>, response: Option<&ProduceResponse>) -> Result<(), Refusal> {
+fn result_of<N>(
+    batch: &mut OpenBatch<N>,
+    response: Option<&ProduceResponse>,
+) -> Result<(), Refusal> {
     let Some(response) = response else {
         return Ok(());
     };

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use self::servers::Server;
+pub use crate::released::registry::*;
 use crate::{RETRY_PAUSE, Settings};
 
 /// The version of a [`Reference`], or in a request, that stands for the latest one.
@@ -68,7 +69,7 @@ pub struct Entry {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub struct Registered {
+pub struct RegisteredSchema {
     pub id: i32,
     /// Confluent's registry leaves it out before release 8.
     pub version: Option<i32>,
@@ -152,7 +153,7 @@ impl Registry {
         subject: &str,
         schema: &Definition,
         normalize: bool,
-    ) -> Result<Registered, Error> {
+    ) -> Result<RegisteredSchema, Error> {
         let path = format!("{}?normalize={normalize}", versions(subject, None));
         self.call(Method::POST, &path, Some(json!(schema))).await
     }

@@ -17,7 +17,7 @@ pub struct Call {
     pub begins: bool,
 }
 
-/// Of the last check of a topic on one broker.
+/// The progress of the last check of a topic on one broker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
@@ -29,10 +29,10 @@ pub struct Progress {
     pub checked_logs: usize,
     /// Damaged files, whether or not they are repaired.
     pub found: u64,
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<DamagedFile>,
 }
 
-/// Of one log directory, since the broker's start.
+/// The scrub status of one log directory, since the broker's start.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -44,12 +44,12 @@ pub struct Status {
     pub last_pass_ms: Option<i64>,
     pub damaged_count: usize,
     /// The first few of them.
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<DamagedFile>,
 }
 
 /// A file that is not repaired yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Damaged {
+pub struct DamagedFile {
     pub topic: String,
     pub path: String,
     /// The first few ranges that cannot be read. An index has none.
@@ -85,7 +85,7 @@ impl Client {
     }
 }
 
-impl fmt::Display for Damaged {
+impl fmt::Display for DamagedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is damaged", self.path)?;
         for (at, offsets) in self.offsets.iter().enumerate() {

@@ -229,7 +229,8 @@ impl SaslSettings {
             used("sasl.jaas.config");
             let credentials = match mechanism {
                 Mechanism::Gssapi => {
-                    gssapi::Login::new(&entry, self.service.as_deref()).map(Login::Kerberos)
+                    gssapi::KerberosCredentials::new(&entry, self.service.as_deref())
+                        .map(Login::Kerberos)
                 }
                 Mechanism::OAuthBearer => token_credentials::of_tool(&entry, |key| {
                     used(key);
@@ -243,7 +244,7 @@ impl SaslSettings {
         if mechanism == Mechanism::Gssapi {
             // That of librdkafka.
             let service = self.service.as_deref().unwrap_or("kafka");
-            return Ok(Some(Login::Kerberos(gssapi::Login::by_tickets(service))));
+            return Ok(Some(Login::Kerberos(gssapi::KerberosCredentials::by_tickets(service))));
         }
         used("sasl.username");
         used("sasl.password");

@@ -22,7 +22,7 @@ pub type Partition = (String, i32);
 
 /// An offset, and the time of the record there if one was found by time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedOffset {
     /// -1: no record is as young as that.
     pub offset: i64,
     pub leader_epoch: i32,
@@ -80,8 +80,8 @@ impl Client {
     pub async fn list_offsets(
         &mut self,
         wanted: &BTreeMap<Partition, i64>,
-    ) -> Result<BTreeMap<Partition, Result<Listed, Refusal>>, Error> {
-        let mut responses: BTreeMap<Partition, Result<Listed, Refusal>> = BTreeMap::new();
+    ) -> Result<BTreeMap<Partition, Result<ListedOffset, Refusal>>, Error> {
+        let mut responses: BTreeMap<Partition, Result<ListedOffset, Refusal>> = BTreeMap::new();
         let mut open = wanted.clone();
         loop {
             let leaders = self.leaders_of(open.keys()).await?;
@@ -110,7 +110,7 @@ impl Client {
         &mut self,
         leader: i32,
         wanted: &BTreeMap<Partition, i64>,
-    ) -> Result<Vec<(Partition, Result<Listed, Refusal>)>, Error> {
+    ) -> Result<Vec<(Partition, Result<ListedOffset, Refusal>)>, Error> {
         let partitions = wanted.iter().map(|((topic, index), time)| {
             let partition = ListOffsetsPartition::default().with_partition_index(*index);
             (topic, partition.with_timestamp(*time))
@@ -128,7 +128,7 @@ impl Client {
         for topic in response.topics {
             for outcome in topic.partitions {
                 let partition = (topic.name.to_string(), outcome.partition_index);
-                let listed = refused(outcome.error_code, None).map(|()| Listed {
+                let listed = refused(outcome.error_code, None).map(|()| ListedOffset {
                     offset: outcome.offset,
                     leader_epoch: outcome.leader_epoch,
                 });
@@ -150,7 +150,7 @@ pub fn leaderless() -> Refusal {
 }
 
 /// Is the request worth retrying?
-fn may_pass(response: &Result<Listed, Refusal>) -> bool {
+fn may_pass(response: &Result<ListedOffset, Refusal>) -> bool {
     response.as_ref().is_err_and(|refusal| {
         refusal.code.is_retriable() && refusal.code != ErrorCode::UnknownTopicOrPartition
     })

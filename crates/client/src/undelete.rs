@@ -27,7 +27,7 @@ pub enum Call {
     },
 }
 
-/// What an operator has decided after a refusal.
+/// An operator's decisions after a refusal.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Decisions {
     /// Partitions without a complete copy come back with what is left.
@@ -52,6 +52,7 @@ pub struct DeletedTopic {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: UndeletedTopic
 pub struct Undeleted {
     pub partition_count: usize,
     pub record_count: i64,

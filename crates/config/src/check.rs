@@ -17,6 +17,7 @@ use crate::{
 
 /// Why a change of configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: ConfigRefusal released
 pub enum Refused {
     InvalidConfig(String),
     InvalidRequest(String),

@@ -234,7 +234,7 @@ fn normalised(key: &Key, text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// As `ConfigHelper` of Kafka 4.4.0 puts them together.
+    /// The expected values are those that `ConfigHelper` of Kafka 4.4.0 builds.
     #[test]
     fn sources_and_synonyms_are_kafkas() {
         let config =
@@ -284,7 +284,7 @@ mod tests {
         check(&config.describe_client_metrics(&BTreeMap::new()), "interval.ms=300000 5 []");
     }
 
-    /// As Apache Kafka 4.4.0 responds. A topic's key without a broker's key has no such synonym.
+    /// Apache Kafka 4.4.0 responds in the same way. A topic's key without a broker's key has no such synonym.
     #[test]
     fn a_groups_key_without_a_brokers_key_has_its_default_as_a_synonym() {
         let config = Config::single_node(&[]).expect("a configuration");
@@ -301,7 +301,7 @@ mod tests {
         check(&topic, "remote.storage.enable=false 5 []");
     }
 
-    /// As Apache Kafka 4.4.0 responds.
+    /// Apache Kafka 4.4.0 responds in the same way.
     #[test]
     fn internal_keys_are_described_only_where_they_are_set() {
         const CHECK: &str = "producer.id.expiration.check.interval.ms";

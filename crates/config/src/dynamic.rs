@@ -22,6 +22,7 @@ pub enum Layer {
 
 /// A stored value that counts as none.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: IgnoredValue released
 pub struct Ignored {
     pub layer: Layer,
     pub key: String,

@@ -77,7 +77,7 @@ pub(super) struct Environment {
     pub(super) properties: BTreeMap<String, (String, String)>,
     /// The keys that are only derived from variables. A value in a file takes precedence over them.
     pub(super) derived: BTreeSet<String>,
-    /// As `properties`, for keys that no other source sets.
+    /// Like `properties`, but these apply only to keys that no other source sets.
     pub(super) defaults: BTreeMap<String, (String, String)>,
     /// The cluster that a new directory is for.
     pub(super) cluster_id: Option<String>,

@@ -7,6 +7,7 @@ use cluster::{settings::Limits, throttle::Throttle};
 use crate::settings::Reader;
 
 #[derive(Debug, Clone)]
+// RENAME: ReplicaFetchConfig released
 pub struct Fetching {
     /// `num.replica.fetchers` and `follower.replication.throttled.rate`
     pub limits: Limits,

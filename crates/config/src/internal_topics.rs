@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use protocol::topic_name;
 
-use crate::{Config, Refused, topic::Resolved};
+use crate::{Config, Refused, topic::ResolvedValues};
 
 const POLICY: &str = "cleanup.policy";
 const FLUSH: &str = "flush.messages";
@@ -30,7 +30,7 @@ pub enum InternalTopic {
     Schemas,
 }
 
-/// What a client's request, or the broker on its own, does to a topic.
+/// A change that a client's request, or the broker on its own, makes to a topic.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicChange {
@@ -155,7 +155,7 @@ impl InternalTopic {
     pub(crate) fn check(
         self,
         name: &str,
-        topic: &Resolved<'_>,
+        topic: &ResolvedValues<'_>,
         proposed: &Values,
         existing: &Values,
     ) -> Result<(), Refused> {

@@ -70,9 +70,9 @@ impl Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
     ReadOnly,
-    /// For one broker by its id, not for all at once.
+    /// The key can be set for one broker by its id, not for all at once.
     PerBroker,
-    /// For one broker or, as the cluster's default, for all.
+    /// The key can be set for one broker or, as the cluster's default, for all.
     ClusterWide,
 }
 

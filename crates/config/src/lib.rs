@@ -99,7 +99,7 @@ use ::cluster::ResourceKind;
 use environment::FirstAccount;
 use listener_limits::ListenerLimits;
 use listeners::Network;
-use security::{acl::authorizer::Authorizer, http::Allowed, sasl::client::Login};
+use security::{acl::authorizer::Authorizer, http::AllowedCredentials, sasl::client::Login};
 use settings::{Reader, Settings};
 
 /// The configuration of a node. A field is named after its key, dots as underscores.
@@ -229,7 +229,7 @@ pub struct Config {
     /// Where `/metrics` is served; `None` where it is not.
     pub metrics_listener: Option<SocketAddr>,
     /// The credentials that a reader of the metrics must present.
-    pub metrics_readers: Allowed,
+    pub metrics_readers: AllowedCredentials,
 
     /// How delegation tokens are made; `None`: not at all.
     pub delegation_tokens: Option<Arc<DelegationTokens>>,
@@ -560,7 +560,7 @@ impl Config {
             metadata_max_retention_ms: read.long("metadata.max.retention.ms"),
 
             metrics_listener: read.text("sordini.metrics.listener").parse().ok(),
-            metrics_readers: Allowed::new(
+            metrics_readers: AllowedCredentials::new(
                 read.optional_text("sordini.metrics.basic.auth")
                     .as_deref()
                     .filter(|it| !it.is_empty()),

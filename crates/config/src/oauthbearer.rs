@@ -13,7 +13,7 @@ use security::{
     sasl::{
         Mechanism,
         jaas::Entry,
-        oauthbearer::{Signed, Unsecured},
+        oauthbearer::{Signed, UnsecuredValidator},
     },
     tls,
 };
@@ -36,7 +36,7 @@ const UNSECURED: &str = "internals.unsecured.OAuthBearerUnsecuredValidatorCallba
 const VALIDATORS: [&str; 2] = ["DefaultJwtValidator", "BrokerJwtValidator"];
 
 impl Config {
-    /// Whose tokens let clients in.
+    /// Returns the issuers whose tokens authenticate clients.
     pub fn issuers(&self) -> impl Iterator<Item = Arc<Issuer>> {
         let offers = self.sasl.values().flat_map(|sasl| sasl.mechanisms.values());
         offers.filter_map(|offer| match &offer.users {
@@ -85,7 +85,7 @@ pub(super) fn users(read: &mut Reader<'_>, listener: &str, entry: &Entry) -> Opt
         let issuer = read.of_mechanism(listener, MECHANISM.name(), |read| issuer(read, entry));
         return Some(Users::Signed(Arc::new(issuer?)));
     }
-    match Unsecured::of(Some(entry)) {
+    match UnsecuredValidator::of(Some(entry)) {
         Ok(unsecured) => Some(Users::Unsecured(unsecured)),
         Err(why) => {
             read.refuse_jaas(listener, MECHANISM, &format!("cannot be used: {why}"));
@@ -164,7 +164,7 @@ fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String>
     Source::parse(url, trust(entry, &read.settings().default_trust)?)
 }
 
-/// For connections to an issuer. As in Kafka, the login module's own `ssl.*` count there, and not those of the listener.
+/// Returns the TLS settings for an issuer. As in Kafka, they are the `ssl.*` of the login module, and not those of the listener.
 pub(super) fn trust(entry: &Entry, default: &tls::DefaultTrust) -> Result<tls::Settings, String> {
     let own = tls::Settings::read(|key| Some(entry.option(key)?.reveal().to_owned()));
     Ok(own.map_err(|err| err.to_string())?.or_trusting(default))

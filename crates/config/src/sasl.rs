@@ -12,7 +12,7 @@ use security::sasl::{
     gssapi,
     jaas::{self, Entry},
     kerberos,
-    oauthbearer::Unsecured,
+    oauthbearer::UnsecuredValidator,
     plain::Accounts,
 };
 
@@ -59,7 +59,7 @@ pub enum Users {
     /// SCRAM accounts, and delegation tokens.
     InMetadata,
     /// Unsigned tokens, which name their users themselves.
-    Unsecured(Unsecured),
+    Unsecured(UnsecuredValidator),
     /// Tokens that their issuer has signed.
     Signed(Arc<Issuer>),
     /// Any principal that has a Kerberos ticket.
@@ -202,7 +202,7 @@ pub(super) fn credentials(
     let credentials = match (&entry, mechanism) {
         (Some(entry), Mechanism::Gssapi) => {
             let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
-            match gssapi::Login::new(entry, service.as_deref()) {
+            match gssapi::KerberosCredentials::new(entry, service.as_deref()) {
                 Ok(credentials) => Some(Login::Kerberos(credentials)),
                 Err(why) => {
                     read.refuse_jaas(listener, mechanism, &why);

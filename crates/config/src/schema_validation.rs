@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use protocol::schema_validation::{Check, Strategy, Validation};
 
-use crate::{Config, table, topic::Resolved};
+use crate::{Config, table, topic::ResolvedValues};
 
 /// Confluent writes the name of the Java class, and Redpanda leaves out its package.
 pub(super) const STRATEGIES: &[&str] = &[
@@ -55,7 +55,7 @@ impl Config {
     }
 }
 
-pub(super) fn resolve(topic: &Resolved<'_>) -> Validation {
+pub(super) fn resolve(topic: &ResolvedValues<'_>) -> Validation {
     let [key, value] = [KEY, VALUE].map(|names| {
         let includes_payload = topic.boolean(names.payload) || topic.boolean(names.contract);
         let is_on = includes_payload || names.id.iter().any(|name| topic.boolean(name));
@@ -69,7 +69,7 @@ pub(super) fn resolve(topic: &Resolved<'_>) -> Validation {
 }
 
 /// Refuses two names of one setting with different values, and a contract whose subject other topics' producers could write.
-pub(super) fn check(topic: &Resolved<'_>) -> Result<(), String> {
+pub(super) fn check(topic: &ResolvedValues<'_>) -> Result<(), String> {
     for names in [KEY, VALUE] {
         agree(topic, names.id, |name| topic.boolean(name))?;
         agree(topic, names.strategy, |name| strategy(topic, name))?;
@@ -85,7 +85,7 @@ pub(super) fn check(topic: &Resolved<'_>) -> Result<(), String> {
 }
 
 fn agree<T: PartialEq>(
-    topic: &Resolved<'_>,
+    topic: &ResolvedValues<'_>,
     [one, other]: [&str; 2],
     value: impl Fn(&str) -> T,
 ) -> Result<(), String> {
@@ -95,7 +95,7 @@ fn agree<T: PartialEq>(
     Ok(())
 }
 
-fn strategy(topic: &Resolved<'_>, name: &str) -> Strategy {
+fn strategy(topic: &ResolvedValues<'_>, name: &str) -> Strategy {
     match topic.text(name).rsplit('.').next() {
         Some("RecordNameStrategy") => Strategy::RecordName,
         Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,

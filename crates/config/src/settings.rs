@@ -126,7 +126,7 @@ impl Settings {
         self.set_value(name).is_some()
     }
 
-    /// Of all layers, in no order.
+    /// Returns the keys of all layers, in no order.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         let dynamic = self.cluster.keys().chain(self.broker.keys());
         self.fixed.keys().chain(dynamic).map(String::as_str)
@@ -193,7 +193,7 @@ impl Settings {
 
     /// Keys of Kafka that were set dynamically and have no effect. Unknown keys are not among them, because any client can make
     /// up any number of those.
-    pub(super) fn idle_dynamic(&self, used: &Used) -> Vec<String> {
+    pub(super) fn idle_dynamic(&self, used: &UsedKeys) -> Vec<String> {
         let set: BTreeSet<&String> = self.cluster.keys().chain(self.broker.keys()).collect();
         // A plug-in's key is read from the static configuration only.
         let is_idle = |name: &&String| match table::broker(name) {
@@ -208,7 +208,7 @@ impl Settings {
     }
 
     /// Unknown keys and values in quotes one by one; keys without effect in one line, since every image of Kafka brings many.
-    pub(super) fn warnings(&self, used: &Used) -> Vec<String> {
+    pub(super) fn warnings(&self, used: &UsedKeys) -> Vec<String> {
         let mut warnings = Vec::new();
         let mut idle = Vec::new();
         let mut of_zookeeper = Vec::new();
@@ -286,7 +286,7 @@ pub(super) fn milliseconds(ms: i64) -> Duration {
 }
 
 /// The names of all settings that were read.
-pub(super) type Used = BTreeSet<Cow<'static, str>>;
+pub(super) type UsedKeys = BTreeSet<Cow<'static, str>>;
 
 /// Reads settings into typed values, and records the problems and the keys that were read.
 ///
@@ -296,14 +296,14 @@ pub(super) struct Reader<'a> {
     settings: &'a Settings,
     /// The prefixes that a key may have, the narrowest first.
     prefixes: Vec<String>,
-    used: Used,
+    used: UsedKeys,
     problems: Vec<Problem>,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(settings: &'a Settings) -> Reader<'a> {
         let mut reader =
-            Reader { settings, prefixes: Vec::new(), used: Used::new(), problems: Vec::new() };
+            Reader { settings, prefixes: Vec::new(), used: UsedKeys::new(), problems: Vec::new() };
         let names =
             settings.fixed.keys().chain(settings.cluster.keys()).chain(settings.broker.keys());
         for name in names.collect::<BTreeSet<_>>() {
@@ -321,7 +321,7 @@ impl<'a> Reader<'a> {
         reader
     }
 
-    pub(super) fn finish(mut self) -> (Used, Vec<Problem>) {
+    pub(super) fn finish(mut self) -> (UsedKeys, Vec<Problem>) {
         let groups = group::consumer_keys().chain(share::keys());
         let groups = groups.chain(streams::keys());
         let others = topic_keys().into_iter().chain(groups);

@@ -37,7 +37,7 @@ fn a_host_that_no_header_could_match_is_refused() {
     }
 }
 
-/// As in the image: a configuration that sets anything must set everything that differs from Kafka's own defaults.
+/// This follows the image: a configuration that sets anything must set everything that differs from Kafka's own defaults.
 #[test]
 fn built_in_values_count_only_while_nothing_is_set() {
     let config = load("", &["KAFKA_NODE_ID=7"], &[]).expect("a configuration");
@@ -130,7 +130,7 @@ fn older_names_and_units_are_understood() {
     assert_eq!(topic.log.segment_ms, 3_600_000);
 }
 
-/// As in Apache Kafka. A topic's own key allows only -1, and a value that it refuses must not count as 0.
+/// Apache Kafka does the same. A topic's own key allows only -1, and a value that it refuses must not count as 0.
 #[test]
 fn any_negative_retention_of_the_broker_is_no_limit() {
     for line in ["log.retention.ms=-2", "log.retention.hours=-5"] {

@@ -34,7 +34,7 @@ pub struct TopicConfig {
 /// `compression.type` and the level that goes with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
-    /// As the client sent it.
+    /// A batch keeps the compression with which the client sent it.
     Producer,
     /// `None` means the codec's own default level.
     Codec(protocol::compression::Compression, Option<i32>),
@@ -91,19 +91,19 @@ impl Config {
         &'a self,
         keys: &'static [Key],
         overrides: &'a BTreeMap<String, String>,
-    ) -> Resolved<'a> {
-        Resolved::new(keys, &self.settings, overrides)
+    ) -> ResolvedValues<'a> {
+        ResolvedValues::new(keys, &self.settings, overrides)
     }
 }
 
 /// The values of one topic or group: its overrides, then the broker's values, then the defaults.
-pub(super) struct Resolved<'a> {
+pub(super) struct ResolvedValues<'a> {
     keys: &'static [Key],
     settings: &'a Settings,
     overrides: &'a BTreeMap<String, String>,
 }
 
-impl<'a> Resolved<'a> {
+impl<'a> ResolvedValues<'a> {
     pub(super) fn new(
         keys: &'static [Key],
         settings: &'a Settings,

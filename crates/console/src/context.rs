@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{
     Console,
-    login::Admitted,
+    login::AdmittedUser,
     node::{Node, Request, User, Visitor},
     reports::{Query, Refusal},
     slots::Slot,
@@ -47,7 +47,7 @@ pub(crate) struct Params(pub(crate) Vec<(String, String)>);
 
 /// The reports of all brokers.
 #[derive(Debug)]
-pub(crate) struct Gathered<R> {
+pub(crate) struct BrokerReports<R> {
     /// By ascending broker id.
     pub(crate) reports: Vec<(i32, R)>,
     /// The brokers without a report, and the reasons.
@@ -64,7 +64,7 @@ struct UsersRelay {
 impl Cx {
     pub(crate) fn new(
         console: Arc<Console>,
-        admitted: Admitted,
+        admitted: AdmittedUser,
         visitor: &Visitor,
         uri: &Uri,
     ) -> Self {
@@ -175,7 +175,7 @@ impl Cx {
     }
 
     /// Queries all brokers at once. No page waits for a fenced one.
-    pub(crate) async fn query_all<Q: Query>(&self, query: &Q) -> Gathered<Q::Report> {
+    pub(crate) async fn query_all<Q: Query>(&self, query: &Q) -> BrokerReports<Q::Report> {
         let image = self.image();
         let own_id = self.config().node_id;
         let queries = image.brokers.iter().map(|(&id, broker)| async move {
@@ -185,7 +185,7 @@ impl Cx {
                 (id, self.query(id, query).await)
             }
         });
-        let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
+        let mut gathered = BrokerReports { reports: Vec::new(), missing: Vec::new() };
         for (id, outcome) in join_all(queries.collect::<Vec<_>>()).await {
             match outcome {
                 Ok(report) => gathered.reports.push((id, report)),

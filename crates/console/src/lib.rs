@@ -37,6 +37,7 @@ mod context;
 mod guard;
 mod login;
 mod pages;
+mod released;
 mod sessions;
 mod ui;
 

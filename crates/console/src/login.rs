@@ -33,7 +33,7 @@ const REFRESH: &str = "sordini-refresh";
 
 /// A request's login, and the session that has it.
 #[derive(Clone)]
-pub(crate) struct Admitted {
+pub(crate) struct AdmittedUser {
     pub(crate) login: Arc<Login>,
     /// `None` where the listener has no SASL.
     pub(crate) session: Option<String>,
@@ -51,17 +51,17 @@ pub(crate) async fn of_request(
     console: &Console,
     visitor: &Visitor,
     headers: &HeaderMap,
-) -> Option<Admitted> {
+) -> Option<AdmittedUser> {
     if !console.has_logins() {
         let login = console.node.authenticate(visitor, None).await?;
-        return Some(Admitted { login: Arc::new(login), session: None });
+        return Some(AdmittedUser { login: Arc::new(login), session: None });
     }
     let id = console.session_id(headers)?;
     let login = console.login(id)?;
     if !headers.contains_key(REFRESH) {
         console.sessions().touch(id, clock::steady_now());
     }
-    Some(Admitted { login, session: Some(id.to_owned()) })
+    Some(AdmittedUser { login, session: Some(id.to_owned()) })
 }
 
 async fn show(

@@ -1,4 +1,4 @@
-//! What only a broker knows: the queries that the console sends to each broker, and their reports.
+//! The queries that the console sends to each broker, for facts that only a broker knows, and their reports.
 //!
 //! They travel as JSON between brokers of different releases. A new field therefore needs a default.
 

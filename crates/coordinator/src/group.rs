@@ -79,7 +79,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// As ListGroups names it.
+    /// Returns the name, as ListGroups names it.
     fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -95,7 +95,7 @@ impl Kind {
 enum Timer {
     /// It is time to look for offsets that have expired.
     ExpireOffsets,
-    /// Of topics that have gone since.
+    /// Drops the offsets of topics that have been deleted since.
     DropDeletedTopics,
     Classic(Arc<str>, classic::Timer),
     Member(Arc<str>, members::Timer),
@@ -244,7 +244,7 @@ pub(crate) struct Committer<'a> {
     /// Generation or member epoch.
     pub(crate) epoch: i32,
     pub(crate) transactional: bool,
-    /// Of the request.
+    /// The API version of the request.
     pub(crate) version: i16,
     /// Calls its argument with each committed partition, by topic id. Used only if the epoch is an older one: a member
     /// may still commit in that epoch for partitions that it has owned since (KIP-1251).

@@ -20,6 +20,7 @@
 
 pub mod batches;
 pub mod group;
+mod released;
 pub mod share;
 pub mod timers;
 pub mod transaction;

@@ -44,7 +44,7 @@ const KEPT_FOR_EACH: i64 = 4;
 /// A partition's share of the state of share groups.
 #[derive(Debug, Default)]
 pub struct ShareCoordinator {
-    states: BTreeMap<Key, Kept>,
+    states: BTreeMap<Key, StoredShare>,
     timers: Timers<Timer>,
     /// The offset of the last record.
     newest: i64,
@@ -53,7 +53,7 @@ pub struct ShareCoordinator {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct StoredShare {
     state: ShareState,
     /// Where the last snapshot stands in the log.
     snapshot_offset: i64,
@@ -127,8 +127,10 @@ impl Machine for ShareCoordinator {
                 self.states.remove(&Key::of_record(key));
             }
             ShareRecord::ShareSnapshot { key, value: Some(value) } => {
-                let kept =
-                    Kept { state: ShareState::of_snapshot(value), snapshot_offset: origin.offset };
+                let kept = StoredShare {
+                    state: ShareState::of_snapshot(value),
+                    snapshot_offset: origin.offset,
+                };
                 self.states.insert(Key::of_record(key), kept);
             }
             ShareRecord::ShareUpdate { key, value: Some(value) } => {
@@ -189,7 +191,8 @@ impl ShareCoordinator {
     fn prune(&mut self, env: &Env<'_>) -> Effects {
         let allowed =
             KEPT_FOR_EACH * i64::try_from(self.states.len().max(AT_ONCE)).unwrap_or(i64::MAX);
-        let is_old = |kept: &&Kept| kept.snapshot_offset.saturating_add(allowed) < self.newest;
+        let is_old =
+            |kept: &&StoredShare| kept.snapshot_offset.saturating_add(allowed) < self.newest;
         let old = self.states.iter().filter(|(_, kept)| is_old(kept));
         let append: Vec<ShareRecord> = old
             .take(AT_ONCE)
@@ -223,7 +226,7 @@ impl ShareCoordinator {
     }
 }
 
-type Decided = Result<(Vec<ShareRecord>, Response), ErrorCode>;
+type ShareDecision = Result<(Vec<ShareRecord>, Response), ErrorCode>;
 
 fn check(key: &Key, image: &ClusterImage) -> Result<(), ErrorCode> {
     if key.topic_id.is_nil() || key.partition < 0 {
@@ -242,7 +245,7 @@ fn initialize(
     known: Option<&ShareState>,
     initial: request::Initial,
     now: i64,
-) -> Decided {
+) -> ShareDecision {
     if known.is_some_and(|known| initial.state_epoch < known.state_epoch()) {
         return Err(ErrorCode::FencedStateEpoch);
     }
@@ -251,7 +254,7 @@ fn initialize(
 }
 
 /// The state of an undeleted topic went with the deletion, but its group may still count it as initialized.
-fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> Decided {
+fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> ShareDecision {
     let initial = request::Initial { state_epoch: 0, start_offset: -1 };
     let value = state::initial(None, initial, now);
     let (append, response) =
@@ -259,7 +262,7 @@ fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> Decided {
     Ok(([vec![snapshot(key, value)], append].concat(), response))
 }
 
-fn read(key: &Key, known: Option<&ShareState>, leader_epoch: i32) -> Decided {
+fn read(key: &Key, known: Option<&ShareState>, leader_epoch: i32) -> ShareDecision {
     let known = known.ok_or(ErrorCode::InvalidRequest)?;
     let append = match leader_epoch.cmp(&known.leader_epoch()) {
         std::cmp::Ordering::Less => return Err(ErrorCode::FencedLeaderEpoch),
@@ -278,7 +281,7 @@ fn write(
     write: &request::Write,
     updates_max: i32,
     now: i64,
-) -> Decided {
+) -> ShareDecision {
     let known = known.ok_or(ErrorCode::InvalidRequest)?;
     if write.leader_epoch < known.leader_epoch() {
         return Err(ErrorCode::FencedLeaderEpoch);

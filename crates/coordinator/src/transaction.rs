@@ -117,7 +117,7 @@ impl Machine for TransactionCoordinator {
                 .and_then(|known| known.add(producer, &partitions, client_version, env.now))
                 .map(|next| self.carry_out(&transactional_id, next, env, |_| Response::Done)),
             Request::Verify { transactional_id, producer, partitions } => {
-                self.verify(&transactional_id, producer, partitions).map(Decided::respond)
+                self.verify(&transactional_id, producer, partitions).map(RequestOutcome::respond)
             }
             Request::End { transactional_id, producer, commit, bumps, new_id } => self
                 .find(&transactional_id)
@@ -137,9 +137,9 @@ impl Machine for TransactionCoordinator {
             }
             Request::Describe(transactional_id) => self
                 .describe(&transactional_id)
-                .map(|described| Decided::respond(Response::Described(Box::new(described)))),
+                .map(|described| RequestOutcome::respond(Response::Described(Box::new(described)))),
             Request::List(filter) => {
-                Ok(Decided::respond(Response::Listed(self.list(&filter, env))))
+                Ok(RequestOutcome::respond(Response::Listed(self.list(&filter, env))))
             }
         };
         match decided {
@@ -255,13 +255,13 @@ impl Machine for TransactionCoordinator {
 }
 
 /// The outcome of a request.
-struct Decided {
+struct RequestOutcome {
     append: Vec<TransactionRecord>,
     tasks: Vec<WriteMarkers>,
     response: Result<Response, ErrorCode>,
 }
 
-impl Decided {
+impl RequestOutcome {
     fn respond(response: Response) -> Self {
         Self { append: Vec::new(), tasks: Vec::new(), response: Ok(response) }
     }
@@ -296,14 +296,14 @@ impl TransactionCoordinator {
         timeout_ms: i32,
         new_id: Option<i64>,
         env: &Env<'_>,
-    ) -> Result<Decided, ErrorCode> {
+    ) -> Result<RequestOutcome, ErrorCode> {
         let Some(known) = self.transactions.get_mut(transactional_id) else {
             let Some(id) = new_id else {
-                return Ok(Decided::respond(Response::NeedsId));
+                return Ok(RequestOutcome::respond(Response::NeedsId));
             };
             // The id is unknown, so the producer id and epoch that the client claims cannot be checked and are ignored.
             let state = State::fresh(id, timeout_ms, env.now);
-            return Ok(Decided {
+            return Ok(RequestOutcome {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
                 response: Ok(Response::Producer(state.producer)),
@@ -330,23 +330,23 @@ impl TransactionCoordinator {
         next: Next,
         env: &Env<'_>,
         told: impl Fn(&State) -> Response,
-    ) -> Decided {
+    ) -> RequestOutcome {
         if cfg!(debug_assertions)
             && let (Next::Write(state), Ok(known)) = (&next, self.find(transactional_id))
         {
             known.state().assert_transition(state);
         }
         match next {
-            Next::NeedsId => Decided::respond(Response::NeedsId),
+            Next::NeedsId => RequestOutcome::respond(Response::NeedsId),
             Next::Unchanged => match self.transactions.get(transactional_id) {
-                Some(known) => Decided::respond(told(known.state())),
-                None => Decided::respond(Response::Done),
+                Some(known) => RequestOutcome::respond(told(known.state())),
+                None => RequestOutcome::respond(Response::Done),
             },
             Next::Write(state) if state.status.is_prepared() => {
                 let (append, tasks) = prepare(transactional_id, &state, env.now);
-                Decided { append, tasks, response: Ok(told(&state)) }
+                RequestOutcome { append, tasks, response: Ok(told(&state)) }
             }
-            Next::Write(state) => Decided {
+            Next::Write(state) => RequestOutcome {
                 append: vec![record::row(transactional_id, &state)],
                 tasks: Vec::new(),
                 response: Ok(told(&state)),
@@ -375,18 +375,18 @@ impl TransactionCoordinator {
         producer: Producer,
         new_id: Option<i64>,
         env: &Env<'_>,
-    ) -> Result<Decided, ErrorCode> {
+    ) -> Result<RequestOutcome, ErrorCode> {
         let state = self.find(transactional_id)?.state();
         if state.producer != producer || !state.status.is_prepared() {
             return Err(ErrorCode::InvalidTxnState);
         }
         if state.needs_successor() && new_id.is_none() {
-            return Ok(Decided::respond(Response::NeedsId));
+            return Ok(RequestOutcome::respond(Response::NeedsId));
         }
         let completed = state.completed(new_id, env.now);
         let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
         state.assert_transition(&completed);
-        Ok(Decided {
+        Ok(RequestOutcome {
             append: vec![record::row(transactional_id, &completed)],
             tasks: Vec::new(),
             response: Ok(Response::Done),
@@ -469,7 +469,7 @@ impl TransactionCoordinator {
     }
 }
 
-impl Decided {
+impl RequestOutcome {
     fn refused_if(mut self, response: Response, code: ErrorCode) -> Self {
         if self.response.as_ref() == Ok(&response) {
             self.response = Err(code);
@@ -517,7 +517,7 @@ fn write_markers(transactional_id: &Arc<str>, state: &State) -> WriteMarkers {
     }
 }
 
-/// As clients know it.
+/// Returns the status's name as clients know it.
 fn name(status: Status) -> StrBytes {
     StrBytes::from_static_str(match status {
         Status::Empty => "Empty",

@@ -1,8 +1,8 @@
-//! What must hold for any input. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/fuzz.rs`.
+//! The properties that must hold for any input. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/fuzz.rs`.
 
 use bytes::Bytes;
 use registry::{
-    framing::{self, Framed, Part, SchemaId},
+    framing::{self, FramedPayload, Part, SchemaId},
     json::Json,
     json_schema::Policy,
     rest::{Authorizer, Level, Operation, Request, Resource, Server},
@@ -103,7 +103,7 @@ fn payload(schema: &Schema, payload: &[u8]) {
 /// A prefix means the same in the data and in a header, and the same once it is written anew.
 pub(crate) fn framing(data: &[u8]) {
     fn split(data: &[u8]) -> Option<(SchemaId, Vec<u32>, &[u8])> {
-        let framed = Framed::parse(Part::Value, data, [].into_iter()).ok()?;
+        let framed = FramedPayload::parse(Part::Value, data, [].into_iter()).ok()?;
         let (indexes, payload) = framed.split(Format::Protobuf).ok()?;
         Some((framed.id, indexes.to_vec(), payload))
     }
@@ -114,7 +114,7 @@ pub(crate) fn framing(data: &[u8]) {
 
     let prefix = &data[..data.len() - payload.len()];
     let headers = [(Part::Value.header().as_bytes(), Some(prefix))];
-    let framed = Framed::parse(Part::Value, payload, headers.into_iter()).unwrap();
+    let framed = FramedPayload::parse(Part::Value, payload, headers.into_iter()).unwrap();
     let (in_header, bare) = framed.split(Format::Protobuf).unwrap();
     assert_eq!((framed.id, &*in_header, bare), (id, &*indexes, payload));
 

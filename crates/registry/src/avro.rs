@@ -60,7 +60,7 @@ impl Schema {
         self.text.clone()
     }
 
-    /// As [`Self::print`], with sorted properties and aliases, and each number in a default written as its type has it.
+    /// Works like [`Self::print`], with sorted properties and aliases, and each number in a default written as its type has it.
     pub fn normalized(&self) -> String {
         // This form nests exactly as deep as the stored one, which was printed.
         printer::print(&self.model, Form::Normalized).unwrap_or_else(|_| self.print())

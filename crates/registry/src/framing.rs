@@ -13,6 +13,7 @@ use std::{fmt, ops::Deref};
 use prost::encoding::{decode_varint, encode_varint};
 use uuid::Uuid;
 
+pub use crate::released::framing::*;
 use crate::{schema::Format, source::Invalid};
 
 const MAGIC_ID: u8 = 0;
@@ -35,7 +36,7 @@ pub enum SchemaId {
 
 /// A key or a value whose schema id has been read. The meaning of the rest depends on the schema's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Framed<'a> {
+pub struct FramedPayload<'a> {
     pub id: SchemaId,
     /// The bytes after the id, in the header or in the data.
     rest: &'a [u8],
@@ -75,7 +76,7 @@ fn with_indexes(mut prefix: Vec<u8>, indexes: &[u32]) -> Vec<u8> {
     prefix
 }
 
-impl<'a> Framed<'a> {
+impl<'a> FramedPayload<'a> {
     /// Reads the schema id from the record's headers, or else from the front of `data`. As in Confluent's deserializers, only the
     /// last header of the name counts, and one whose value is null counts as none.
     ///

@@ -23,7 +23,7 @@ pub const DEPTH_MAX: usize = 100;
 pub enum Json {
     Null,
     Bool(bool),
-    /// As written: `1.50` is not `1.5`.
+    /// A number keeps its spelling: `1.50` is not `1.5`.
     Number(String),
     String(String),
     Array(Vec<Json>),
@@ -42,7 +42,7 @@ impl Json {
         Json::parse_at_most(text, usize::MAX)
     }
 
-    /// As [`Json::parse`], but stops after `values_max` values and names. A value takes up to 32 times the bytes of its text.
+    /// Works like [`Json::parse`], but stops after `values_max` values and names. A value takes up to 32 times the bytes of its text.
     pub(crate) fn parse_at_most(text: &str, values_max: usize) -> Result<Json, Invalid> {
         Ok(Json::of(Tape::parse(text, values_max)?.root()))
     }

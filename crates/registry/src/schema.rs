@@ -78,7 +78,7 @@ impl Schema {
         })
     }
 
-    /// As [`Self::parse`], for a schema that a registry has already accepted. Older registries took more Avro names and defaults,
+    /// Works like [`Self::parse`], for a schema that a registry has already accepted. Older registries took more Avro names and defaults,
     /// and Protobuf that protoc refuses.
     pub fn parse_stored(
         format: Format,

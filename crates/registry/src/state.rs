@@ -18,6 +18,7 @@ use self::{
     cache::{Cache, Slot},
     map::{LargeMap, Map, Set},
 };
+pub use crate::released::state::*;
 use crate::{
     record::{
         Item, SchemaValue,
@@ -46,7 +47,7 @@ pub struct State {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Replayed {
+pub enum ReplayOutcome {
     Applied,
     /// The record is unreadable or void.
     Skipped(Invalid),
@@ -63,7 +64,7 @@ pub struct Counts {
 }
 
 /// The schema that an id stands for.
-pub struct Stored {
+pub struct StoredSchema {
     pub(crate) id: Id,
     pub(crate) guid: Uuid,
     pub(crate) content: Content,
@@ -76,9 +77,9 @@ pub struct Stored {
 pub(crate) struct Digests {
     pub(crate) printed: [u8; 16],
     pub(crate) normalized: [u8; 16],
-    /// Of the indexes of a Protobuf file's messages.
+    /// The digest of the indexes of a Protobuf file's messages.
     pub(crate) layout: [u8; 16],
-    /// Of an Avro schema that has references, with these inlined.
+    /// The digest of an Avro schema that has references, with these inlined.
     pub(crate) resolved: Option<[u8; 16]>,
 }
 
@@ -103,9 +104,9 @@ pub(crate) struct Subject {
 #[derive(Clone)]
 pub(crate) struct Version {
     pub(crate) number: i32,
-    pub(crate) schema: Arc<Stored>,
+    pub(crate) schema: Arc<StoredSchema>,
     pub(crate) is_deleted: bool,
-    /// Of its record, in milliseconds since the epoch.
+    /// The timestamp of its record, in milliseconds since the epoch.
     pub(crate) timestamp: i64,
     unknown: Option<Arc<Fields>>,
 }
@@ -138,7 +139,7 @@ struct Context {
 
 #[derive(Clone)]
 struct Registration {
-    schema: Arc<Stored>,
+    schema: Arc<StoredSchema>,
     /// By subject. Never empty.
     versions: Map<Arc<str>, Set<i32>>,
 }
@@ -151,7 +152,7 @@ impl State {
     /// The schema of an id in the context of `subject`. Soft-deleted versions count.
     ///
     /// If `subject` has no context and does not have the id, a subject of that name in another context may have it.
-    pub fn by_id(&self, id: i32, subject: &str) -> Option<&Arc<Stored>> {
+    pub fn by_id(&self, id: i32, subject: &str) -> Option<&Arc<StoredSchema>> {
         let name = self.follow_alias(subject::canonical(subject));
         let own = self.registration(subject::context(name), id);
         let is_bare = subject::context(subject).is_empty() && subject::context(name).is_empty();
@@ -169,7 +170,7 @@ impl State {
     /// The schema of a GUID, from the context of `subject` if that has it, or else from any. Soft-deleted versions count.
     ///
     /// The context matters because a GUID covers the names of references, and each context has its own subjects of those names.
-    pub fn by_guid(&self, guid: Uuid, subject: &str) -> Option<&Arc<Stored>> {
+    pub fn by_guid(&self, guid: Uuid, subject: &str) -> Option<&Arc<StoredSchema>> {
         let context = subject::context(self.follow_alias(subject::canonical(subject)));
         let own = self.with_guid(guid).find(|it| &*it.id.context == context);
         own.or_else(|| self.with_guid(guid).next())
@@ -177,14 +178,14 @@ impl State {
 
     /// Whether the schema is a version of `subject`, or of the subject that this is an alias of. Soft-deleted versions count. An equal
     /// schema of another context does not.
-    pub fn is_registered(&self, schema: &Stored, subject: &str) -> bool {
+    pub fn is_registered(&self, schema: &StoredSchema, subject: &str) -> bool {
         let name = self.follow_alias(subject::canonical(subject));
         &*schema.id.context == subject::context(name)
             && self.subject(name).is_some_and(|it| it.guids.get(&schema.guid).is_some())
     }
 
     /// Whether the schema is a version of `subject` itself that is not deleted.
-    pub(crate) fn is_live_version(&self, schema: &Stored, subject: &str) -> bool {
+    pub(crate) fn is_live_version(&self, schema: &StoredSchema, subject: &str) -> bool {
         let registration = self.registration(&schema.id.context, schema.id.number);
         let numbers = registration.and_then(|it| it.versions.get(subject));
         let mut numbers = numbers.into_iter().flat_map(Set::keys);
@@ -263,11 +264,11 @@ impl State {
         self.contexts.get(context).map_or(0, |it| it.highest_id)
     }
 
-    pub(crate) fn schema(&self, context: &str, id: i32) -> Option<&Arc<Stored>> {
+    pub(crate) fn schema(&self, context: &str, id: i32) -> Option<&Arc<StoredSchema>> {
         self.registration(context, id).map(|it| &it.schema)
     }
 
-    pub(crate) fn with_guid(&self, guid: Uuid) -> impl Iterator<Item = &Arc<Stored>> {
+    pub(crate) fn with_guid(&self, guid: Uuid) -> impl Iterator<Item = &Arc<StoredSchema>> {
         let ids = self.guids.get(&guid).into_iter().flat_map(Set::keys);
         ids.filter_map(|id| self.schema(&id.context, id.number))
     }
@@ -369,7 +370,7 @@ impl Version {
     }
 }
 
-impl Stored {
+impl StoredSchema {
     pub fn format(&self) -> Format {
         self.content.format
     }
@@ -392,7 +393,7 @@ impl fmt::Debug for State {
     }
 }
 
-impl fmt::Debug for Stored {
+impl fmt::Debug for StoredSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Stored").field(&self.id).finish()
     }

@@ -20,11 +20,11 @@ use protocol::{
 };
 
 use crate::{
-    framing::{Framed, Indexes, Part, SchemaId},
+    framing::{FramedPayload, Indexes, Part, SchemaId},
     record::subject::DEFAULT_CONTEXT,
     schema::Schema,
     source::Invalid,
-    state::{State, Stored},
+    state::{State, StoredSchema},
 };
 
 /// The largest payload that [`Effort::Quick`] checks, in bytes.
@@ -39,7 +39,7 @@ pub struct Validator<'a> {
 /// How long the check of one record may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
-    /// For a thread that serves other clients too. It parses no schema, checks no large payload, and gives up on JSON
+    /// The effort for a thread that serves other clients too. It parses no schema, checks no large payload, and gives up on JSON
     /// that patterns or combinators make costly.
     Quick,
     Unlimited,
@@ -66,13 +66,13 @@ struct PartValidator<'a> {
     check: Check,
     is_contract: bool,
     effort: Effort,
-    last: Option<Known<'a>>,
+    last: Option<KnownSchema<'a>>,
 }
 
 /// The result of looking up an id.
-struct Known<'a> {
+struct KnownSchema<'a> {
     id: SchemaId,
-    stored: &'a Stored,
+    stored: &'a StoredSchema,
     /// `None` if the id alone decides.
     schema: Option<Arc<Schema>>,
     /// The last message whose name gave a subject that has the schema.
@@ -121,7 +121,7 @@ impl<'a> Validator<'a> {
 impl<'a> PartValidator<'a> {
     #[inline]
     fn check(&mut self, data: &[u8], record: &View<'_>) -> Result<(), Fault> {
-        let framed = Framed::parse(self.part, data, record.headers());
+        let framed = FramedPayload::parse(self.part, data, record.headers());
         let framed = framed.map_err(|reason| self.invalid(reason))?;
         match &self.last {
             Some(last) if last.id == framed.id && last.schema.is_none() => Ok(()),
@@ -129,7 +129,7 @@ impl<'a> PartValidator<'a> {
         }
     }
 
-    fn check_with_schema(&mut self, framed: &Framed<'_>) -> Result<(), Fault> {
+    fn check_with_schema(&mut self, framed: &FramedPayload<'_>) -> Result<(), Fault> {
         let mut known = match self.last.take() {
             Some(last) if last.id == framed.id => last,
             _ => self.look_up(framed.id)?,
@@ -139,7 +139,7 @@ impl<'a> PartValidator<'a> {
         checked
     }
 
-    fn look_up(&self, id: SchemaId) -> Result<Known<'a>, Fault> {
+    fn look_up(&self, id: SchemaId) -> Result<KnownSchema<'a>, Fault> {
         // With the other strategies, only the schema tells the subject.
         let subject = (self.check.strategy == Strategy::TopicName)
             .then(|| format!("{}-{}", self.topic, self.part));
@@ -162,7 +162,7 @@ impl<'a> PartValidator<'a> {
             self.check_subject(id, stored, subject)?;
         }
         let needs_schema = subject.is_none() || self.check.includes_payload;
-        Ok(Known {
+        Ok(KnownSchema {
             id,
             stored,
             schema: needs_schema.then(|| self.parsed(id, stored)).transpose()?,
@@ -170,7 +170,7 @@ impl<'a> PartValidator<'a> {
         })
     }
 
-    fn parsed(&self, id: SchemaId, stored: &Stored) -> Result<Arc<Schema>, Fault> {
+    fn parsed(&self, id: SchemaId, stored: &StoredSchema) -> Result<Arc<Schema>, Fault> {
         let parsed = match self.effort {
             Effort::Quick => stored.cached().ok_or(Fault::Costly)?,
             Effort::Unlimited => self.state.parsed(stored),
@@ -180,7 +180,11 @@ impl<'a> PartValidator<'a> {
     }
 
     /// The checks that need the parsed schema: the subject of the record's name, and the payload.
-    fn check_message(&self, known: &mut Known<'_>, framed: &Framed<'_>) -> Result<(), Fault> {
+    fn check_message(
+        &self,
+        known: &mut KnownSchema<'_>,
+        framed: &FramedPayload<'_>,
+    ) -> Result<(), Fault> {
         let (id, Some(schema)) = (known.id, &known.schema) else {
             return Ok(());
         };
@@ -212,7 +216,12 @@ impl<'a> PartValidator<'a> {
         })
     }
 
-    fn check_subject(&self, id: SchemaId, stored: &Stored, subject: &str) -> Result<(), Fault> {
+    fn check_subject(
+        &self,
+        id: SchemaId,
+        stored: &StoredSchema,
+        subject: &str,
+    ) -> Result<(), Fault> {
         if self.is_contract {
             let is_live = self.state.is_live_version(stored, subject);
             let reason = format_args!("schema {id} is not a live version of the subject {subject}");

@@ -1,4 +1,4 @@
-//! What must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/security/fuzz.rs`.
+//! The properties that must hold for any bytes whatever. Run by cargo-fuzz (`targets/`) and, bounded, by `tests/security/fuzz.rs`.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use rustls::{
 use security::{
     sasl::{
         jaas,
-        oauthbearer::{Keys, Message, Unsecured},
+        oauthbearer::{Keys, Message, UnsecuredValidator},
         plain,
         scram::{self, ClientFirst, Credential, Hash},
     },
@@ -53,7 +53,7 @@ pub(crate) fn sasl(data: &[u8]) {
     if let Ok(message) = Message::parse(data) {
         let again = Message::parse(&message.to_bytes()).expect("what this side writes");
         assert_eq!(again.token, message.token);
-        let unsecured = Unsecured::of(None).expect("the defaults");
+        let unsecured = UnsecuredValidator::of(None).expect("the defaults");
         if let Ok(claims) = unsecured.validate(&message.token, 0) {
             assert!(!claims.user.is_empty());
         }

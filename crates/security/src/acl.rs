@@ -70,7 +70,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What an entry is about.
+    /// The type of the resource that an entry is about.
     ResourceType {
         ANY = 1 "Any",
         TOPIC = 2 "Topic",
@@ -161,7 +161,7 @@ impl Acl {
         }
     }
 
-    /// As it was written.
+    /// Returns the host as it was written.
     pub fn host(&self) -> &str {
         self.hosts.text()
     }
@@ -172,7 +172,7 @@ impl Acl {
     }
 }
 
-/// As Apache Kafka's log shows an entry.
+/// Formats an entry as Apache Kafka's log shows it.
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -5,6 +5,7 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 
+pub use crate::released::http::*;
 use crate::sasl::Secret;
 
 /// The credentials that a client presents.
@@ -39,13 +40,13 @@ pub fn new_session_id() -> String {
 
 /// The fixed credentials of an address without accounts. Every client is admitted if none are set.
 #[derive(Debug, Clone, Default)]
-pub struct Allowed {
+pub struct AllowedCredentials {
     /// `user:password`, encoded.
     basic: Option<Secret>,
     bearer: Option<Secret>,
 }
 
-impl Allowed {
+impl AllowedCredentials {
     /// `basic` is `user:password`, `bearer` a token. Either will do if there are both.
     pub fn new(basic: Option<&str>, bearer: Option<&str>) -> Self {
         Self {
@@ -96,7 +97,7 @@ mod tests {
 
     #[test]
     fn only_who_knows_the_password_or_the_token_is_admitted() {
-        let allowed = Allowed::new(Some("prometheus:a b"), Some("t0ken"));
+        let allowed = AllowedCredentials::new(Some("prometheus:a b"), Some("t0ken"));
         let cases = [
             ("Authorization: Basic cHJvbWV0aGV1czphIGI=", true),
             ("authorization:bearer t0ken", true),
@@ -111,8 +112,9 @@ mod tests {
             assert_eq!(allowed.admits(head.as_bytes()), admitted, "{header}");
         }
         assert!(
-            !Allowed::new(None, Some("t")).admits(b"GET / HTTP/1.1\r\nAuthorization: Basic \r\n")
+            !AllowedCredentials::new(None, Some("t"))
+                .admits(b"GET / HTTP/1.1\r\nAuthorization: Basic \r\n")
         );
-        assert!(Allowed::default().admits(b""));
+        assert!(AllowedCredentials::default().admits(b""));
     }
 }

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection, and what they may do.
+//! The identity of the peer at the other end of a connection, and its permissions.
 //!
 //! This crate opens no sockets: its callers carry the bytes.
 

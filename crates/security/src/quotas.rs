@@ -19,7 +19,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// What is older than this does not count any more.
+    /// Usage that is older than this does not count any more.
     fn remembered_ms(self) -> i64 {
         let samples = i64::try_from(self.samples).unwrap_or(i64::MAX);
         self.span_ms.saturating_mul(samples)

@@ -1,6 +1,6 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
-impl crate::http::Allowed {
+impl crate::http::AllowedCredentials {
     #[deprecated = "use `requires_no_credentials`"]
     pub fn asks_for_nothing(&self) -> bool {
         self.requires_no_credentials()
@@ -19,4 +19,24 @@ impl crate::sasl::gssapi::Client {
 
 pub(crate) mod acl {
     pub use crate::acl::WILDCARD_PRINCIPAL as EVERYBODY;
+}
+
+pub(crate) mod acl_list {
+    pub use crate::acl::list::AclMatch as Found;
+}
+
+pub(crate) mod http {
+    pub use crate::http::AllowedCredentials as Allowed;
+}
+
+pub(crate) mod sasl_gssapi {
+    pub use crate::sasl::gssapi::KerberosCredentials as Login;
+}
+
+pub(crate) mod sasl_oauthbearer {
+    pub use crate::sasl::oauthbearer::UnsecuredValidator as Unsecured;
+}
+
+pub(crate) mod sasl_scram {
+    pub use crate::sasl::scram::ExpectedSignature as Expected;
 }

@@ -1,4 +1,4 @@
-//! What `$1` and backslashes mean in the replacements of Java's regular expressions (pure).
+//! The meaning of `$1` and of backslashes in the replacements of Java's regular expressions (pure).
 
 /// `$1` is a group, of as many digits as make the number of one. A backslash makes the next character one like others.
 pub(crate) fn expand(replacement: &str, groups: &regex::Captures<'_>) -> String {

@@ -65,7 +65,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// For those who must send it or derive keys from it.
+    /// Returns the secret, for callers that must send it or derive keys from it.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -86,10 +86,11 @@ impl fmt::Debug for Secret {
 /// The reason why an authentication has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
+// RENAME: AuthenticationRefusal released
 pub struct Refused {
-    /// What the client is told, if not that its credentials are invalid. It must not learn which half of them was wrong.
+    /// The text for the client, in place of the one about invalid credentials. It must not learn which half of them was wrong.
     pub told: Option<String>,
-    /// For this side's log.
+    /// The reason for this side's log.
     pub reason: String,
 }
 

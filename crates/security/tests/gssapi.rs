@@ -5,7 +5,7 @@ mod realm;
 
 use realm::{Realm, entry, within};
 use security::sasl::{
-    gssapi::{Answer, Error, Failure, Login, Service},
+    gssapi::{Answer, Error, Failure, KerberosCredentials, Service},
     kerberos::Rules,
 };
 
@@ -20,7 +20,7 @@ fn service(keytab: &str) -> Service {
 }
 
 /// The user, or why there is none.
-fn log_in(credentials: &Login, service: &Service) -> Result<String, String> {
+fn log_in(credentials: &KerberosCredentials, service: &Service) -> Result<String, String> {
     let (mut client, mut message) = credentials.begin(HOST).map_err(said)?;
     let mut server = service.begin().map_err(told)?;
     loop {
@@ -49,7 +49,7 @@ fn told(failure: Failure) -> String {
 }
 
 #[track_caller]
-fn fails(credentials: &Login, service: &Service, wants: [&str; 2]) {
+fn fails(credentials: &KerberosCredentials, service: &Service, wants: [&str; 2]) {
     let why = log_in(credentials, service).expect_err("no user");
     assert!(wants.iter().all(|want| why.contains(want)), "{why}");
 }

@@ -35,7 +35,7 @@ pub(crate) struct Descriptors {
     open: BTreeMap<RawFd, Descriptor>,
     count: RawFd,
     of_sockets: BTreeMap<SocketId, Vec<RawFd>>,
-    /// For each epoll, the descriptors with an edge that it has not reported.
+    /// The descriptors with an unreported edge, for each epoll.
     edges: Vec<Vec<RawFd>>,
 }
 

@@ -42,7 +42,7 @@ impl Process {
         kernel::with(|it| it.scheduler.processes[self.0].status == Status::Exited)
     }
 
-    /// As SIGKILL. It does not return to a thread of this process.
+    /// Acts like SIGKILL. It does not return to a thread of this process.
     pub fn kill(self) {
         kernel::with(|it| {
             for socket in it.descriptors.close_all(self.0) {
@@ -59,7 +59,7 @@ impl Process {
         self.kill();
     }
 
-    /// As SIGSTOP: the host still accepts connections and bytes.
+    /// Acts like SIGSTOP: the host still accepts connections and bytes.
     pub fn freeze(self) {
         self.set_status(Status::Frozen);
     }

@@ -40,7 +40,7 @@ pub struct Scheduling {
     pub stall_max: Duration,
 }
 
-/// What a thread can wait for.
+/// An event that a thread can wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Event {
     Futex(usize),
@@ -78,7 +78,7 @@ pub(crate) struct Thread {
 /// The time, and a number that orders the timers of one moment.
 type TimerKey = (Duration, u64);
 
-/// What happens next.
+/// The next step of the simulation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Step {
     Run(ThreadId),
@@ -192,7 +192,7 @@ impl Scheduler {
         (at, self.timer_count)
     }
 
-    /// For how long the running thread loses its turn now, if it does.
+    /// Returns for how long the running thread loses its turn now, if it does.
     pub(crate) fn preemption(&mut self) -> Option<Duration> {
         if self.urgent().is_some() {
             return Some(Duration::ZERO);

@@ -49,7 +49,7 @@ impl Default for Link {
 pub(crate) struct Tcp {
     pub(crate) sockets: Vec<Socket>,
     pub(crate) links: BTreeMap<(Ipv4Addr, Ipv4Addr), Link>,
-    /// For each pair of hosts, how long a firewall between them remembers an idle connection.
+    /// The time for which a firewall remembers an idle connection, for each pair of hosts.
     pub(crate) firewalls: BTreeMap<(Ipv4Addr, Ipv4Addr), Duration>,
     /// How many connections each host has begun to each other one.
     pub(crate) connects: BTreeMap<(Ipv4Addr, Ipv4Addr), usize>,

@@ -13,7 +13,7 @@ const WAIT: u32 = 0;
 const RUN: u32 = 1;
 const EXIT: u32 = 2;
 
-/// What a thread waits on while others run.
+/// The word that a thread waits on while others run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Turn(&'static AtomicU32);
 

@@ -1,4 +1,4 @@
-//! What a program sees of the simulated kernel. The faults that the broker's simulation draws rely on each of these.
+//! Tests of the simulated kernel as a program sees it. The faults that the broker's simulation draws rely on each of these.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 

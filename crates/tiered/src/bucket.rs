@@ -28,7 +28,7 @@ use storage::{aborted::Aborted, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::inventory::Listed;
+pub use self::inventory::ListedSegment;
 pub use self::settings::{Invalid, Settings};
 use self::{
     batches::Checker,
@@ -39,6 +39,7 @@ use self::{
     store::Store,
     upload::{Pace, Source},
 };
+pub use crate::released::bucket::*;
 use crate::segment::{PartitionId, Segment};
 
 /// The most objects that one call of [`Bucket::list`] returns.
@@ -145,7 +146,7 @@ impl Bucket {
         upload::upload(&self.0, segment, files, Source::File(log), None).await
     }
 
-    /// As [`Self::upload`], but checks each batch: its framing, its CRC, its offsets and its leader epoch.
+    /// Works like [`Self::upload`], but checks each batch: its framing, its CRC, its offsets and its leader epoch.
     ///
     /// # Errors
     /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
@@ -155,7 +156,7 @@ impl Bucket {
         upload::upload(&self.0, segment, files, Source::File(log), checker).await
     }
 
-    /// As [`Self::upload_checked`], from pieces of any size.
+    /// Works like [`Self::upload_checked`], from pieces of any size.
     ///
     /// # Errors
     /// Also the stream's error as it is, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.

@@ -17,7 +17,7 @@ use crate::{
     segment::{Segment, State},
 };
 
-/// What a leader does with a segment whose copy or deletion has not finished.
+/// The leader's verdict on a segment whose copy or deletion has not finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Keep,

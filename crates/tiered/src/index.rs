@@ -27,7 +27,7 @@ use protocol::batch::Batch;
 use tracing::warn;
 use uuid::Uuid;
 
-use self::rows::{Pending, Store, Table};
+use self::rows::{PendingRows, Store, Table};
 use crate::segment::{PartitionId, Segment};
 
 /// The most segments that [`Index::unfinished`] returns.
@@ -186,7 +186,7 @@ impl Index {
             }
         };
         self.with(|store| {
-            let mut pending = Pending::new(store.snapshot(), source)?;
+            let mut pending = PendingRows::new(store.snapshot(), source)?;
             for batch in batches {
                 let header = batch.header();
                 if header.last_offset() < pending.next_offset() {
@@ -209,7 +209,7 @@ impl Index {
                     }
                     if PENDING_MAX <= pending.size_bytes() {
                         store.write(pending.into_writes())?;
-                        pending = Pending::new(store.snapshot(), source)?;
+                        pending = PendingRows::new(store.snapshot(), source)?;
                     }
                 }
                 pending.advance(header.next_offset());
@@ -229,7 +229,7 @@ impl Index {
         self.scan_table(Table::Segments, partition, offset, &mut visit)
     }
 
-    /// As [`Index::scan`], for the segments whose `txn_index_empty` is false. The other segments cost no time.
+    /// Works like [`Index::scan`], for the segments whose `txn_index_empty` is false. The other segments cost no time.
     pub fn scan_with_aborted(
         &self,
         partition: PartitionId,

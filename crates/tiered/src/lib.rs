@@ -14,6 +14,7 @@ pub mod history;
 pub mod index;
 pub mod lineage;
 pub mod metadata;
+mod released;
 #[doc(hidden)]
 pub mod restoring;
 pub mod retention;

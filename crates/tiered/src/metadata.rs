@@ -23,7 +23,7 @@ use crate::segment::{PartitionId, Segment, State};
 
 pub const TOPIC: &str = "__remote_log_metadata";
 
-/// What a record says about a segment.
+/// The change that a record makes to a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
     Add(Segment),

@@ -62,7 +62,7 @@ pub struct Target<'a> {
 
 /// A segment of the new topic.
 #[derive(Debug, Clone)]
-pub struct Restored<'a> {
+pub struct RestoredSegment<'a> {
     /// Its size is the source's, which is too large if the link is cut.
     pub segment: Segment,
     pub content: Content<'a>,
@@ -109,15 +109,15 @@ pub fn gaps(chain: &[Link]) -> impl Iterator<Item = Range<i64>> {
 }
 
 /// The segments of one partition of the new topic, ascending. The same chain and target give the same ids and the same bytes.
-pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<Restored<'a>> {
+pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<RestoredSegment<'a>> {
     let log_start_offset = chain.first().map_or(0, |it| it.source.start_offset);
-    let mut all: Vec<Restored<'a>> = Vec::new();
+    let mut all: Vec<RestoredSegment<'a>> = Vec::new();
     for (at, link) in chain.iter().enumerate() {
         let following = chain.get(at + 1).map(|it| it.source.start_offset);
         let room = following.unwrap_or(i64::MAX).saturating_sub(link.next_offset);
         let open = &link.open[..link.open.len().min(usize::try_from(room).unwrap_or(0))];
         let mut push = |segment, content| {
-            all.push(Restored { segment, content, log_start_offset, is_last: false });
+            all.push(RestoredSegment { segment, content, log_start_offset, is_last: false });
         };
         let mut copy = link.source.clone();
         copy.partition.topic_id = target.topic_id;
@@ -190,7 +190,7 @@ impl Link {
     }
 }
 
-impl Restored<'_> {
+impl RestoredSegment<'_> {
     /// `source` has the index files of a copy's source.
     pub fn index_files(&self, source: Option<IndexFiles>) -> IndexFiles {
         let no_producers = Bytes::from(Producers::default().encode());
@@ -294,7 +294,7 @@ mod tests {
 
     const TARGET: Target<'static> = Target { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
 
-    /// Of the history with the highest leader epoch.
+    /// Returns the chain of the history with the highest leader epoch.
     #[allow(clippy::needless_pass_by_value)]
     fn chain(segments: Vec<Segment>, epoch_file: &[u8]) -> Vec<Link> {
         let last = history::newest(&segments).unwrap();

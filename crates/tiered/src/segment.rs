@@ -31,13 +31,13 @@ pub struct Segment {
     pub end_offset: i64,
     /// The broker that wrote the newest record about the segment.
     pub broker_id: i32,
-    /// Of its newest record, in ms since the epoch.
+    /// The timestamp of its newest record, in ms since the epoch.
     pub max_timestamp_ms: i64,
     /// When the newest record about the segment was written, in ms since the epoch.
     pub event_timestamp_ms: i64,
     /// Leader epochs and their first offsets in the segment, ascending. An epoch without records may be among them.
     pub epochs: Vec<(i32, i64)>,
-    /// Of the records, without indexes.
+    /// The size of the records, without indexes.
     pub size_bytes: u64,
     /// Belongs to the storage plug-in that made the copy.
     pub custom_metadata: Option<Bytes>,

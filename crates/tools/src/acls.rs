@@ -55,10 +55,10 @@ pub struct Options {
     #[arg(long, value_name = "type", default_value = "literal")]
     resource_pattern_type: String,
 
-    /// Who may do it, as User:name, or User:* for all users; may be repeated
+    /// A principal that is allowed, as User:name, or User:* for all users; may be repeated
     #[arg(long, value_name = "Type:name")]
     allow_principal: Vec<String>,
-    /// Who may not do it, whatever else allows it; may be repeated
+    /// A principal that is denied, whatever else allows it; may be repeated
     #[arg(long, value_name = "Type:name")]
     deny_principal: Vec<String>,
     /// From which address it is allowed; may be repeated [default: *]
@@ -67,7 +67,7 @@ pub struct Options {
     /// From which address it is denied; may be repeated [default: *]
     #[arg(long, value_name = "address")]
     deny_host: Vec<String>,
-    /// What is allowed or denied, such as read; may be repeated [default: all]
+    /// The operation that is allowed or denied, such as read; may be repeated [default: all]
     #[arg(long, value_name = "operation")]
     operation: Vec<String>,
 

@@ -108,7 +108,7 @@ impl Options {
         Err(Failure::Usage(mistake.to_owned()))
     }
 
-    /// For each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
+    /// Returns the value for each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
     fn values(&self) -> [Option<String>; 3] {
         let joined = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
         [self.interval.clone(), joined(&self.selectors), joined(&self.metrics)]

@@ -13,7 +13,7 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use clap::Args;
 use client::{
-    Committed, EARLIEST, LATEST, Partition, Settings,
+    CommittedOffset, EARLIEST, LATEST, Partition, Settings,
     consumer::{Chunk, Config, Consumer, Subscription},
 };
 pub(super) use printer::Printer;
@@ -94,7 +94,7 @@ pub struct Options {
 /// How records are printed.
 #[derive(Debug, Args)]
 pub(super) struct Formatting {
-    /// What to print of a record: print.key, print.value, print.timestamp, print.partition, print.offset,
+    /// The parts to print of a record: print.key, print.value, print.timestamp, print.partition, print.offset,
     /// print.headers, key.separator, line.separator, headers.separator, null.literal; may be repeated
     #[arg(long = "formatter-property", alias = "property", value_name = "key=value")]
     formatter_property: Vec<String>,
@@ -118,7 +118,7 @@ pub(super) struct Formatting {
 
 /// A record, and where it is from.
 #[derive(Debug)]
-pub(super) struct Fetched {
+pub(super) struct FetchedRecord {
     pub(super) partition: Partition,
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
@@ -171,13 +171,13 @@ pub(super) fn matching(pattern: &str) -> Result<Subscription, Failure> {
 }
 
 /// The records of a chunk, from its start on.
-pub(super) fn records_of(chunk: &Chunk) -> Result<Vec<Fetched>, Failure> {
+pub(super) fn records_of(chunk: &Chunk) -> Result<Vec<FetchedRecord>, Failure> {
     let mut fetched = Vec::new();
     for batch in chunk.batches() {
         let (header, records) = batch?;
         for record in records {
             let record = record.map_err(|err| chunk.corrupt(&err))?;
-            fetched.extend((chunk.start <= record.offset).then(|| Fetched {
+            fetched.extend((chunk.start <= record.offset).then(|| FetchedRecord {
                 partition: chunk.partition.clone(),
                 offset: record.offset,
                 leader_epoch: header.leader_epoch,
@@ -338,7 +338,7 @@ impl Session<'_> {
                 printed => printed?,
             }
             let position =
-                Committed { offset: record.offset + 1, leader_epoch: record.leader_epoch };
+                CommittedOffset { offset: record.offset + 1, leader_epoch: record.leader_epoch };
             self.consumer.consumed(&chunk.partition, position);
             self.printed += 1;
         }

@@ -10,7 +10,7 @@ use std::{path::PathBuf, sync::atomic::Ordering, time::Duration};
 use chrono::Local;
 use clap::Args;
 use client::{
-    Committed, Settings,
+    CommittedOffset, Settings,
     consumer::{Chunk, Config, Consumer, Subscription},
 };
 use date_format::DateFormat;
@@ -173,8 +173,10 @@ impl Test<'_> {
                     continue;
                 }
                 if self.totals.count == self.wanted {
-                    let position =
-                        Committed { offset: record.offset, leader_epoch: header.leader_epoch };
+                    let position = CommittedOffset {
+                        offset: record.offset,
+                        leader_epoch: header.leader_epoch,
+                    };
                     self.consumer.consumed(&chunk.partition, position);
                     return Ok(());
                 }

@@ -32,10 +32,10 @@ pub struct Options {
     /// List the tokens of an owner, or all that the user may see
     #[arg(long)]
     describe: bool,
-    /// Whose token it is, as in User:alice
+    /// The owner of the token, as in User:alice
     #[arg(long, value_name = "principal")]
     owner_principal: Vec<String>,
-    /// Who else may renew the token, as in User:bob
+    /// Another principal that may renew the token, as in User:bob
     #[arg(long, value_name = "principal")]
     renewer_principal: Vec<String>,
     /// How long the token can live, renewals included; -1 for as long as the brokers allow

@@ -221,7 +221,7 @@ fn dump_aborted(file: &Path, console: &mut Console) -> Result<(), Failure> {
     Ok(())
 }
 
-/// As Java prints a number that may not be there.
+/// Formats an optional number as Java prints it.
 fn optional(number: Option<i64>) -> String {
     number.map_or("OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
 }

@@ -239,7 +239,7 @@ fn print_sources(sources: &[Source], console: &mut Console) -> Result<(), Failur
     damage.try_for_each(|it| console.line(&format!("Skipped: {it}")))
 }
 
-/// What a recovery from `chosen` may lose or wait for.
+/// Returns what a recovery from `chosen` may lose or wait for.
 fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
     let is_newest = sources.iter().all(|it| it.position() <= chosen.position());
     let which = if is_newest { "newest" } else { "chosen" };

@@ -127,11 +127,11 @@ pub struct Options {
 }
 
 /// The line number and the sizes of key and value of each record in a batch, for the error messages if it fails.
-type Sent = Vec<(u64, [Option<usize>; 2])>;
+type SentLines = Vec<(u64, [Option<usize>; 2])>;
 
 /// Writes records, and reports those that fail.
 struct Writer<'a> {
-    producer: Producer<Sent>,
+    producer: Producer<SentLines>,
     topic: &'a str,
     has_lost: bool,
     /// The bytes that were added since the last flush, and their limit.

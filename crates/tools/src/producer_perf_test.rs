@@ -17,12 +17,12 @@ use std::{
 use clap::{ArgGroup, Args};
 use client::{
     Settings,
-    producer::{Config, Ending, Producer, Record},
+    producer::{Config, Producer, Record, TransactionOutcome},
 };
 use network::{clock, text_file};
 use payloads::Payloads;
 use regex::Regex;
-use statistics::{Sent, Statistics};
+use statistics::{SentRecords, Statistics};
 use throttle::Throttle;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -66,7 +66,7 @@ pub struct Options {
     /// Write the numbers 0, 1, 2... as text
     #[arg(long, group = "payload")]
     payload_monotonic: bool,
-    /// What separates the values in --payload-file, in place of line ends
+    /// The text that separates the values in --payload-file, in place of line ends
     #[arg(long, value_name = "regex", allow_hyphen_values = true)]
     payload_delimiter: Option<String>,
     /// Producer properties: acks, batch.size, linger.ms, compression.type...; they win over --command-config
@@ -110,7 +110,7 @@ struct Plan {
 /// The test while it runs. Its times count from `started_at`.
 struct Test {
     plan: Plan,
-    producer: Producer<Vec<Sent>>,
+    producer: Producer<Vec<SentRecords>>,
     payloads: Payloads,
     statistics: Statistics,
     started_at: Instant,
@@ -234,7 +234,7 @@ impl Test {
                 self.blocked_since.get_or_insert(now);
                 return;
             };
-            let sent = Sent {
+            let sent = SentRecords {
                 at: self.blocked_since.take().unwrap_or(now),
                 count: 1,
                 size: value.len() as u64,
@@ -261,9 +261,9 @@ impl Test {
         }
         if self.plan.transaction_duration.is_some() && self.transaction_since.take().is_some() {
             if self.error.is_none() {
-                return Ok(self.producer.end_transaction(Ending::Commit).await?);
+                return Ok(self.producer.end_transaction(TransactionOutcome::Commit).await?);
             }
-            self.producer.end_transaction(Ending::Abort).await?;
+            self.producer.end_transaction(TransactionOutcome::Abort).await?;
             console.error("The last transaction is aborted.");
         }
         Ok(())

@@ -248,7 +248,7 @@ async fn register(
     let subject = required(options.subject.as_deref(), "subject")?;
     let schema = definition(options)?;
     let registered = registry.register(subject, &schema, options.normalize).await;
-    let rest::Registered { id, version } = registered.map_err(|err| failure(err, console))?;
+    let rest::RegisteredSchema { id, version } = registered.map_err(|err| failure(err, console))?;
     let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
     console.line(&format!("The schema has id {id} and is {version} of subject {subject}."))
 }

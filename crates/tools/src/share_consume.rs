@@ -26,7 +26,7 @@ use uuid::Uuid;
 use crate::{
     Connection, Failure,
     console::Console,
-    consume::{Fetched, Formatting, Printer, records_of},
+    consume::{FetchedRecord, Formatting, Printer, records_of},
     required,
     signals::stop_on_signal,
 };
@@ -227,7 +227,7 @@ impl Member {
     }
 
     /// Fetches records from every leader, and acknowledges those of the previous fetch.
-    async fn fetch(&mut self) -> Result<Vec<(Place, Vec<Fetched>)>, Failure> {
+    async fn fetch(&mut self) -> Result<Vec<(Place, Vec<FetchedRecord>)>, Failure> {
         let mut leaders: Vec<i32> = self.assigned.keys().map(|(leader, ..)| *leader).collect();
         leaders.dedup();
         let unused = self.sessions.keys().filter(|it| !leaders.contains(it));
@@ -306,7 +306,7 @@ impl Member {
     }
 
     /// The records that this member has acquired, of those that came.
-    fn take(&mut self, place: Place, data: PartitionData) -> Result<Vec<Fetched>, Failure> {
+    fn take(&mut self, place: Place, data: PartitionData) -> Result<Vec<FetchedRecord>, Failure> {
         let moves = refused(data.error_code, None).is_err_and(|it| it.code.is_retriable());
         if moves {
             // Another broker leads: the next heartbeat looks for it.
@@ -322,7 +322,7 @@ impl Member {
         let mut given = Vec::new();
         for acquired in data.acquired_records {
             let mine = acquired.first_offset..=acquired.last_offset;
-            let (taken, rest): (Vec<Fetched>, Vec<Fetched>) =
+            let (taken, rest): (Vec<FetchedRecord>, Vec<FetchedRecord>) =
                 records.into_iter().partition(|record| mine.contains(&record.offset));
             records = rest;
             // Offsets without a record are acquired too, and are acknowledged as gaps.

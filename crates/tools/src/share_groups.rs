@@ -15,7 +15,7 @@ use crate::{
     usage,
 };
 
-/// As the broker calls the type of these groups.
+/// The broker's name for the type of these groups.
 const KIND: &str = "share";
 
 #[derive(Debug, Args)]

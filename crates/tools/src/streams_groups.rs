@@ -12,7 +12,7 @@ use crate::{
     Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, one_action, usage,
 };
 
-/// As the broker calls the type of these groups.
+/// The broker's name for the type of these groups.
 const KIND: &str = "streams";
 
 #[derive(Debug, Args)]

@@ -9,7 +9,7 @@ use security::escape::Escaped;
 pub(super) struct Column {
     heading: &'static str,
     width: usize,
-    /// As wide as its widest cell, rather than letting a long one push the others aside.
+    /// The column is as wide as its widest cell, rather than letting a long one push the others aside.
     grows: bool,
     is_shown: bool,
 }

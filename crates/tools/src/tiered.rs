@@ -17,7 +17,7 @@ mod verify;
 use std::{ops::Range, path::PathBuf};
 
 use ::storage::properties::decode_uuid;
-use ::tiered::bucket::{self, Bucket, Listed};
+use ::tiered::bucket::{self, Bucket, ListedSegment};
 use clap::{Args, Subcommand};
 use config::{Config, Sources, TieringConfig};
 use uuid::Uuid;
@@ -120,7 +120,7 @@ impl Session<'_> {
         &mut self,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<Listed>, Failure> {
+    ) -> Result<Vec<ListedSegment>, Failure> {
         let listed = self.progress.list(&self.bucket, key_prefix, topic).await?;
         self.cluster.refresh(topic_names(&listed), &mut self.progress).await?;
         self.cluster.check_topic_is_known(!listed.is_empty())?;
@@ -143,7 +143,7 @@ async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), Failu
 }
 
 /// The distinct topic names of a listing.
-fn topic_names(listed: &[Listed]) -> impl Iterator<Item = &str> {
+fn topic_names(listed: &[ListedSegment]) -> impl Iterator<Item = &str> {
     let topics = listed.chunk_by(|a, b| a.topic() == b.topic());
     topics.map(|segments| segments[0].topic())
 }

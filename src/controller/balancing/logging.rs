@@ -1,4 +1,4 @@
-//! What the balancer writes to the node's log.
+//! The messages that the balancer writes to the node's log.
 
 use std::time::{Duration, Instant};
 
@@ -13,9 +13,9 @@ const REPEAT: Duration = Duration::from_secs(600);
 
 /// The obstacles that were logged last, and when.
 #[derive(Default)]
-pub(super) struct Logged(Option<(Vec<String>, Instant)>);
+pub(super) struct LoggedObstacles(Option<(Vec<String>, Instant)>);
 
-impl Logged {
+impl LoggedObstacles {
     pub(super) fn status(&mut self, status: &Status) {
         let is_due = |(logged, at): &(Vec<String>, Instant)| {
             if *logged == status.obstacles {

@@ -1,4 +1,4 @@
-//! What the scrub has checked, found and repaired in each directory.
+//! The metrics of the scrub: the data that it has checked, found damaged and repaired in each directory.
 
 use crate::{
     broker::Broker,

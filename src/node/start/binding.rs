@@ -120,7 +120,7 @@ impl HttpPort {
         }
     }
 
-    /// As with metrics, a default that cannot be used does not prevent the start.
+    /// A default address that cannot be used does not prevent the start, as with metrics.
     pub(super) async fn of_console(config: &Config) -> Result<Option<Self>, StartError> {
         const KEY: &str = "sordini.console.listener";
         let why = match config.console.wanted_listener() {

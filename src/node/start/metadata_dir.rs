@@ -22,7 +22,7 @@ use super::StartError;
 
 const LOG: &str = "sordini::broker::start::metadata_dir";
 
-/// For the segments and indexes of one log.
+/// The most files for the segments and indexes of one log.
 const FILES_MAX: usize = 16;
 
 /// A node whose metadata is in one of `log.dirs` goes on there, even if `metadata.log.dir` names a directory beside them.

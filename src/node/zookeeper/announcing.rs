@@ -40,12 +40,12 @@ struct Announcer {
     /// The controllers of other clusters that may run. One with this node's id is in the list only at times.
     strangers: BTreeSet<String>,
     connected_at: Instant,
-    logged: Logged,
+    logged: LoggedMessages,
 }
 
 /// Each message is logged once.
 #[derive(Default)]
-struct Logged {
+struct LoggedMessages {
     listed: bool,
     apache_kafka: bool,
     same_id: bool,
@@ -68,7 +68,7 @@ pub(super) async fn run(
         health,
         strangers: BTreeSet::new(),
         connected_at: Instant::now(),
-        logged: Logged::default(),
+        logged: LoggedMessages::default(),
     };
     loop {
         let began = Instant::now();

@@ -24,7 +24,7 @@ pub(super) struct Brokers {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Of the controller listener.
+    /// The host of the controller listener.
     pub(super) host: String,
     pub(super) port: u16,
     /// The inter-broker listener. It identifies a broker whose id was lost with its disk.
@@ -91,7 +91,7 @@ impl Brokers {
         members.map(|(id, it, _)| (id, it.address())).collect()
     }
 
-    /// For the empty node `own`, which is not among the members. `running` are those whose controllers accept connections.
+    /// Decides for the empty node `own`, which is not among the members. `running` are those whose controllers accept connections.
     pub(super) fn decide(&self, own: &Entry, running: &[i32], generated: GeneratedIds) -> Decision {
         let clusters = self.members().filter(|(id, ..)| running.contains(id));
         let largest = clusters.max_by_key(|(id, _, it)| (self.addresses_in(it).len(), -id));

@@ -61,7 +61,7 @@ pub(super) struct NewNode {
     pub(super) history: History,
 }
 
-/// What the disk of a node without metadata shows.
+/// The history that the disk of a node without metadata shows.
 pub(super) enum History {
     /// It has had no peers. It joins any cluster, or begins this one.
     Alone(Cluster),
@@ -69,7 +69,7 @@ pub(super) enum History {
     Member(Option<Uuid>),
 }
 
-pub(super) struct Found {
+pub(super) struct DiscoveredCluster {
     pub(super) node_id: i32,
     pub(super) cluster_id: String,
     pub(super) membership: Membership,
@@ -88,15 +88,18 @@ struct Discovery<'a> {
 }
 
 enum Round {
-    Found(Found),
-    /// For these brokers. Empty if none is known.
+    Found(DiscoveredCluster),
+    /// The node waits for these brokers. The list is empty if none is known.
     Waiting(Addresses),
     /// Why the node cannot start. The cause may be a process that is about to end.
     Conflict(String),
 }
 
 /// `None` if the node starts alone.
-pub(super) async fn run(zookeeper: &ZooKeeper, node: NewNode) -> Result<Option<Found>, StartError> {
+pub(super) async fn run(
+    zookeeper: &ZooKeeper,
+    node: NewNode,
+) -> Result<Option<DiscoveredCluster>, StartError> {
     let began = Instant::now();
     // When ZooKeeper's name has last resolved.
     let mut resolved_at = began;
@@ -170,7 +173,7 @@ pub(super) fn same_id(id: i32, address: &str) -> String {
     )
 }
 
-/// What suggests that this broker is one of several, as a clause.
+/// Returns a sign that this broker is one of several, as a clause.
 pub(super) async fn sign_of_others(zookeeper: ZooKeeper) -> Option<String> {
     if let Some(key) = zookeeper.needs_several {
         return Some(format!("{key} needs several brokers"));
@@ -329,7 +332,7 @@ impl Discovery<'_> {
     }
 }
 
-fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> Found {
+fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> DiscoveredCluster {
     let members = brokers.addresses_in(&cluster);
     let cluster_id = cluster.id;
     let is_first = members.len() == 1;
@@ -340,7 +343,7 @@ fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> Found 
     }
     let joining = brokers.entries.iter().filter(|it| it.1.cluster.is_none());
     let ids = members.keys().chain(joining.map(|(id, _)| id));
-    Found {
+    DiscoveredCluster {
         node_id,
         cluster_id,
         brokers: ids.copied().collect(),

@@ -1,4 +1,4 @@
-//! What a node remembers of the cluster that it found by ZooKeeper, so that its later starts need none.
+//! A node's record of the cluster that it found by ZooKeeper, so that its later starts need no ZooKeeper.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ const FILE: &str = ".sordini_zookeeper";
 pub(super) struct Membership {
     /// See [`Cluster`](super::brokers::Cluster).
     pub(super) incarnation: Uuid,
-    /// Of the controller listener.
+    /// The port of the controller listener.
     pub(super) port: u16,
     /// Empty on the node that began the cluster.
     pub(super) bootstrap_servers: Vec<String>,

@@ -10,7 +10,7 @@ use super::brokers::Brokers;
 pub(super) struct Store {
     session: Session,
     chroot: String,
-    /// Of the last read. `None` if the znode did not exist.
+    /// The znode's version at the last read. `None` if the znode did not exist.
     version: Option<Version>,
 }
 

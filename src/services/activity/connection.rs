@@ -17,7 +17,7 @@ use std::{
 };
 
 use console::reports::{
-    connections::{Connection, LastError, Throttling, Traffic, Written},
+    connections::{Connection, LastError, Throttling, TopicWrites, Traffic},
     events::Client,
 };
 use network::clock;
@@ -218,13 +218,13 @@ impl Activity {
     ) -> Option<Connection> {
         let totals = Some(self.totals()).filter(|totals| 0 < totals.requests)?;
         let topics = self.topics.iter().filter_map(|slot| {
-            Some(Written {
+            Some(TopicWrites {
                 last_ms: Some(slot.last_ms.load(Relaxed)).filter(|ms| *ms != 0)?,
                 topic: topic_name(slot.key.load(Relaxed))?,
                 bytes: slot.bytes.load(Relaxed),
             })
         });
-        let mut topics: Vec<Written> = topics.collect();
+        let mut topics: Vec<TopicWrites> = topics.collect();
         topics.sort_by_key(|written| Reverse(written.last_ms));
 
         let state = lock(&self.state);

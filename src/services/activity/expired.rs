@@ -14,14 +14,14 @@ use crate::process::lock;
 /// A younger batch is not compared with the retention.
 const AGE_MIN_MS: i64 = 60_000;
 
-/// For how long a batch is remembered.
+/// The time for which a batch is remembered.
 const KEPT_MS: i64 = 3_600_000;
 
 /// The last such batch of each topic, by the topic's id.
 #[derive(Debug, Default)]
-pub(crate) struct Expired(Mutex<HashMap<Uuid, ExpiredBatch>>);
+pub(crate) struct ExpiredBatches(Mutex<HashMap<Uuid, ExpiredBatch>>);
 
-impl Expired {
+impl ExpiredBatches {
     /// `timestamp` is the largest of a batch that has been appended, or -1 if its records have none.
     pub(crate) fn note(&self, partition: &Partition, timestamp: i64, now: i64) {
         if !(0..now - AGE_MIN_MS).contains(&timestamp) {

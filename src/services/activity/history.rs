@@ -18,7 +18,7 @@ use network::{clock, task};
 use tokio::sync::Notify;
 
 use self::sampler::Sampler;
-use super::expired::Expired;
+use super::expired::ExpiredBatches;
 use crate::{process::lock, services::Services};
 
 /// The most topics that have lines, and the most groups.
@@ -40,14 +40,14 @@ pub(crate) struct History {
     pub(crate) groups: Busiest,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
     pub(crate) queried: Notify,
-    pub(crate) expired: Expired,
+    pub(crate) expired: ExpiredBatches,
     /// The progress of each group that has offsets.
     pub(crate) progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
 }
 
 /// The lines of the busiest subjects of one kind, by name.
 #[derive(Default)]
-pub(crate) struct Busiest(Mutex<HashMap<Arc<str>, Tracked>>);
+pub(crate) struct Busiest(Mutex<HashMap<Arc<str>, TrackedSubject>>);
 
 /// The values of a topic or a group at one time.
 pub(crate) struct Sample<const N: usize> {
@@ -58,7 +58,7 @@ pub(crate) struct Sample<const N: usize> {
     pub(crate) values: [(&'static str, f64); N],
 }
 
-struct Tracked {
+struct TrackedSubject {
     rings: Rings,
     /// The moving average of its weights.
     score: f64,
@@ -174,8 +174,11 @@ impl Busiest {
                 let name = Arc::clone(name);
                 tracked.remove(&name);
             }
-            let mut subject =
-                Tracked { rings: Rings::default(), score: DECAY * sample.weight, busy_ms: now };
+            let mut subject = TrackedSubject {
+                rings: Rings::default(),
+                score: DECAY * sample.weight,
+                busy_ms: now,
+            };
             subject.rings.advance(now);
             subject.add(now, &sample);
             tracked.insert(sample.name, subject);
@@ -198,7 +201,7 @@ impl Busiest {
     }
 }
 
-impl Tracked {
+impl TrackedSubject {
     fn add<const N: usize>(&mut self, now: i64, sample: &Sample<N>) {
         if 0.0 < sample.weight {
             self.score += (1.0 - DECAY) * sample.weight;

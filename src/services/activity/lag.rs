@@ -36,7 +36,7 @@ const ROWS_MAX: usize = 200_000;
 pub(crate) struct Ends(HashMap<Arc<str>, Vec<Option<Range<i64>>>, RandomState>);
 
 /// A partition of a share group.
-pub(crate) struct Queued {
+pub(crate) struct SharePartitionLag {
     pub(crate) group: Arc<str>,
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
@@ -59,7 +59,7 @@ pub(crate) fn queues(
     shares: &Shares,
     remote: &Remote,
     is_wanted: impl Fn(&str, &str) -> bool,
-) -> Vec<Queued> {
+) -> Vec<SharePartitionLag> {
     let mut positions = Vec::new();
     let coordinator = shares.coordinator();
     coordinator.each(|states| positions.extend(states.positions()));
@@ -70,7 +70,7 @@ pub(crate) fn queues(
     let places: Vec<_> = positions.iter().map(|(key, _)| place(key)).collect();
     let queued = positions.into_iter().zip(remote.extents(host, &places));
     let queued = queued.filter_map(|((key, position), extent)| {
-        Some(Queued {
+        Some(SharePartitionLag {
             topic: Arc::clone(topic(&key)?),
             index: key.partition,
             start_offset: position.start_offset,

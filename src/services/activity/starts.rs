@@ -23,7 +23,7 @@ pub(crate) struct Starts {
     /// By the hash of the id, which may be long.
     groups: HashMap<u64, Group>,
     partition_count: usize,
-    /// Of all groups.
+    /// The rebalances of all groups.
     rebalance_count: u64,
 }
 

@@ -25,7 +25,7 @@ const LOG: &str = "sordini::balancer";
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the last sample has found.
+/// The results of the last sample.
 #[derive(Default)]
 struct Samples {
     at: Option<Instant>,

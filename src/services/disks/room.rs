@@ -1,4 +1,4 @@
-//! What a broker reports of a directory's free space.
+//! A broker's report of a directory's free space.
 
 use std::sync::Arc;
 

@@ -45,7 +45,7 @@ struct Keeper {
     retention_due: Instant,
     /// The threads that begin logs for which there was no room. A stop waits for them.
     beginnings: Vec<JoinHandle<()>>,
-    /// What the broker's log has said last.
+    /// Whether the broker has last logged that the directory is full.
     was_full: bool,
     was_exhausted: bool,
 }

@@ -1,4 +1,4 @@
-//! For how long calls have made no progress (pure).
+//! The time for which calls have made no progress (pure).
 //!
 //! Time is counted in samples, and not by a clock. A process that was paused therefore does not take its pause for a hang.
 

@@ -8,7 +8,7 @@ use std::{
 use coordinator::batches::DECOMPRESSED_MAX;
 use network::task;
 use protocol::{batch::Batch, error::ErrorCode};
-use registry::state::Replayed;
+use registry::state::ReplayOutcome;
 use replication::partition::Source;
 use tokio::time::{sleep, timeout_at};
 use tracing::{error, info, warn};
@@ -221,7 +221,7 @@ impl Snapshot {
         // Clients can write to this topic, so a batch may decompress to more than this process has.
         let read = batch.for_each_record(DECOMPRESSED_MAX, |it| {
             if next <= it.offset
-                && let Replayed::Skipped(why) =
+                && let ReplayOutcome::Skipped(why) =
                     self.state.replay(it.offset, it.timestamp, it.key, it.value)
             {
                 skipped.push((it.offset, why.to_string()));

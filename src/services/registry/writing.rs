@@ -26,7 +26,7 @@ const LOG: &str = "sordini::broker::registry::writing";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A decision, and the state that it rests on.
-type Decided = (Arc<Snapshot>, Decision);
+type SnapshotDecision = (Arc<Snapshot>, Decision);
 
 /// Why an attempt to write has no result.
 pub(super) enum Failure {
@@ -47,7 +47,7 @@ impl Registry {
     pub(super) async fn write(
         &self,
         call: &Arc<Call>,
-        decided: Decided,
+        decided: SnapshotDecision,
     ) -> Result<Response, rest::Error> {
         if !self.host.fixed_config().registry.is_on {
             let why = "The schema registry is off, so schemas can only be read. sordini.registry.listener turns it on.";
@@ -95,7 +95,7 @@ impl Registry {
     async fn attempt(
         &self,
         call: &Arc<Call>,
-        decided: Option<Decided>,
+        decided: Option<SnapshotDecision>,
     ) -> Result<Response, Failure> {
         let leader = self.host.leader(&self.host.fixed_config().registry.topic, 0)?;
         if leader.is_local() {
@@ -111,7 +111,7 @@ impl Registry {
         &self,
         leader: &Leader<'_>,
         call: &Arc<Call>,
-        decided: Option<Decided>,
+        decided: Option<SnapshotDecision>,
     ) -> Result<Response, Failure> {
         let partition = leader.local()?;
         let partition = partition.ok_or(ErrorCode::NotLeaderOrFollower)?;

@@ -28,7 +28,7 @@ pub(super) struct FailedCopy {
     is_running: bool,
     since: Instant,
     due_at: Instant,
-    /// Of the log. A follower that has gone on needs the copy no more.
+    /// The end offset of the log. A follower that has gone on needs the copy no more.
     end_offset: i64,
 }
 
@@ -40,7 +40,7 @@ enum Obstacle {
 }
 
 impl Scrub {
-    /// For each directory and each reason, the number of replicas whose copy does not go on.
+    /// Returns the number of replicas whose copy does not go on, for each directory and each reason.
     pub(crate) fn blocked_copies(&self) -> impl Iterator<Item = (String, &'static str, usize)> {
         let reasons = [(Obstacle::NoRoom, "no_room"), (Obstacle::Leader, "leader")];
         self.0.iter().flat_map(move |it| {

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::scrub::Damaged;
+use client::scrub::DamagedFile;
 use network::clock;
 use replication::partition::Partition;
 use storage::{
@@ -25,7 +25,7 @@ const LOG: &str = "sordini::scrub";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Repair {
-    pub(super) damaged: Damaged,
+    pub(super) damaged: DamagedFile,
     /// Readers no longer wait for it.
     pub(super) has_failed: bool,
     findings: Arc<Findings>,
@@ -66,7 +66,7 @@ impl Scrubber {
             Entry::Vacant(entry) => {
                 let topic = partition.name().topic.to_string();
                 let path = path.display().to_string();
-                let damaged = Damaged { topic, path, offsets, reason: None };
+                let damaged = DamagedFile { topic, path, offsets, reason: None };
                 warn!(target: LOG, partition = %partition.name(), "{damaged}; the repair begins");
                 entry.insert(Repair {
                     damaged,

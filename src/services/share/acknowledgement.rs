@@ -6,6 +6,7 @@ use super::partition::{AcknowledgeType, Range};
 
 /// The acknowledgement types that a request may contain.
 #[derive(Debug, Clone, Copy)]
+// RENAME: AllowedAcknowledgements
 pub(crate) struct Allowed {
     /// The request's version supports renewals.
     pub(crate) knows_renewals: bool,
@@ -15,29 +16,29 @@ pub(crate) struct Allowed {
 
 /// The acknowledgements contradict each other, or have a type that the request must not contain.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Malformed;
+pub(crate) struct MalformedAcknowledgements;
 
 /// Reads the acknowledgements of one partition. Their ranges are in order and do not overlap.
 pub(crate) fn read(
     batches: &[AcknowledgementBatch],
     allowed: Allowed,
-) -> Result<Vec<(Range, AcknowledgeType)>, Malformed> {
+) -> Result<Vec<(Range, AcknowledgeType)>, MalformedAcknowledgements> {
     let mut acknowledgements: Vec<(Range, AcknowledgeType)> = Vec::with_capacity(batches.len());
     let mut next = 0;
     for batch in batches {
         let first = batch.first_offset;
         let last = batch.last_offset;
         if first < next || last < first || last == i64::MAX {
-            return Err(Malformed);
+            return Err(MalformedAcknowledgements);
         }
         next = last + 1;
         let types = &batch.acknowledge_types;
         match types[..] {
-            [] => return Err(Malformed),
+            [] => return Err(MalformedAcknowledgements),
             [one] => push(&mut acknowledgements, Range { first, last }, ack_type(one, allowed)?),
             _ => {
                 if i64::try_from(types.len()) != Ok(last - first + 1) {
-                    return Err(Malformed);
+                    return Err(MalformedAcknowledgements);
                 }
                 for (at, one) in (first..).zip(types) {
                     push(&mut acknowledgements, Range::one(at), ack_type(*one, allowed)?);
@@ -48,14 +49,14 @@ pub(crate) fn read(
     Ok(acknowledgements)
 }
 
-fn ack_type(number: i8, allowed: Allowed) -> Result<AcknowledgeType, Malformed> {
+fn ack_type(number: i8, allowed: Allowed) -> Result<AcknowledgeType, MalformedAcknowledgements> {
     match number {
         0 => Ok(AcknowledgeType::Gap),
         1 => Ok(AcknowledgeType::Accept),
         2 => Ok(AcknowledgeType::Release),
         3 => Ok(AcknowledgeType::Reject),
         4 if allowed.knows_renewals && allowed.has_renewals => Ok(AcknowledgeType::Renew),
-        _ => Err(Malformed),
+        _ => Err(MalformedAcknowledgements),
     }
 }
 
@@ -100,7 +101,7 @@ mod tests {
             &[(0, 4, &[5])],
             &[(0, 4, &[-1])],
         ] {
-            assert_eq!(all(bad), Err(Malformed), "{bad:?}");
+            assert_eq!(all(bad), Err(MalformedAcknowledgements), "{bad:?}");
         }
     }
 
@@ -114,7 +115,9 @@ mod tests {
         assert!(!renews(true, false) && !renews(false, true));
     }
 
-    fn all(batches: &[(i64, i64, &[i8])]) -> Result<Vec<(Range, AcknowledgeType)>, Malformed> {
+    fn all(
+        batches: &[(i64, i64, &[i8])],
+    ) -> Result<Vec<(Range, AcknowledgeType)>, MalformedAcknowledgements> {
         let batches = batches.iter();
         let batches: Vec<_> =
             batches.map(|(first, last, types)| batch(*first, *last, types)).collect();

@@ -39,7 +39,7 @@ use uuid::Uuid;
 
 use super::{
     partition::{
-        AcknowledgeType, Range, Read, RecordLimits, Rules, SharePartition, Stored, Write,
+        AcknowledgeType, LogRead, Range, RecordLimits, Rules, SharePartition, StoredRange, Write,
         archiving::Undeliverable,
     },
     persister,
@@ -180,10 +180,10 @@ struct Message {
     share: usize,
     leader_epoch: i32,
     attempts: usize,
-    sent: Sent,
+    sent: SentRequest,
 }
 
-enum Sent {
+enum SentRequest {
     Read,
     Start(State, i64),
     Outcomes {
@@ -361,7 +361,7 @@ impl World<'_> {
             if let Phase::Ready(state_epoch, records) = &mut share.phase
                 && let Some(write) = change(records)
             {
-                let sent = Sent::Outcomes {
+                let sent = SentRequest::Outcomes {
                     state_epoch: *state_epoch,
                     write,
                     acks: Vec::new(),
@@ -454,7 +454,7 @@ impl World<'_> {
                 is_open: true,
                 latest: self.log_end,
             };
-            self.messages.push(Message::of(&share, Sent::Read));
+            self.messages.push(Message::of(&share, SentRequest::Read));
             self.shares.push(share);
         }
         self.leading()
@@ -484,7 +484,7 @@ impl World<'_> {
         };
         let read = batches.into_iter().filter(|batch| from <= batch.last);
         let read: Vec<Range> = read.take(count).collect();
-        let read = Read { from, batches: &read, aborted: &[] };
+        let read = LogRead { from, batches: &read, aborted: &[] };
         let acquired = records.acquire(&id, &read, limits, &rules, now);
         let leader_epoch = *leader_epoch;
         if let Some(first) = acquired.first() {
@@ -547,7 +547,7 @@ impl World<'_> {
         let Some(share) = self.leading() else {
             return Ok(());
         };
-        let mut message = Message::of(share, Sent::Read);
+        let mut message = Message::of(share, SentRequest::Read);
         let Phase::Ready(state_epoch, records) = &mut share.phase else {
             return Ok(());
         };
@@ -573,7 +573,8 @@ impl World<'_> {
         if responds_too_soon {
             confirm(&mut self.known, &mem::take(&mut acks), true);
         }
-        message.sent = Sent::Outcomes { state_epoch, write, acks, dead_lettered: Vec::new() };
+        message.sent =
+            SentRequest::Outcomes { state_epoch, write, acks, dead_lettered: Vec::new() };
         self.messages.push(message);
         Ok(())
     }
@@ -609,7 +610,7 @@ impl World<'_> {
         let begins_late = self.begins_late;
         let share = self.shares.iter_mut().find(|it| it.number == number);
         match (sent, response) {
-            (Sent::Read, Ok(Response::State(state))) => {
+            (SentRequest::Read, Ok(Response::State(state))) => {
                 let Some(share) = share else { return };
                 let start = match state.start_offset {
                     0.. => state.start_offset,
@@ -617,18 +618,18 @@ impl World<'_> {
                     _ => 0,
                 };
                 if state.start_offset < 0 && stores_start {
-                    let message = Message::of(share, Sent::Start(state, start));
+                    let message = Message::of(share, SentRequest::Start(state, start));
                     return self.messages.push(message);
                 }
                 self.ready(number, &state, start);
             }
-            (Sent::Start(state, start), Ok(_)) => self.ready(number, &state, start),
-            (Sent::Read | Sent::Start(..), _) => {
+            (SentRequest::Start(state, start), Ok(_)) => self.ready(number, &state, start),
+            (SentRequest::Read | SentRequest::Start(..), _) => {
                 if let Some(share) = share {
                     share.phase = Phase::Failed;
                 }
             }
-            (Sent::Outcomes { write, acks, dead_lettered, .. }, response) => {
+            (SentRequest::Outcomes { write, acks, dead_lettered, .. }, response) => {
                 let is_stored = response.is_ok();
                 // The broker that sent the write may have crashed, and then the member receives no response.
                 confirm(&mut self.known, &acks, is_stored && share.is_some());
@@ -664,7 +665,7 @@ impl World<'_> {
             return;
         };
         let stored = state.batches.iter().filter_map(persister::stored);
-        let stored: Vec<Stored> = stored.collect();
+        let stored: Vec<StoredRange> = stored.collect();
         let records = SharePartition::restore(start, &stored);
         let letters = records.dead_letters(&self.rules);
         share.phase = Phase::Ready(state.state_epoch, records);
@@ -696,7 +697,7 @@ impl World<'_> {
         if let Phase::Ready(state_epoch, records) = &mut share.phase
             && let Some(write) = records.archive(&pending.letters)
         {
-            let sent = Sent::Outcomes {
+            let sent = SentRequest::Outcomes {
                 state_epoch: *state_epoch,
                 write,
                 acks: Vec::new(),
@@ -773,19 +774,19 @@ impl World<'_> {
 }
 
 impl Message {
-    fn of(share: &Share, sent: Sent) -> Self {
+    fn of(share: &Share, sent: SentRequest) -> Self {
         Self { share: share.number, leader_epoch: share.leader_epoch, attempts: 0, sent }
     }
 
     fn request(&self, is_anonymous: bool) -> Request {
         let epoch = if is_anonymous { 0 } else { self.leader_epoch };
         match &self.sent {
-            Sent::Read => Request::Read(key(), epoch),
-            Sent::Start(state, start) => {
+            SentRequest::Read => Request::Read(key(), epoch),
+            SentRequest::Start(state, start) => {
                 let write = persister::start(*start, state.state_epoch, epoch);
                 Request::Write(key(), write)
             }
-            Sent::Outcomes { state_epoch, write, .. } => {
+            SentRequest::Outcomes { state_epoch, write, .. } => {
                 Request::Write(key(), persister::write(write, *state_epoch, epoch))
             }
         }

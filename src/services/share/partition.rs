@@ -78,14 +78,14 @@ impl Range {
 
 /// Records that a member has acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Acquired {
+pub(crate) struct AcquiredRange {
     pub(crate) range: Range,
     pub(crate) delivery_count: i16,
 }
 
 /// A state batch: records with one outcome and delivery count, as the share coordinator stores them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stored {
+pub(crate) struct StoredRange {
     pub(crate) range: Range,
     pub(crate) outcome: Outcome,
     pub(crate) delivery_count: i16,
@@ -97,7 +97,7 @@ pub(crate) struct Write {
     pub(crate) start_offset: i64,
     /// How many records after the start have a final outcome: the group's lag does not count them.
     pub(crate) delivery_complete_count: i32,
-    pub(crate) batches: Vec<Stored>,
+    pub(crate) batches: Vec<StoredRange>,
     pub(crate) undeliverable: Vec<Undeliverable>,
 }
 
@@ -133,7 +133,7 @@ impl Rules {
 
 /// The result of a read of the log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Read<'a> {
+pub(crate) struct LogRead<'a> {
     /// The requested offset.
     pub(crate) from: i64,
     /// The producers' batches, in order.
@@ -191,7 +191,7 @@ pub(crate) struct SharePartition {
 impl SharePartition {
     /// Restores the state that the share coordinator has stored. Offsets between the stored batches were locked at the previous leader, and
     /// become available.
-    pub(crate) fn restore(start: i64, batches: &[Stored]) -> Self {
+    pub(crate) fn restore(start: i64, batches: &[StoredRange]) -> Self {
         let mut partition = Self { start, end: start, spans: BTreeMap::new() };
         for stored in batches {
             let first = stored.range.first.max(partition.end);
@@ -238,11 +238,11 @@ impl SharePartition {
     pub(crate) fn acquire(
         &mut self,
         member: &Arc<str>,
-        read: &Read<'_>,
+        read: &LogRead<'_>,
         limits: RecordLimits,
         rules: &Rules,
         now: i64,
-    ) -> Vec<Acquired> {
+    ) -> Vec<AcquiredRange> {
         let (Some(first), Some(last)) = (read.batches.first(), read.batches.last()) else {
             return Vec::new();
         };
@@ -304,10 +304,10 @@ impl SharePartition {
         &mut self,
         at: i64,
         count: i64,
-        read: &Read<'_>,
+        read: &LogRead<'_>,
         limits: RecordLimits,
         lock: &State,
-    ) -> Vec<Acquired> {
+    ) -> Vec<AcquiredRange> {
         let mut batches = read.batches.iter();
         let next = batches.find(|batch| at <= batch.last);
         let at = next.map_or(at, |batch| batch.first.max(at));
@@ -325,14 +325,14 @@ impl SharePartition {
             if end == to || limits.batch_size <= end - self.end + 1 {
                 let range = Range::new(self.end, end);
                 self.append(end, 1, lock.clone());
-                acquired.push(Acquired { range, delivery_count: 1 });
+                acquired.push(AcquiredRange { range, delivery_count: 1 });
             }
         }
         acquired
     }
 
     /// Archives records of aborted transactions that were just acquired, and removes them from `acquired`.
-    fn archive_aborted(&mut self, aborted: &[Range], acquired: &mut Vec<Acquired>) {
+    fn archive_aborted(&mut self, aborted: &[Range], acquired: &mut Vec<AcquiredRange>) {
         for aborted_range in aborted {
             let mut rest = Vec::with_capacity(acquired.len());
             for one in acquired.drain(..) {
@@ -350,7 +350,7 @@ impl SharePartition {
                 let parts =
                     [Range::new(one.range.first, first - 1), Range::new(last + 1, one.range.last)];
                 let parts = parts.into_iter().filter(|part| part.first <= part.last);
-                rest.extend(parts.map(|range| Acquired { range, ..one }));
+                rest.extend(parts.map(|range| AcquiredRange { range, ..one }));
             }
             *acquired = rest;
         }
@@ -609,14 +609,14 @@ fn redelivery_limit(span: &Span, limit: i16) -> Option<i64> {
 }
 
 /// Adds acquired records. They extend the previous range if it is adjacent and has the same delivery count.
-fn push(acquired: &mut Vec<Acquired>, range: Range, delivery_count: i16) {
+fn push(acquired: &mut Vec<AcquiredRange>, range: Range, delivery_count: i16) {
     match acquired.last_mut() {
         Some(before)
             if before.range.last + 1 == range.first && before.delivery_count == delivery_count =>
         {
             before.range.last = range.last;
         }
-        _ => acquired.push(Acquired { range, delivery_count }),
+        _ => acquired.push(AcquiredRange { range, delivery_count }),
     }
 }
 

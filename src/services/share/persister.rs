@@ -9,7 +9,7 @@ use std::{
 use coordinator::{
     group::{
         GroupCoordinator, Task,
-        share::{Deleting, Initialized},
+        share::{InitializedPartitions, ShareGroupDeletion},
     },
     share::{
         Key,
@@ -37,7 +37,7 @@ use uuid::Uuid;
 
 use super::{
     Shares,
-    partition::{Outcome, Range, Stored, Write},
+    partition::{Outcome, Range, StoredRange, Write},
 };
 use crate::{
     host::{leader::Leader, router::only},
@@ -220,7 +220,8 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
             }
         }
     }
-    let initialized = Initialized { group_id: Arc::clone(&states.group_id), partitions: begun };
+    let initialized =
+        InitializedPartitions { group_id: Arc::clone(&states.group_id), partitions: begun };
     if !initialized.partitions.is_empty() {
         let index = job.partition.name().index;
         let _ = job.runtime.call_groups(index, initialized).await;
@@ -235,7 +236,7 @@ pub(crate) async fn forget(
     index: i32,
     group_id: &Arc<str>,
 ) -> Result<(), ErrorCode> {
-    let deleting = Deleting(Arc::clone(group_id));
+    let deleting = ShareGroupDeletion(Arc::clone(group_id));
     let states = groups.call_groups(index, deleting).await?;
     for (topic_id, indexes) in states {
         for partition in indexes {
@@ -279,8 +280,8 @@ pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> r
 }
 
 /// Converts a batch that the share coordinator has stored. `None` for an unknown delivery state.
-pub(super) fn stored(batch: &StateBatch) -> Option<Stored> {
-    Some(Stored {
+pub(super) fn stored(batch: &StateBatch) -> Option<StoredRange> {
+    Some(StoredRange {
         range: Range::new(batch.first_offset, batch.last_offset),
         outcome: Outcome::of_number(batch.delivery_state)?,
         delivery_count: batch.delivery_count,

@@ -10,7 +10,7 @@ use super::{
     Phase, Share, Shares,
     batches::{Batches, Content},
     lock,
-    partition::{Acquired, Range, Read, RecordLimits},
+    partition::{AcquiredRange, LogRead, Range, RecordLimits},
     rules,
 };
 use crate::{request::Error, services::tiering::RemoteRead};
@@ -43,7 +43,7 @@ fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
 pub(crate) struct Delivery {
     /// Whole batches, with all acquired records in them.
     pub(crate) records: Content,
-    pub(crate) acquired: Vec<Acquired>,
+    pub(crate) acquired: Vec<AcquiredRange>,
     /// The response must have no other records.
     pub(crate) is_alone: bool,
 }
@@ -83,7 +83,8 @@ impl Share {
         if let Some(record_size) = batches.record_size() {
             self.record_size.store(record_size, Relaxed);
         }
-        let found = Read { from, batches: &batches.ranges(), aborted: &batches.aborted(&aborted) };
+        let found =
+            LogRead { from, batches: &batches.ranges(), aborted: &batches.aborted(&aborted) };
         let steady_now = clock::steady_now();
         let acquired = self.with_state(|ready| {
             let records = &mut ready.records;

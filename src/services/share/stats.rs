@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use super::partition::{AcknowledgeType, Acquired, Range};
+use super::partition::{AcknowledgeType, AcquiredRange, Range};
 
 /// How long counters are kept after their last share partition has closed.
 const KEPT_MS: i64 = 3_600_000;
@@ -37,7 +37,7 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    pub(super) fn delivered(&self, acquired: &[Acquired]) {
+    pub(super) fn delivered(&self, acquired: &[AcquiredRange]) {
         let again = acquired.iter().filter(|one| 1 < one.delivery_count);
         add(&self.redelivered, again.map(|one| one.range.count()).sum());
     }

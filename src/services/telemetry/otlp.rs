@@ -29,7 +29,7 @@ const STRING_VALUE: i32 = 1;
 const INT_VALUE: i32 = 3;
 
 pub(super) struct Point<'a> {
-    /// Of its metric.
+    /// The name of its metric.
     pub(super) name: &'a [u8],
     /// NaN if it has none.
     pub(super) value: f64,

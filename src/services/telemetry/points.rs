@@ -47,7 +47,7 @@ pub(crate) struct Point<'a> {
 
 /// Points in the order of their push, as many as the limits allow.
 #[derive(Default)]
-struct Collected {
+struct CollectedPoints {
     text: Vec<u8>,
     values: Vec<(Range<usize>, f64)>,
     dropped: usize,
@@ -65,8 +65,8 @@ struct Series {
 impl Points {
     /// `metrics_data` is OpenTelemetry's message. Points of single partitions get the room that the others leave.
     pub(super) fn decode(metrics_data: &[u8]) -> Result<Self, Malformed> {
-        let mut all = Collected::default();
-        let mut of_partitions = Collected::default();
+        let mut all = CollectedPoints::default();
+        let mut of_partitions = CollectedPoints::default();
         all.text.reserve(metrics_data.len().min(TEXT_MAX));
         let mut series = Series::default();
         let mut count = 0;
@@ -137,7 +137,7 @@ impl<'a> Point<'a> {
     }
 }
 
-impl Collected {
+impl CollectedPoints {
     fn push(&mut self, series: &[u8], value: f64) {
         let place = self.text.len()..self.text.len() + series.len();
         if POINTS_MAX <= self.values.len() || TEXT_MAX < place.end {

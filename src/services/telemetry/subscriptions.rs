@@ -9,7 +9,7 @@ const UNSUBSCRIBED_INTERVAL_MS: i32 = 30_000;
 const ALL: &str = "*";
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Subscribed {
+pub(crate) struct ClientSubscription {
     /// Sorted, and none begins with another: librdkafka repeats a metric that two prefixes match. Empty means nothing.
     pub(crate) prefixes: Vec<String>,
     pub(crate) interval_ms: i32,
@@ -17,7 +17,7 @@ pub(crate) struct Subscribed {
     pub(crate) id: i32,
 }
 
-impl Subscribed {
+impl ClientSubscription {
     pub(super) fn of(subscriptions: &[Subscription], client: &Client<'_>) -> Self {
         let matching = subscriptions.iter().filter(|it| it.matches(client));
         let mut prefixes = Vec::new();
@@ -58,13 +58,13 @@ mod tests {
     use super::*;
 
     /// Each subscription is its `metrics`, its `interval.ms` and its `match`.
-    fn subscribed(subscriptions: &[[&str; 3]], client: &Client<'_>) -> Subscribed {
+    fn subscribed(subscriptions: &[[&str; 3]], client: &Client<'_>) -> ClientSubscription {
         let parse = |values: &[&str; 3]| {
             let keys = ["metrics", "interval.ms", "match"].map(str::to_owned);
             let configs = keys.into_iter().zip(values.map(str::to_owned));
             Subscription::parse(&configs.collect()).unwrap()
         };
-        Subscribed::of(&Vec::from_iter(subscriptions.iter().map(parse)), client)
+        ClientSubscription::of(&Vec::from_iter(subscriptions.iter().map(parse)), client)
     }
 
     #[test]
@@ -101,7 +101,8 @@ mod tests {
             ("another", "2.5.0", true),
         ] {
             let client = Client { software_name, software_version, ..Client::default() };
-            let Subscribed { prefixes, interval_ms, .. } = subscribed(&[["*", "100", ""]], &client);
+            let ClientSubscription { prefixes, interval_ms, .. } =
+                subscribed(&[["*", "100", ""]], &client);
             let expected = if is_subscribed { (1, 100) } else { (0, 30_000) };
             assert_eq!((prefixes.len(), interval_ms), expected, "{software_version}");
         }

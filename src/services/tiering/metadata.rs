@@ -71,7 +71,7 @@ impl Tiering {
         self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await }).await
     }
 
-    /// As [`Self::current_index`], and waits for the records that were written but not committed before the call.
+    /// Works like [`Self::current_index`], and waits for the records that were written but not committed before the call.
     pub(super) async fn settled_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         self.retry(|| async {
             let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
@@ -153,7 +153,7 @@ impl Tiering {
         Ok(())
     }
 
-    /// As [`Self::record`], without retries: for a decision that must not take effect much later.
+    /// Works like [`Self::record`], without retries: for a decision that must not take effect much later.
     pub(super) async fn record_at_once(
         &self,
         id: PartitionId,

@@ -30,7 +30,7 @@ pub(crate) struct RemoteRead {
 }
 
 #[derive(Default)]
-pub(super) struct PendingReads(Mutex<HashMap<Key, Read>>);
+pub(super) struct PendingReads(Mutex<HashMap<Key, ReadState>>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Key {
@@ -41,15 +41,16 @@ struct Key {
     is_committed: bool,
 }
 
-enum Read {
+enum ReadState {
     Running,
     Done(Instant, Result<RemoteRecords, Error>),
 }
 
 impl PendingReads {
     pub(super) fn forget_unclaimed(&self) {
-        lock(&self.0)
-            .retain(|_, read| !matches!(read, Read::Done(at, _) if UNCLAIMED_MAX < at.elapsed()));
+        lock(&self.0).retain(
+            |_, read| !matches!(read, ReadState::Done(at, _) if UNCLAIMED_MAX < at.elapsed()),
+        );
     }
 
     fn len(&self) -> usize {
@@ -68,11 +69,11 @@ impl Tiering {
         let key = key(partition, wanted);
         let mut reads = lock(&self.remote.pending.0);
         match reads.get(&key) {
-            Some(Read::Running) => Ok(None),
-            Some(Read::Done(_, Ok(records))) if !records.bytes.is_empty() => {
+            Some(ReadState::Running) => Ok(None),
+            Some(ReadState::Done(_, Ok(records))) if !records.bytes.is_empty() => {
                 Ok(Some(records.clone()))
             }
-            Some(Read::Done(_, outcome)) => {
+            Some(ReadState::Done(_, outcome)) => {
                 let outcome = outcome.clone().map(|_| None);
                 reads.remove(&key);
                 outcome
@@ -98,7 +99,7 @@ impl Tiering {
     ) {
         let (key, mut reads) = (key(partition, wanted), lock(&self.remote.pending.0));
         // Another client at the same offset may have claimed them, and begun a new read.
-        if let Some(Read::Done(..)) = reads.get(&key) {
+        if let Some(ReadState::Done(..)) = reads.get(&key) {
             reads.remove(&key);
         }
         drop(reads);
@@ -114,7 +115,7 @@ impl Tiering {
     /// The number of reads that run or wait for a reader thread.
     pub(crate) fn running_reads(&self) -> usize {
         let reads = lock(&self.remote.pending.0);
-        reads.values().filter(|it| matches!(it, Read::Running)).count()
+        reads.values().filter(|it| matches!(it, ReadState::Running)).count()
     }
 
     fn begin_read(&self, partition: &Arc<Partition>, wanted: RemoteRead, pending_max: usize) {
@@ -127,13 +128,13 @@ impl Tiering {
         if pending_max <= reads.len() || reads.contains_key(&key) {
             return;
         }
-        reads.insert(key, Read::Running);
+        reads.insert(key, ReadState::Running);
         drop(reads);
         let tiering = self.clone();
         let partition = Arc::clone(partition);
         self.host.spawn(async move {
             let outcome = tiering.read(&partition, wanted).await;
-            lock(&tiering.remote.pending.0).insert(key, Read::Done(Instant::now(), outcome));
+            lock(&tiering.remote.pending.0).insert(key, ReadState::Done(Instant::now(), outcome));
             partition.wake();
         });
     }

@@ -29,7 +29,7 @@ use network::clock;
 use replication::partition::{LeaderEnd, Partition};
 use storage::{checkpoint::parse_epochs, log::LogState, producers::Producers};
 use tiered::{
-    bucket::{self, Listed},
+    bucket::{self, ListedSegment},
     history::{self, History},
     lineage::Lineage,
     metadata::TOPIC,
@@ -165,8 +165,8 @@ impl Comparison<'_> {
                 return Ok(Vec::new());
             }
             let mut listed = bucket.inventory_of(&name.topic, id_of(self.partition)).await?;
-            listed.retain(Listed::is_complete);
-            let starts = listed.iter().map(Listed::start_offset);
+            listed.retain(ListedSegment::is_complete);
+            let starts = listed.iter().map(ListedSegment::start_offset);
             note(starts.clone().any(|it| lineage.end_offset <= it));
             let first = starts.filter(|it| *it < local_start).max().unwrap_or(0);
             listed.retain(|it| first <= it.start_offset());
@@ -181,7 +181,7 @@ impl Comparison<'_> {
         let (listed, is_recorded_beyond) = tokio::join!(listing, reading);
         let listed = listed?;
         let is_recorded_beyond = is_recorded_beyond?;
-        let describe = async |listed: Listed| {
+        let describe = async |listed: ListedSegment| {
             if self.is_in_metadata(&listed).await? {
                 return Ok(None);
             }
@@ -214,7 +214,7 @@ impl Comparison<'_> {
     }
 
     /// A copy that has a manifest is whole, even if the record of its end is missing.
-    async fn is_in_metadata(&self, listed: &Listed) -> Result<bool, Error> {
+    async fn is_in_metadata(&self, listed: &ListedSegment) -> Result<bool, Error> {
         let index = self.tiering.remote.index();
         let partition = listed.partition();
         let id = listed.id();

@@ -36,7 +36,7 @@ use crate::process::lock;
 
 const LOG: &str = "sordini::broker::tiering::sweeping";
 
-/// For so long after the deletion of its topic, a restore that still runs may add objects (ms).
+/// A restore that still runs may add objects for this long after the deletion of its topic, in milliseconds.
 const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
 
 impl Tiering {

@@ -58,7 +58,7 @@ struct Query {
     hold: Option<Uuid>,
 }
 
-/// What the brokers have of deleted topics.
+/// The copies that the brokers have of deleted topics.
 #[derive(Default)]
 pub(super) struct Survey {
     /// By topic id, and then by the age of the deletion.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use client::{Refusal, undelete::Decisions};
-use controller::decisions::undelete::plan::{Choice, Deletion, Ending, OpenTransaction};
+use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
 use coordinator::{
     Producer,
     transaction::outcomes::{Outcome, Search},
@@ -21,7 +21,7 @@ pub(super) async fn endings(
     deletion: &Deletion,
     choices: &[Choice],
     decisions: &Decisions,
-) -> Result<Vec<Ending>, Refusal> {
+) -> Result<Vec<TransactionEnding>, Refusal> {
     let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
     let is_of_older_release =
         |it: &&Choice| it.copy.open_transaction.is_some() && it.copy.open_transactions.is_empty();
@@ -63,7 +63,7 @@ pub(super) async fn endings(
                 continue;
             }
         };
-        endings.push(Ending { index: *index, transaction, is_committed });
+        endings.push(TransactionEnding { index: *index, transaction, is_committed });
     }
     if !unknown.is_empty() {
         let ids = Vec::from_iter(unknown.iter().map(i64::to_string)).join(",");

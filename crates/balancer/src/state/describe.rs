@@ -6,7 +6,7 @@ use super::copying;
 use crate::{
     Input, Key, LEADER_RACKS, Move, Settings,
     model::Model,
-    status::{BrokerStatus, Load, Moving, Status},
+    status::{BrokerStatus, Load, MoveProgress, Status},
     tasks::Tasks,
 };
 
@@ -52,7 +52,7 @@ pub(super) fn status(
     }
 }
 
-fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
+fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<MoveProgress> {
     let own: HashMap<Key, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {
@@ -61,7 +61,7 @@ fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
         let key = (topic.id, partition.index);
         let own = own.get(&key)?;
         let mut reported = input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
-        Some(Moving {
+        Some(MoveProgress {
             started: Move {
                 topic: topic.name.to_owned(),
                 topic_id: topic.id,

@@ -14,14 +14,14 @@ use crate::{
     broker::{Broker, Subject},
     client::{self, Load},
     load::Shape,
-    report::Measured,
+    report::TablePart,
     turns::{BySide, in_turns, in_turns_after_warm_up},
     wire::Wire,
 };
 
 const TOPIC: &str = "backlog";
 
-pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     // Batches of the Java client's default size.
     let settings = &[("acks", "1"), ("batch.size", "16384")];
     let load = Load {
@@ -57,7 +57,7 @@ pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Mea
         beside.row("beside production: throughput", "MB/s", |it| megabytes / it.0.as_secs_f64()),
         beside.row("beside production: p99 of production", "ms", |it| it.1.p99_ms),
     ];
-    Ok(Measured { rows, runs: bench.runs, note: format!("The backlog has {megabytes} MB.") })
+    Ok(TablePart { rows, runs: bench.runs, note: format!("The backlog has {megabytes} MB.") })
 }
 
 /// Takes the topic out of the page cache, and returns how long it then takes to read it.

@@ -12,7 +12,7 @@ use crate::{
     client,
     cluster::Cluster,
     load::{self, Generator, Shape},
-    report::Measured,
+    report::TablePart,
     turns::sordini_alone,
 };
 
@@ -38,7 +38,7 @@ struct Run {
     later_moves: f64,
 }
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let count = bench.runs.div_ceil(RUNS_DIVISOR);
     let runs = sordini_alone(count, || grow(bench, &bench.generator))?;
     let rows = vec![
@@ -58,7 +58,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         "The load has {} records/s, beside four idle topics of unequal size. No record was lost.",
         LOAD.rate
     );
-    Ok(Measured { rows, runs: count, note })
+    Ok(TablePart { rows, runs: count, note })
 }
 
 fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {

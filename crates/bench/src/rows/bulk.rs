@@ -10,7 +10,7 @@ use crate::{
     broker::{Broker, Side, Subject},
     client::{self, Load},
     cluster::Cluster,
-    report::{Measured, Row},
+    report::{Row, TablePart},
     requests::Acks,
     secured::{self, Tls},
     turns::{BySide, in_turns_after_warm_up},
@@ -23,7 +23,7 @@ const SEGMENT_BYTES: &str = "67108864";
 const ACKS_ONE: &[(&str, &str)] = &[("acks", "1")];
 const IDEMPOTENT: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true")];
 
-pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let load = create_written(brokers, "bulk", bench.sizes.bulk_bytes)?;
     let idempotent = Load { settings: IDEMPOTENT, ..load };
     let small = Load { records: bench.sizes.small_records, record_size: 100, ..load };
@@ -47,10 +47,10 @@ pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Me
         load.bytes().div_ceil(MB),
         small.records
     );
-    Ok(Measured { rows, runs: bench.runs, note })
+    Ok(TablePart { rows, runs: bench.runs, note })
 }
 
-pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<Measured> {
+pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<TablePart> {
     let load = Load {
         settings: IDEMPOTENT,
         ..create_written(clusters, "bulk", bench.sizes.bulk_bytes / 2)?
@@ -65,7 +65,7 @@ pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Resu
     Ok(measured(bench, rows, load))
 }
 
-pub(super) fn tls(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn tls(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let load = create_written(brokers, "tls", bench.sizes.bulk_bytes / 2)?;
     let (tls, ca) = (Tls::new()?, secured::store("ca.pem").display().to_string());
     let secured = [("security.protocol", "ssl"), ("ssl.ca.location", &*ca)];
@@ -138,8 +138,8 @@ fn measure<S: Subject>(
     ])
 }
 
-fn measured(bench: &Bench, rows: Vec<Row>, load: Load<'_>) -> Measured {
-    Measured {
+fn measured(bench: &Bench, rows: Vec<Row>, load: Load<'_>) -> TablePart {
+    TablePart {
         rows,
         runs: bench.runs,
         note: format!("A run has {} MB.", load.bytes().div_ceil(MB)),

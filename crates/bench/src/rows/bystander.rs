@@ -12,7 +12,7 @@ use crate::{
     bench::Bench,
     broker::{Broker, Side, Subject},
     client,
-    report::{Measured, Row},
+    report::{Row, TablePart},
     requests::{self, Acks, Checked},
     stats,
     turns::{BySide, in_turns},
@@ -30,7 +30,7 @@ struct Run {
     p99: Duration,
 }
 
-pub(super) fn compressed(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn compressed(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let (bystander, mut rows) = ("beside-compressed", Vec::new());
     create(brokers, &[bystander.into()], 1, &[])?;
     for (sent, stored) in [(Lz4, Lz4), (Zstd, Zstd), (Gzip, Gzip), (Lz4, Zstd), (Lz4, Gzip)] {
@@ -49,7 +49,7 @@ pub(super) fn compressed(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<
     Ok(measured(bench, rows))
 }
 
-pub(super) fn wide(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn wide(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let (bystander, wide, count) = ("beside-wide", "wide", bench.sizes.spread_partitions);
     let topics = Vec::from_iter((0..TOPICS).map(|it| format!("narrow-{it}")));
     create(brokers, &[bystander.into()], 1, &[])?;
@@ -148,9 +148,9 @@ fn stand_by(broker: &Broker, topic: &str, end: Instant) -> Result<Duration> {
     Ok(Duration::from_micros(stats::quantile(&mut latencies, 0.99)))
 }
 
-fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
+fn measured(bench: &Bench, rows: Vec<Row>) -> TablePart {
     let (window, warm_up) =
         (bench.sizes.flood_window.as_secs(), bench.sizes.flood_warm_up.as_secs());
     let note = format!("A run measures {window} s. Kafka had {warm_up} s of each load before.");
-    Measured { rows, runs: bench.runs, note }
+    TablePart { rows, runs: bench.runs, note }
 }

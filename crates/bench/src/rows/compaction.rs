@@ -10,7 +10,7 @@ use crate::{
     bench::{Bench, MB},
     broker::{Broker, Subject},
     client::{self, TIMEOUT},
-    report::Measured,
+    report::TablePart,
     requests::{self, Acks},
     turns::{BySide, in_turns},
     wire::Wire,
@@ -20,7 +20,7 @@ const RECORD_SIZE: usize = 200;
 const BATCH_RECORDS: u64 = 500;
 const VERSIONS: u64 = 10;
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let start = |side| Broker::start(bench, side, &bench.dir(side)?, "log.cleaner.backoff.ms=50\n");
     let (mut brokers, bytes, mut count) =
         (BySide::try_new(&bench.sides, start)?, 4 * bench.sizes.bulk_bytes, 0);
@@ -38,7 +38,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         "A run has {} MB in records of {RECORD_SIZE} B, and each key has {VERSIONS} records.",
         bytes / MB
     );
-    Ok(Measured { rows, runs: bench.runs, note })
+    Ok(TablePart { rows, runs: bench.runs, note })
 }
 
 fn fill(broker: &Broker, topic: &str, bytes: u64) -> Result<()> {

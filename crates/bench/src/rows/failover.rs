@@ -8,7 +8,7 @@ use crate::{
     broker::{Side, Subject},
     client,
     cluster::Cluster,
-    report::Measured,
+    report::TablePart,
     turns::kafka_once,
     writer::write_during,
 };
@@ -28,7 +28,7 @@ struct Run {
     frozen: Duration,
 }
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let runs = kafka_once(&bench.sides, bench.runs, |side| measure_once(bench, side))?;
     let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
     let rows = vec![
@@ -41,7 +41,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
             millis(run.frozen)
         }),
     ];
-    Ok(Measured { rows, runs: bench.runs, note: "Kafka has one run.".into() })
+    Ok(TablePart { rows, runs: bench.runs, note: "Kafka has one run.".into() })
 }
 
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {

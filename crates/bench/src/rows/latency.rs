@@ -13,7 +13,7 @@ use crate::{
     broker::Subject,
     client::{self, Load},
     quiet::awake,
-    report::Measured,
+    report::TablePart,
     stats::quantile,
     turns::{BySide, in_turns_after_warm_up},
 };
@@ -31,7 +31,7 @@ struct Run {
     p99_ms: f64,
 }
 
-pub(super) fn measure<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<Measured> {
+pub(super) fn measure<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<TablePart> {
     let records = bench.sizes.latency_records;
     for subject in subjects.iter() {
         client::create_topic(subject, TOPIC, 1, &[])?;
@@ -45,7 +45,7 @@ pub(super) fn measure<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Re
         runs.row(format!("{}: median", S::LABEL), "ms", |run| run.median_ms),
         runs.row(format!("{}: p99", S::LABEL), "ms", |run| run.p99_ms),
     ];
-    Ok(Measured { rows, runs: bench.runs, note: format!("A run has {records} records.") })
+    Ok(TablePart { rows, runs: bench.runs, note: format!("A run has {records} records.") })
 }
 
 // Microseconds are far below 2^53.

@@ -10,11 +10,11 @@ use crate::{
     cluster::Cluster,
     load::Shape,
     network::{HOST, ROUND_TRIP},
-    report::Measured,
+    report::TablePart,
     turns::{BySide, in_turns},
 };
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let mut clusters =
         BySide::try_new(&bench.sides, |side| Cluster::start_at(bench, side, HOST, ""))?;
     let sizes = &bench.sizes;

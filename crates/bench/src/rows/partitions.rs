@@ -11,7 +11,7 @@ use crate::{
     bench::Bench,
     broker::{Broker, Side},
     client::{self, Load},
-    report::Measured,
+    report::TablePart,
     turns::sordini_alone,
 };
 
@@ -27,7 +27,7 @@ struct Run {
 }
 
 /// Apache Kafka takes no part, because it needs minutes to create the partitions.
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let partitions = bench.sizes.many_partitions;
     let runs = sordini_alone(bench.runs, || measure_once(bench, partitions))?;
     let rows = vec![
@@ -38,7 +38,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
             run.restart.as_secs_f64()
         }),
     ];
-    Ok(Measured {
+    Ok(TablePart {
         rows,
         runs: bench.runs,
         note: format!("The node has {partitions} partitions in {TOPICS} topics."),

@@ -6,21 +6,21 @@ use crate::{
     broker::{Broker, Side, Subject},
     cluster::Cluster,
     load::{Shape, Window},
-    report::{Measured, Row},
+    report::{Row, TablePart},
     turns::{BySide, in_turns, in_turns_with_kafka_once},
 };
 
-pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let spread = Shape { partitions: bench.sizes.spread_partitions, ..Shape::MODERATE };
     let shapes = [Shape::MODERATE, Shape::HEAVY, spread];
     measure(bench, brokers, &shapes)
 }
 
-pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<Measured> {
+pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<TablePart> {
     measure(bench, clusters, &[Shape::MODERATE])
 }
 
-pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let shape = Shape { rate: 50, partitions: 4, groups: 200, ..Shape::MODERATE };
     let mut measured = measure(bench, brokers, &[shape])?;
     measured.note += &format!(" Each of {} groups reads all records.", shape.groups);
@@ -29,7 +29,7 @@ pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Meas
 
 /// Each turn of a broker loads a topic without `flush.messages=1`, and then one with it. Kafka has one turn, because it falls
 /// seconds behind with the syncs, and the other tables have its results without them.
-pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<Measured> {
+pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<TablePart> {
     let runs = in_turns_with_kafka_once(subjects, bench.runs, |_, subject| {
         let run = |synced| {
             let shape = Shape { synced, ..Shape::MODERATE };
@@ -50,7 +50,7 @@ fn measure(
     bench: &Bench,
     subjects: &mut BySide<impl Subject>,
     shapes: &[Shape],
-) -> Result<Measured> {
+) -> Result<TablePart> {
     let mut all = Vec::new();
     for &shape in shapes {
         let runs = in_turns(subjects, bench.runs, |_, subject| {
@@ -69,11 +69,11 @@ pub(super) fn rows<T>(name: &str, runs: &BySide<Vec<T>>, window: fn(&T) -> Windo
     ]
 }
 
-pub(super) fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
+pub(super) fn measured(bench: &Bench, rows: Vec<Row>) -> TablePart {
     let mut note = format!("A run measures {} s.", bench.sizes.window.as_secs());
     if bench.sides.contains(&Side::Kafka) {
         let seconds = bench.sizes.kafka_warm_up.as_secs();
         note += &format!(" Kafka was warmed up for {seconds} s.");
     }
-    Measured { rows, runs: bench.runs, note }
+    TablePart { rows, runs: bench.runs, note }
 }

@@ -10,7 +10,7 @@ use crate::{
     broker::{Broker, Side, Subject},
     client::{self, Load},
     probe,
-    report::Measured,
+    report::TablePart,
     secured::{self, Tls},
     turns::kafka_once,
 };
@@ -28,7 +28,7 @@ struct Run {
     tls_connection_kib: f64,
 }
 
-pub(super) fn measure(bench: &Bench) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
 
@@ -51,7 +51,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         sizes.connections,
         megabytes = sizes.bulk_bytes / MB
     );
-    Ok(Measured { rows, runs: bench.runs, note })
+    Ok(TablePart { rows, runs: bench.runs, note })
 }
 
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {

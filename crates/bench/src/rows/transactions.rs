@@ -16,7 +16,7 @@ use crate::{
     bench::Bench,
     broker::{Broker, Subject},
     client::{self, Load, TIMEOUT},
-    report::Measured,
+    report::TablePart,
     stats::quantile,
     turns::{BySide, in_turns_after_warm_up},
 };
@@ -24,7 +24,7 @@ use crate::{
 const INPUT: &str = "input";
 const OUTPUT: &str = "output";
 const PARTITIONS: i32 = 10;
-/// Of a transaction.
+/// The number of records in a transaction.
 const RECORDS: u32 = 100;
 const RECORD_SIZE: usize = 1024;
 /// These transactions open the connections, and are not counted.
@@ -39,7 +39,7 @@ struct Run {
     rounds_per_second: f64,
 }
 
-pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<TablePart> {
     let transactions = bench.sizes.transactions;
     let rounds = transactions / TRANSACTIONS_PER_ROUND;
     for broker in brokers.iter() {
@@ -63,7 +63,7 @@ pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Mea
         runs.row("CPU of a transaction", "µs", |run| run.cpu_micros),
         runs.row("rounds of consume, transform, produce", "1/s", |run| run.rounds_per_second),
     ];
-    Ok(Measured {
+    Ok(TablePart {
         rows,
         runs: bench.runs,
         note: format!("A run has {transactions} transactions and {rounds} rounds."),

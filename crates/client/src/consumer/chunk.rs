@@ -11,7 +11,7 @@ use protocol::{
     records::control::ControlRecord,
 };
 
-use crate::{Committed, Error, Partition, Refusal};
+use crate::{CommittedOffset, Error, Partition, Refusal};
 
 /// The largest size of a decompressed batch.
 const DECOMPRESSED_MAX: usize = 1 << 30;
@@ -22,7 +22,7 @@ pub struct Chunk {
     /// The offset that was fetched. The first batch may have records before it, which the caller skips.
     pub start: i64,
     /// The position after all batches. It may be beyond the last record, because markers have offsets too.
-    pub end: Committed,
+    pub end: CommittedOffset,
     /// Without markers, and without the transactions that the response lists as aborted.
     batches: Vec<Batch>,
 }
@@ -47,7 +47,7 @@ impl Chunk {
         let mut chunk = Self {
             partition,
             start,
-            end: Committed { offset: start, leader_epoch: -1 },
+            end: CommittedOffset { offset: start, leader_epoch: -1 },
             batches: Vec::new(),
         };
         let mut aborted = data.aborted_transactions.unwrap_or_default();
@@ -70,7 +70,7 @@ impl Chunk {
             } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
                 chunk.batches.push(batch);
             }
-            chunk.end = Committed {
+            chunk.end = CommittedOffset {
                 offset: header.next_offset().max(chunk.end.offset),
                 leader_epoch: header.leader_epoch,
             };

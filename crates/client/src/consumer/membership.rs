@@ -23,7 +23,7 @@ use super::{
     assignor::{self, Member},
 };
 use crate::{
-    Assignment, Client, Committed, Committer, Error, Partition, Refusal, decode_assignment,
+    Assignment, Client, CommittedOffset, Committer, Error, Partition, Refusal, decode_assignment,
     decode_embedded, property::millis, refused, topic_name,
 };
 
@@ -45,7 +45,7 @@ pub(super) struct Membership {
     generation: i32,
     heard_at: Instant,
     committed_at: Instant,
-    committed: BTreeMap<Partition, Committed>,
+    committed: BTreeMap<Partition, CommittedOffset>,
     /// The coordinator does not know this member any more, or not in this generation.
     is_lost: bool,
 }
@@ -194,7 +194,7 @@ impl Membership {
     /// Commits the offsets consumed since the last commit.
     pub(super) async fn commit(
         &mut self,
-        consumed: &BTreeMap<Partition, Committed>,
+        consumed: &BTreeMap<Partition, CommittedOffset>,
         client: &mut Client,
     ) -> Result<(), Error> {
         self.committed_at = Instant::now();

@@ -43,7 +43,7 @@ pub(super) struct Accumulator<N> {
     identity: Option<Identity>,
     /// By partition.
     queues: Vec<Queue<N>>,
-    /// For each leader, its partitions that have waiting batches, in the order of their turns.
+    /// The partitions of each leader that have waiting batches, in the order of their turns.
     turns: BTreeMap<i32, VecDeque<usize>>,
     /// The partitions that have a leader.
     available: Vec<usize>,
@@ -78,7 +78,7 @@ pub(super) struct Statistics {
 struct Queue<N> {
     leader: i32,
     /// Sorted by number. Only the last batch takes records.
-    waiting: VecDeque<Pending<N>>,
+    waiting: VecDeque<OpenBatch<N>>,
     in_flight: usize,
     /// The broker that has the batches in flight.
     sent_to: i32,
@@ -91,7 +91,7 @@ struct Queue<N> {
 }
 
 /// A batch that is not complete.
-pub(super) struct Pending<N> {
+pub(super) struct OpenBatch<N> {
     partition: usize,
     number: u64,
     content: Content,
@@ -102,7 +102,7 @@ pub(super) struct Pending<N> {
     failures: usize,
     /// Why the last attempt failed.
     error: Option<Arc<Error>>,
-    /// For [`Outcome::record_errors`].
+    /// The errors that become [`Outcome::record_errors`].
     pub(super) record_errors: BTreeMap<usize, String>,
     /// The broker has refused its sequence number, and no earlier batch is left to fill the gap.
     follows_gap: bool,
@@ -253,7 +253,7 @@ impl<N: Default> Accumulator<N> {
                 self.new_in_transaction.push(wire_index(index));
             }
         }
-        self.enqueue(Pending {
+        self.enqueue(OpenBatch {
             partition: index,
             number: self.opened,
             content: Content::Open(builder),
@@ -268,7 +268,7 @@ impl<N: Default> Accumulator<N> {
         Some(())
     }
 
-    fn enqueue(&mut self, pending: Pending<N>) {
+    fn enqueue(&mut self, pending: OpenBatch<N>) {
         let queue = &mut self.queues[pending.partition];
         if queue.waiting.is_empty() {
             let turns = self.turns.entry(queue.leader).or_default();
@@ -316,9 +316,9 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Takes the batches of one request to a leader. Each must come back through [`Self::complete`], in this order for a partition.
-    pub(super) fn drain(&mut self, leader: i32, now: Duration) -> Vec<Pending<N>> {
+    pub(super) fn drain(&mut self, leader: i32, now: Duration) -> Vec<OpenBatch<N>> {
         let mut turns = self.turns.remove(&leader).unwrap_or_default();
-        let mut batches = Vec::<Pending<N>>::new();
+        let mut batches = Vec::<OpenBatch<N>>::new();
         let mut size = 0;
         for _ in 0..turns.len() {
             let index = turns[0];
@@ -342,14 +342,14 @@ impl<N: Default> Accumulator<N> {
         }
         self.turns.insert(leader, turns);
         if !batches.is_empty() {
-            let records = batches.iter().map(Pending::record_count).sum();
+            let records = batches.iter().map(OpenBatch::record_count).sum();
             self.statistics.records_per_request.add(records);
         }
         batches
     }
 
     /// `None` if the batch fails because it cannot be built.
-    fn take_oldest(&mut self, index: usize, now: Duration) -> Option<Pending<N>> {
+    fn take_oldest(&mut self, index: usize, now: Duration) -> Option<OpenBatch<N>> {
         let mut pending = self.queues[index].waiting.pop_front()?;
         if let Err(refusal) = self.seal(&mut pending) {
             self.finish(pending, Some(Arc::new(refusal.into())));
@@ -367,7 +367,7 @@ impl<N: Default> Accumulator<N> {
     }
 
     /// Compresses the batch and gives it the next sequence number, unless it has one of the partition's epoch.
-    fn seal(&mut self, pending: &mut Pending<N>) -> Result<(), Refusal> {
+    fn seal(&mut self, pending: &mut OpenBatch<N>) -> Result<(), Refusal> {
         let queue = &mut self.queues[pending.partition];
         if std::mem::take(&mut pending.follows_gap) {
             let exhausted = || Refusal::new(ErrorCode::InvalidProducerEpoch, "No epoch is left.");
@@ -405,7 +405,7 @@ impl<N: Default> Accumulator<N> {
     /// Takes a batch back with the result of its attempt. The batch is complete, or waits for a retry.
     pub(super) fn complete(
         &mut self,
-        mut pending: Pending<N>,
+        mut pending: OpenBatch<N>,
         result: Result<(), Arc<Error>>,
         now: Duration,
     ) {
@@ -479,7 +479,7 @@ impl<N: Default> Accumulator<N> {
         }
     }
 
-    fn finish(&mut self, pending: Pending<N>, error: Option<Arc<Error>>) {
+    fn finish(&mut self, pending: OpenBatch<N>, error: Option<Arc<Error>>) {
         self.memory -= pending.memory;
         self.is_flushing &= !self.is_empty();
         if error.is_some() {
@@ -521,7 +521,7 @@ impl<N> Queue<N> {
     }
 
     /// The oldest waiting batch and the earliest time for it, unless it must wait for the batches in flight.
-    fn sendable(&self) -> Option<(&Pending<N>, Duration)> {
+    fn sendable(&self) -> Option<(&OpenBatch<N>, Duration)> {
         let oldest = self.waiting.front()?;
         let is_retry = oldest.error.is_some();
         if 0 < self.in_flight && (is_retry || self.is_retrying || self.sent_to != self.leader) {
@@ -532,7 +532,7 @@ impl<N> Queue<N> {
     }
 }
 
-impl<N> Pending<N> {
+impl<N> OpenBatch<N> {
     pub(super) fn partition(&self) -> i32 {
         wire_index(self.partition)
     }

@@ -85,13 +85,13 @@ impl Coordinator {
         self.call(3, &request, code).await.map(drop)
     }
 
-    pub(super) async fn end(&mut self, ending: Ending) -> Result<(), Error> {
+    pub(super) async fn end(&mut self, ending: TransactionOutcome) -> Result<(), Error> {
         let Some(id) = &self.id else { return Ok(()) };
         let request = EndTxnRequest::default()
             .with_transactional_id(transactional_id(id))
             .with_producer_id(self.identity.id.into())
             .with_producer_epoch(self.identity.epoch)
-            .with_committed(ending == Ending::Commit);
+            .with_committed(ending == TransactionOutcome::Commit);
         let newest = if self.has_version_2 { 5 } else { 4 };
         let response = self.call(newest, &request, |it| it.error_code).await?;
         if 0 <= response.producer_id.0 {
@@ -137,7 +137,7 @@ impl Coordinator {
 
 /// How a transaction ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum TransactionOutcome {
     Commit,
     Abort,
 }

@@ -8,7 +8,7 @@ use crate::{
     Config, Refused, TopicChange,
     settings::{Reader, Settings},
     table,
-    topic::Resolved,
+    topic::ResolvedValues,
 };
 
 const ENABLE: &str = "remote.storage.enable";
@@ -54,7 +54,7 @@ impl Config {
 }
 
 /// The storage layer's settings of a topic. `None` if it is not tiered.
-pub(crate) fn resolve(topic: &Resolved<'_>) -> Option<Tiering> {
+pub(crate) fn resolve(topic: &ResolvedValues<'_>) -> Option<Tiering> {
     topic.boolean(ENABLE).then(|| {
         let [bytes, ms] = Limits::of(topic, "");
         Tiering {
@@ -68,7 +68,7 @@ pub(crate) fn resolve(topic: &Resolved<'_>) -> Option<Tiering> {
 }
 
 /// Checks the settings of a topic in Apache Kafka's order. None of the rules holds for a topic that is not tiered.
-pub(crate) fn check(settings: &Settings, topic: &Resolved<'_>) -> Result<(), String> {
+pub(crate) fn check(settings: &Settings, topic: &ResolvedValues<'_>) -> Result<(), String> {
     if !topic.boolean(ENABLE) {
         return Ok(());
     }
@@ -124,7 +124,7 @@ struct Limits {
 
 impl Limits {
     /// In bytes, and in milliseconds.
-    fn of(topic: &Resolved<'_>, prefix: &'static str) -> [Self; 2] {
+    fn of(topic: &ResolvedValues<'_>, prefix: &'static str) -> [Self; 2] {
         ["bytes", "ms"].map(|unit| Self {
             prefix,
             unit,
@@ -135,7 +135,7 @@ impl Limits {
     }
 
     fn of_broker(settings: &Settings) -> [Self; 2] {
-        Self::of(&Resolved::new(table::TOPIC, settings, &Values::new()), "log.")
+        Self::of(&ResolvedValues::new(table::TOPIC, settings, &Values::new()), "log.")
     }
 
     fn key(&self, name: &str) -> String {

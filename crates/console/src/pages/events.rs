@@ -12,7 +12,7 @@ use security::acl::Operation;
 use self::sentence::{label, repeats, sentence};
 use super::nodes::survey::last_states;
 use crate::{
-    context::{Cx, Gathered},
+    context::{BrokerReports, Cx},
     reports::{
         Refusal,
         events::{EVENTS_MAX, Event, Events, Kind},
@@ -24,7 +24,7 @@ use crate::{
 const SAME_CHANGE_MS: u64 = 5000;
 
 /// An event, and the broker that has recorded it.
-pub(super) type Seen = (i32, Event);
+pub(super) type BrokerEvent = (i32, Event);
 
 pub(super) fn routes() -> Router {
     Router::new().route("/events", get(page))
@@ -55,8 +55,8 @@ pub(crate) async fn card(cx: &Cx, query: &Events) -> Markup {
 }
 
 /// The events of all brokers, newest first, and the brokers without a report.
-pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<Seen>, Vec<(i32, Refusal)>) {
-    let (Gathered { mut reports, missing }, states) =
+pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<BrokerEvent>, Vec<(i32, Refusal)>) {
+    let (BrokerReports { mut reports, missing }, states) =
         tokio::join!(cx.query_all(query), last_states(cx));
     let image = cx.image();
     for mut state in states {
@@ -70,7 +70,7 @@ pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<Seen>, Vec<(i32, Ref
     (merged(reports), missing)
 }
 
-pub(super) fn table(cx: &Cx, id: &str, events: Vec<Seen>, empty: Markup) -> Markup {
+pub(super) fn table(cx: &Cx, id: &str, events: Vec<BrokerEvent>, empty: Markup) -> Markup {
     Table::new(cx, id, events)
         .search(|(_, event)| label(&event.kind).1)
         .search(|(_, event)| event.kind.client().map_or("", |it| &it.id))
@@ -113,10 +113,10 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// Every broker records a fencing and a lost leader. Only one copy is kept.
-fn merged(reports: Vec<(i32, Vec<Event>)>) -> Vec<Seen> {
+fn merged(reports: Vec<(i32, Vec<Event>)>) -> Vec<BrokerEvent> {
     let by_node = reports.into_iter();
     let events = by_node.flat_map(|(node, events)| events.into_iter().map(move |it| (node, it)));
-    let mut events: Vec<Seen> = events.collect();
+    let mut events: Vec<BrokerEvent> = events.collect();
     events.sort_by_key(|(_, event)| Reverse(event.last_ms));
     let mut kept_at: HashMap<Kind, i64> = HashMap::new();
     events.retain(|(_, event)| match event.kind {

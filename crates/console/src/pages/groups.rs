@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use self::list::Listing;
 use super::topics::command;
 use crate::{
-    context::{Cx, Gathered},
+    context::{BrokerReports, Cx},
     reports::{
         Refusal,
         groups::{Detail, INSPECTED_MAX, Inspect, Log, Offsets, Position, Reader},
@@ -33,7 +33,7 @@ const FURTHEST_COUNT: usize = 5;
 const READERS_NAMED: usize = 20;
 
 /// The brokers without a report, and the reasons.
-pub(super) type Missing = Vec<(i32, Refusal)>;
+pub(super) type MissingReports = Vec<(i32, Refusal)>;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -63,7 +63,7 @@ fn consume_command(cx: &Cx, topic: &str) -> String {
     command(cx, "consume", &format!("--topic {topic} --group my-group"))
 }
 
-/// For each topic with offsets: how many groups read it, and the sum of their lags in records.
+/// Returns for each topic with offsets how many groups read it, and the sum of their lags in records.
 pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
     let mut topics: HashMap<String, (usize, i64)> = HashMap::new();
     let rows = Listing::new(cx, None).await.rows;
@@ -95,7 +95,7 @@ pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Markup {
 /// The sentences about the groups that have passed the record at this offset, and those that have not.
 pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Markup {
     let partitions = vec![(topic.to_owned(), partition)];
-    let Gathered { reports, missing } = cx.query_all(&Offsets { partitions }).await;
+    let BrokerReports { reports, missing } = cx.query_all(&Offsets { partitions }).await;
     let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
     readers.sort_unstable_by(|a, b| a.group.cmp(&b.group));
     let (beyond, mut before): (Vec<_>, Vec<_>) =
@@ -151,9 +151,9 @@ pub(super) fn records(count: i64) -> String {
 /// The coordinator's id and its report, from the reports of all brokers.
 pub(super) fn coordinator_of(
     id: &str,
-    gathered: Gathered<Option<Detail>>,
-) -> Result<(i32, Detail, Missing), Failure> {
-    let Gathered { reports, missing } = gathered;
+    gathered: BrokerReports<Option<Detail>>,
+) -> Result<(i32, Detail, MissingReports), Failure> {
+    let BrokerReports { reports, missing } = gathered;
     if let Some((node, detail)) = reports.into_iter().find_map(|(node, it)| Some((node, it?))) {
         return Ok((node, detail, missing));
     }
@@ -172,7 +172,7 @@ pub(super) fn coordinator_of(
 pub(super) async fn inspect(
     cx: &Cx,
     positions: &[&Position],
-    missing: &mut Missing,
+    missing: &mut MissingReports,
 ) -> Vec<Option<Log>> {
     let image = cx.image();
     let mut by_leader: BTreeMap<i32, Vec<usize>> = BTreeMap::new();

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::{
     clients, events,
-    groups::{self, Missing, list::Listing},
+    groups::{self, MissingReports, list::Listing},
     nodes::{
         disk::{self, Disk},
         findings,
@@ -101,7 +101,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&survey.missing()).live().body(body))
 }
 
-fn unreported(missing: &[&Missing]) -> Option<Finding> {
+fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
     let ids: BTreeSet<i32> = missing.iter().copied().flatten().map(|(id, _)| *id).collect();
     let ids = Vec::from_iter(ids);
     let sentence = html! { "The state of some topics, groups or transactions on " (events::sentence::nodes(&ids)) " is not known." };

@@ -224,7 +224,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     }))
 }
 
-/// What the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
+/// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
 /// nothing. It reveals the topic's settings.
 pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Markup>); 2] {
     let config = cx.config();

@@ -29,7 +29,7 @@ use super::{
     words::{count, counted, key, known},
 };
 use crate::{
-    context::{Cx, Gathered},
+    context::{BrokerReports, Cx},
     reports::topics::{Load, Log, Rates, TopicLogs, Topics},
     ui::{self, Ascending, Failure, Level, Page, Section, Table, fmt, link},
 };
@@ -52,7 +52,7 @@ struct Row<'a> {
     /// Those of its page, besides the state.
     verdicts: Vec<Verdict>,
     size_bytes: u64,
-    /// Of each broker on which the topic is among the busiest.
+    /// The rates on each broker on which the topic is among the busiest.
     rates: BTreeMap<i32, &'a Rates>,
     /// How many groups have offsets in it, and the sum of their lags.
     groups: Option<(usize, i64)>,
@@ -208,7 +208,7 @@ fn frame(cx: &Cx) -> Result<(Page, Arc<Topic>), Failure> {
 }
 
 /// The log of each partition whose leader has responded. After an election, two brokers may believe that they lead.
-fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32, &'a Log> {
+fn leaders_logs<'a>(topic: &Topic, logs: &'a BrokerReports<TopicLogs>) -> HashMap<i32, &'a Log> {
     let mut by_index = HashMap::new();
     for (id, logs) in &logs.reports {
         let is_leader = |index| topic.partitions.get(&index).is_some_and(|it| it.leader == *id);

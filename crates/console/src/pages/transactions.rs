@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use network::clock;
 
-use super::groups::{Missing, reader_link, records, some_of, topic_links};
+use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
 use super::words::{counted, finding, known};
 use crate::{
     context::Cx,
@@ -38,14 +38,14 @@ const FINDINGS_MAX: usize = 5;
 
 /// The transactions of all brokers.
 #[derive(Debug, Default)]
-pub(super) struct Open {
+pub(super) struct OpenTransactions {
     /// By ascending producer id.
     transactions: Vec<Transaction>,
     /// In the order of topics, partitions and start offsets.
     holds: Vec<Hold>,
     /// Every coordinator has listed all its open transactions.
     is_complete: bool,
-    missing: Missing,
+    missing: MissingReports,
 }
 
 /// The groups that have an offset in each held partition.
@@ -63,7 +63,7 @@ pub(super) fn routes() -> Router {
 }
 
 async fn all(cx: Cx) -> Page {
-    let open = Open::gather(&cx, None, &[]).await;
+    let open = OpenTransactions::gather(&cx, None, &[]).await;
     let readers = Readers::gather(&cx, &open).await;
     let now = clock::now();
     let rows = open.rows(&readers);
@@ -100,8 +100,8 @@ async fn all(cx: Cx) -> Page {
 }
 
 /// The findings of the list, and the brokers that have not reported.
-pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, Missing) {
-    let open = Open::gather(cx, None, &[]).await;
+pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, MissingReports) {
+    let open = OpenTransactions::gather(cx, None, &[]).await;
     let readers = Readers::gather(cx, &open).await;
     let now = clock::now();
     let mut findings = open.findings(&open.rows(&readers), now);
@@ -136,7 +136,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     if !cx.access().sees_transactional_id(id) {
         return Err(Failure::forbidden(format!("DESCRIBE on the transactional id {id}")));
     }
-    let mut open = Open::gather(&cx, Some(id), &[]).await;
+    let mut open = OpenTransactions::gather(&cx, Some(id), &[]).await;
     let Some(transaction) = open.transactions.first().cloned() else {
         return Err(match open.missing.first() {
             None => Failure::new(
@@ -206,7 +206,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&open.missing).live().body(body))
 }
 
-impl Open {
+impl OpenTransactions {
     pub(super) fn new(mut transactions: Vec<Transaction>, mut holds: Vec<Hold>) -> Self {
         transactions.sort_unstable_by_key(|it| it.producer_id);
         holds.sort_unstable_by(|a, b| {
@@ -289,7 +289,7 @@ impl Transaction {
 }
 
 impl Readers {
-    async fn gather(cx: &Cx, open: &Open) -> Self {
+    async fn gather(cx: &Cx, open: &OpenTransactions) -> Self {
         let mut readers: HashMap<_, Vec<Reader>> = HashMap::new();
         let partitions: BTreeSet<_> =
             open.holds.iter().map(|it| (it.topic.clone(), it.partition)).collect();
@@ -402,7 +402,7 @@ async fn query_others<Q: Query>(
     cx: &Cx,
     query: &Q,
     silent: &[(i32, Refusal)],
-) -> (Vec<Q::Report>, Missing) {
+) -> (Vec<Q::Report>, MissingReports) {
     if silent.is_empty() {
         let gathered = cx.query_all(query).await;
         return (gathered.reports.into_iter().map(|(_, it)| it).collect(), gathered.missing);

@@ -11,7 +11,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use protocol::record::View;
 use registry::{
-    framing::{Framed, Part, SchemaId},
+    framing::{FramedPayload, Part, SchemaId},
     json::Json,
     schema::{self, Schema},
     source::Invalid,
@@ -51,7 +51,7 @@ pub(super) struct Content<'a> {
     pub(super) bytes: &'a [u8],
     decoder: Decoder,
     /// `None` if it names no schema, or the user has chosen a decoder.
-    framed: Option<Result<(Part, Framed<'a>), String>>,
+    framed: Option<Result<(Part, FramedPayload<'a>), String>>,
     schemas: &'a Schemas<'a>,
     by_schema: OnceCell<Result<(Format, String), String>>,
     by_decoder: OnceCell<Option<(Format, String)>>,
@@ -85,7 +85,7 @@ impl<'a> Schemas<'a> {
     fn decode(
         &self,
         part: Part,
-        framed: &Framed<'_>,
+        framed: &FramedPayload<'_>,
         to_json: ToJson,
     ) -> Result<(Format, String), String> {
         let mut cache = self.cache.borrow_mut();
@@ -120,9 +120,9 @@ impl<'a> Content<'a> {
         let has_header = headers.any(|it| it.0 == part.header().as_bytes() && it.1.is_some());
         let may_be_framed =
             decoder == Decoder::Automatic && (has_header || matches!(bytes, [0 | 1, ..]));
-        let framed = may_be_framed.then(|| Framed::parse(part, bytes, record.headers()));
+        let framed = may_be_framed.then(|| FramedPayload::parse(part, bytes, record.headers()));
         // A 64-bit number begins like a schema's id. No schema has the id 0, and keys are often numbers.
-        let is_long = |framed: &Framed<'_>| {
+        let is_long = |framed: &FramedPayload<'_>| {
             let is_undecodable = || schemas.decode(part, framed, Schema::to_json).is_err();
             framed.id == SchemaId::Id(0)
                 || (part == Part::Key && bytes.len() == 8 && is_undecodable())

@@ -41,6 +41,7 @@ pub struct Scanner<'a> {
 }
 
 #[derive(Debug)]
+// RENAME: ScanResult released
 pub struct Found {
     /// The rest of the span.
     pub span: Span,

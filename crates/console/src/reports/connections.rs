@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
+pub use crate::released::reports_connections::*;
 
 /// The most connections in a report.
 pub const LISTED_MAX: usize = 5000;
@@ -24,6 +25,7 @@ impl Query for Connections {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+// RENAME: ConnectionReport released
 pub struct Report {
     /// The throttled ones first, then the busiest. At most [`LISTED_MAX`].
     pub connections: Vec<Connection>,
@@ -43,12 +45,12 @@ pub struct Connection {
     pub last_request_ms: i64,
     /// Since the connection was opened.
     pub totals: Traffic<u64>,
-    /// For each second of the last 10 to 20.
+    /// The traffic per second, over the last 10 to 20 seconds.
     pub rates: Traffic<f64>,
     pub throttling: Option<Throttling>,
     pub last_error: Option<LastError>,
     /// The few topics that it last appended to, newest first.
-    pub topics: Vec<Written>,
+    pub topics: Vec<TopicWrites>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -77,7 +79,7 @@ pub struct LastError {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Written {
+pub struct TopicWrites {
     pub topic: String,
     pub last_ms: i64,
     /// Since the topic entered the connection's list.

@@ -46,7 +46,7 @@ pub struct Summary {
     pub id: String,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: String,
-    /// As ListGroups names it.
+    /// The group's state, as ListGroups names it.
     pub state: String,
     pub member_count: usize,
     /// The topics with committed offsets, each with its lag in records.
@@ -62,7 +62,7 @@ pub struct Summary {
     /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
     #[serde(default)]
     pub standing_ms: Vec<i64>,
-    /// As in [`Detail`].
+    /// This has the same meaning as in [`Detail`].
     #[serde(default)]
     pub usual_standing_ms: i64,
 }
@@ -94,7 +94,7 @@ impl Query for Group {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Detail {
-    /// As in [`Summary`].
+    /// This has the same meaning as in [`Summary`].
     pub kind: String,
     pub state: String,
     pub members: Vec<Member>,
@@ -122,9 +122,9 @@ pub struct Member {
 pub struct Commit {
     pub position: Position,
     pub time_ms: i64,
-    /// For how long the offset has not moved although it was below the end.
+    /// The time for which the offset has not moved although it was below the end.
     pub standing_ms: i64,
-    /// For how long each sample has found the offset below the end of the sample before.
+    /// The time for which each sample has found the offset below the end of the sample before.
     pub trailing_ms: i64,
 }
 
@@ -184,7 +184,7 @@ pub struct Rebalance {
     pub first_ms: i64,
     /// Empty if no member caused it.
     pub member: String,
-    /// For people to read.
+    /// The cause, as a text for people.
     pub cause: String,
     pub departure: Option<Departure>,
 }
@@ -242,7 +242,7 @@ pub struct Restart {
     pub last_ms: i64,
 }
 
-/// What a consumer finds at these positions, of partitions that the broker leads.
+/// A query for what a consumer finds at these positions, of partitions that the broker leads.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Inspect {
     pub positions: Vec<Position>,
@@ -316,7 +316,7 @@ impl Query for Queues {
 pub struct QueueParts {
     /// Those whose share coordinator the broker is.
     pub partitions: Vec<QueuePartition>,
-    /// For the partitions that the broker leads: a group, a topic, and the outcomes of its records.
+    /// A group, a topic, and the outcomes of its records, for the partitions that the broker leads.
     pub outcomes: Vec<(String, String, Outcomes)>,
 }
 

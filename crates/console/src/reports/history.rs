@@ -56,6 +56,7 @@ pub struct Sampling;
 /// Times are in milliseconds since the epoch.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+// RENAME: SamplingReport
 pub struct Sampled {
     /// `None` before the first sample.
     pub since_ms: Option<i64>,

@@ -29,6 +29,6 @@ pub struct LastState {
     pub hung_directories: Vec<String>,
     /// The latest, newest first.
     pub events: Vec<Event>,
-    /// Of the node.
+    /// The lines of the node.
     pub lines: Lines,
 }

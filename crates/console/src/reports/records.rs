@@ -21,6 +21,7 @@ pub struct Bounds {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+// RENAME: BoundsReport released
 pub struct Bounded {
     pub spans: Vec<Span>,
     /// The other partitions, with the reasons.
@@ -74,6 +75,7 @@ pub enum Decoder {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+// RENAME: ScanReport released
 pub struct Scanned {
     pub hits: Vec<Hit>,
     /// The rest of each span of the query.
@@ -96,13 +98,14 @@ pub struct Encode {
     pub part: String,
     /// An id or a GUID.
     pub schema: String,
-    /// Of Protobuf: a message's full name, or its indexes with dots between them. Empty is the first.
+    /// The Protobuf message: its full name, or its indexes with dots between them. An empty text selects the first.
     pub message: String,
     pub json: String,
 }
 
 #[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
+// RENAME: EncodedPayload
 pub struct Encoded {
     /// The schema's id or GUID with its magic byte, and the indexes of a Protobuf message.
     pub framing: Vec<u8>,

@@ -22,6 +22,7 @@ impl Query for Refusals {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
+// RENAME: RefusalReport
 pub struct Report {
     /// Newest first.
     pub refusals: Vec<Series<Refused>>,
@@ -40,6 +41,7 @@ pub struct Series<T> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: RefusedRequest
 pub struct Refused {
     /// A client of the schema registry has no id.
     pub client: Client,
@@ -66,7 +68,7 @@ pub enum Error {
     },
 }
 
-/// What an error means for its client.
+/// The severity of an error for its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Severity {
     /// A step of the protocol, or the result of a lookup. Healthy clients get it at any rate.
@@ -77,7 +79,7 @@ pub enum Severity {
     Lasting,
 }
 
-/// What a refused request was about.
+/// The resource that a refused request was about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Resource {
     /// Nothing with a name, or something that the user may not see.

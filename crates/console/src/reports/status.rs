@@ -49,12 +49,12 @@ pub struct Directory {
     pub path: String,
     /// `None` if the directory has failed.
     pub space: Option<Space>,
-    /// Of its replicas.
+    /// The size of its replicas.
     pub log_bytes: u64,
     pub is_cordoned: bool,
 }
 
-/// Of a file system.
+/// The space of a file system.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Space {
     pub total_bytes: u64,
@@ -63,6 +63,7 @@ pub struct Space {
 
 /// The partitions that have one problem.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+// RENAME: AffectedPartitions released
 pub struct Affected {
     pub count: usize,
     /// The first few of those that the user may see.

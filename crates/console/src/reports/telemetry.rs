@@ -55,6 +55,7 @@ impl Query for Telemetry {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
+// RENAME: TelemetryReport
 pub struct Report {
     /// Those that have pushed to this broker.
     pub instances: Vec<Instance>,

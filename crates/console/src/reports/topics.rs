@@ -20,7 +20,7 @@ pub struct Topics;
 pub struct Load {
     /// The bytes in each topic's replicas, if there are any.
     pub sizes: Vec<(String, u64)>,
-    /// Of the busiest topics.
+    /// The rates of the busiest topics.
     pub rates: BTreeMap<String, Rates>,
     /// A topic without rates may have traffic too.
     pub has_more_rates: bool,
@@ -29,7 +29,7 @@ pub struct Load {
 /// Per second.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Rates {
-    /// Of the last minutes.
+    /// The incoming bytes of the last minutes.
     pub bytes_in: Line,
     pub bytes_out: f32,
     pub records_in: f32,
@@ -44,7 +44,7 @@ pub struct Logs {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicLogs {
-    /// Of all replicas on the broker.
+    /// The size of all replicas on the broker.
     pub size_bytes: Option<u64>,
     pub led: Vec<Log>,
 }
@@ -63,6 +63,7 @@ pub struct Log {
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+// RENAME: TieringStatus released
 pub struct Tiered {
     pub local_start_offset: i64,
     /// Both are of the leader's last round, and `None` before its first.
@@ -127,6 +128,7 @@ pub struct Check {
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
+// RENAME: TopicCheckReport
 pub struct Checked {
     /// Only those with something to report.
     pub topics: Vec<TopicCheck>,

@@ -17,6 +17,7 @@ impl Query for Transactions {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+// RENAME: TransactionReport released
 pub struct Report {
     /// Those that the broker coordinates, oldest first. Each needs DESCRIBE on its id.
     pub transactions: Vec<Transaction>,
@@ -31,7 +32,7 @@ pub struct Transaction {
     pub id: String,
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// As ListTransactions names it.
+    /// The transaction's state, as ListTransactions names it.
     pub state: String,
     /// It has begun, and its markers are not all written.
     pub is_open: bool,

@@ -9,6 +9,7 @@ use crate::{error::Error, metadata::snapshot::SnapshotId};
 
 /// The result of a broker's Fetch of the metadata log.
 #[derive(Debug)]
+// RENAME: MetadataFetchResult released
 pub enum Fetched {
     /// Batches with valid CRCs. Empty at the end of the log, and at a damaged part until a snapshot covers it.
     Records(Bytes),

@@ -39,7 +39,8 @@ struct HandoverGuard {
 }
 
 impl Controller {
-    /// As [`Self::propose`], but the leaders that the decision replaces hand their partitions over first. `decide` may run several times.
+    /// Works like [`Self::propose`], but the leaders that the decision replaces hand their partitions over first. `decide` may run several
+    /// times.
     pub(super) async fn propose_with_handovers<T: Send + 'static>(
         &self,
         decide: impl Fn(&mut Context<'_>) -> Decision<T> + Send + Sync + 'static,

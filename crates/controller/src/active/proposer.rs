@@ -34,10 +34,10 @@ use crate::{
         log::MetadataLog,
     },
     quorum::{
-        log::Closed,
+        log::CloseSignal,
         node::Leader,
         raft::fatal,
-        types::{Applied, Batches, NodeId, Raft, TypeConfig},
+        types::{ApplyResult, Batches, NodeId, Raft, TypeConfig},
     },
 };
 
@@ -51,7 +51,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between attempts to become active while no majority responds.
 const ACTIVATION_BACKOFF: Duration = Duration::from_millis(20);
 
-type Written =
+type PendingWrite =
     Result<ClientWriteResponse<TypeConfig>, RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>>;
 
 /// A request to the proposer.
@@ -73,12 +73,14 @@ impl Message {
 }
 
 /// A pending decision, with the channel to its caller. If the decision cannot be made, the caller receives the error.
-pub(super) struct Proposal(Box<dyn FnOnce(ContextOrError<'_, '_>) -> Option<Decided> + Send>);
+pub(super) struct Proposal(
+    Box<dyn FnOnce(ContextOrError<'_, '_>) -> Option<DecidedProposal> + Send>,
+);
 
 /// The context to decide in, or the error that prevents the decision.
 type ContextOrError<'a, 'b> = Result<&'a mut Context<'b>, Error>;
 
-struct Decided {
+struct DecidedProposal {
     records: Vec<MetadataRecord>,
     responder: Responder,
 }
@@ -95,7 +97,7 @@ impl Proposal {
         Proposal(Box::new(move |ctx| match ctx {
             Ok(ctx) => {
                 let (records, response) = decide(ctx).into_parts();
-                Some(Decided {
+                Some(DecidedProposal {
                     records,
                     responder: Box::new(move |result| drop(caller.send(result.map(|()| response)))),
                 })
@@ -113,7 +115,7 @@ pub(super) struct Proposer {
     raft: Raft,
     images: Arc<Images>,
     log: Arc<MetadataLog>,
-    journal_closed: Closed,
+    journal_closed: CloseSignal,
     queue: mpsc::Receiver<Message>,
     rng: Rng,
     snapshots: SnapshotPolicy,
@@ -132,7 +134,7 @@ impl Proposer {
         raft: Raft,
         images: Arc<Images>,
         log: Arc<MetadataLog>,
-        journal_closed: Closed,
+        journal_closed: CloseSignal,
         queue: mpsc::Receiver<Message>,
         active: watch::Sender<Option<i32>>,
     ) -> Proposer {
@@ -305,7 +307,7 @@ impl Proposer {
             node_id: self.config.node_id,
             dice: &mut self.rng,
         };
-        let Decided { records, responder } = (proposal.0)(Ok(&mut ctx))?;
+        let DecidedProposal { records, responder } = (proposal.0)(Ok(&mut ctx))?;
         match draft.add_records(&records) {
             Ok(()) => Some(responder),
             Err(err) => {
@@ -352,7 +354,7 @@ impl Proposer {
     }
 
     /// Returns when an entry is applied, or when this node has lost the leadership.
-    async fn commit(&self, written: impl Future<Output = Written>) -> Result<(), Error> {
+    async fn commit(&self, written: impl Future<Output = PendingWrite>) -> Result<(), Error> {
         let mut leaders = self.leaders.clone();
         let node_id = self.config.node_id;
         // `wait_for` returns a read lock. Reading again while it is held would deadlock with a change of leader that waits in between.
@@ -367,7 +369,7 @@ impl Proposer {
             }
         };
         match written {
-            Ok(written) if written.data == Applied::Done => Ok(()),
+            Ok(written) if written.data == ApplyResult::Done => Ok(()),
             Ok(_) | Err(RaftError::APIError(_)) => {
                 self.active.send_replace(None);
                 Err(self.not_controller())

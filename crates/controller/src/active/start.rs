@@ -30,7 +30,7 @@ use crate::{
 const QUEUE_CAPACITY: usize = 1024;
 
 /// A controller before it has a [`Proposer`].
-struct Pending {
+struct PendingController {
     config: ControllerConfig,
     log: Arc<MetadataLog>,
     images: Arc<Images>,
@@ -63,7 +63,7 @@ impl Controller {
         voters.node.identify(&config.cluster_id, config.directory.id())?;
         let (log, mode) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
-        let pending = Pending {
+        let pending = PendingController {
             images: Arc::new(Images::new(Arc::new(ClusterImage::empty(&config.cluster_id)))),
             config,
             log,
@@ -104,7 +104,7 @@ impl Controller {
     }
 }
 
-impl Pending {
+impl PendingController {
     fn handle(&self, proposals: mpsc::Sender<Message>) -> Controller {
         let shared = Arc::new(Shared {
             node_id: self.config.node_id,

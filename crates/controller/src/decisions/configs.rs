@@ -20,7 +20,7 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The longest value that fits a record, in bytes.
 const VALUE_MAX: usize = 32_767;
 
-/// What the broker knows about configs: names, types, ranges, defaults.
+/// The broker's knowledge of configs: names, types, ranges, defaults.
 pub trait ConfigRules: Send + Sync {
     /// Validates the `proposed` overrides of a resource, which would replace the `existing` ones.
     fn validate(

@@ -40,8 +40,9 @@ pub enum State {
 
 /// The health of a broker's disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME: DiskHealthReport
 pub struct Report {
-    /// Of all log directories, by their ids. Empty if all are healthy.
+    /// The states of all log directories, by their ids. Empty if all are healthy.
     states: BTreeMap<Uuid, State>,
     damaged: BTreeSet<Key>,
 }

@@ -27,6 +27,7 @@ use crate::error::{Reason, Refusal};
 pub type Targets = Option<Vec<(String, Vec<i32>)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: TopicElectionResult released
 pub struct Elected {
     pub topic: String,
     pub partitions: Vec<(i32, Result<(), Refusal>)>,

@@ -49,7 +49,7 @@ pub struct Intact {
     pub topics: Option<BTreeSet<Uuid>>,
 }
 
-/// What a replica may have lost while its broker was down.
+/// The data that a replica may have lost while its broker was down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     None,
@@ -65,7 +65,7 @@ pub(super) enum Loss {
 
 /// A leader that [`decide`] has elected.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elected {
+pub struct ElectedLeader {
     pub partition: String,
     pub leader: i32,
     /// The leader has every record of a member of the ISR or the ELR.
@@ -73,7 +73,7 @@ pub struct Elected {
 }
 
 /// Shrinks the last synced ISR of the partitions that have synced, and elects a leader wherever enough replicas have reported.
-pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
+pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeader>> {
     let mut records = Vec::new();
     let mut response = Vec::new();
     for (topic, index, partition) in reports.synced(ctx.image) {
@@ -96,7 +96,7 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
             change.election = Election::Unclean;
         }
         records.extend(change.record().map(MetadataRecord::PartitionChange));
-        response.push(Elected { partition, leader, is_clean });
+        response.push(ElectedLeader { partition, leader, is_clean });
     }
     Decision::new(records, response)
 }
@@ -156,7 +156,7 @@ pub(super) fn compares_logs(
 }
 
 impl Intact {
-    /// What a broker with these log directories can claim. Call it before the broker registers.
+    /// Returns what a broker with these log directories can claim. Call it before the broker registers.
     pub fn of<'a>(directories: impl IntoIterator<Item = &'a Directory>) -> Option<Intact> {
         let claims = directories.into_iter().map(|directory| {
             let note = directory.registration()?;
@@ -183,7 +183,7 @@ impl Intact {
         }
     }
 
-    /// What a replica of the topic may have lost, if the broker's last registration has this epoch and incarnation id.
+    /// Returns what a replica of the topic may have lost, if the broker's last registration has this epoch and incarnation id.
     pub(super) fn loss(&self, last: Option<(i64, Uuid)>, topic_id: Uuid) -> Loss {
         let is_current =
             |(epoch, id)| epoch == self.broker_epoch || self.incarnation_ids.contains(&id);

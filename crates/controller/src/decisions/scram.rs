@@ -41,6 +41,7 @@ impl std::fmt::Debug for NewCredential {
 }
 
 /// The result for each user.
+// RENAME: AlterationResults released
 pub type Altered = Vec<(String, Result<(), Refusal>)>;
 
 pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altered> {

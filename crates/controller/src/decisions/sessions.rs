@@ -40,7 +40,7 @@ struct Session {
     shutdown_offset: Option<i64>,
 }
 
-/// What this controller knows of a broker's process.
+/// The state of a broker's process, as far as this controller knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Process {
     /// The process has registered or sent a heartbeat, and that connection is open.

@@ -30,6 +30,7 @@ pub const IGNORES_CASE: &str = "sordini.ignores.case";
 pub const PARTITIONS_MAX: i64 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: CreatedTopic released
 pub struct Created {
     pub name: String,
     pub id: Uuid,
@@ -53,6 +54,7 @@ pub enum TopicRef {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: DeletedTopic released
 pub struct Deleted {
     pub name: String,
     pub id: Uuid,

@@ -57,6 +57,7 @@ const CONFIRM_AFTER_FAILOVER_MS: i64 = 40;
 
 /// A witness's claim that a broker does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: WitnessReport released
 pub struct Report {
     pub broker_id: i32,
     pub broker_epoch: i64,

@@ -218,6 +218,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
 }
 
 /// The followed metadata. The task stops when `active` and all its clones are dropped.
+// RENAME: FollowedMetadata released
 pub struct Followed {
     pub images: Arc<Images>,
     pub active: ActiveController,

@@ -51,7 +51,7 @@ pub(super) struct Bootstrap {
 }
 
 /// The response of another voter.
-struct Report {
+struct VoterReport {
     id: NodeId,
     cluster_id: String,
     status: VoterStatus,
@@ -128,7 +128,7 @@ impl Bootstrap {
 
     /// Chooses a new identity, and returns the reports of a round in which all voters knew it. Before that, an earlier Raft log of this
     /// node could still add to their logs.
-    async fn register_identity(&self) -> Result<Option<Vec<Report>>, Error> {
+    async fn register_identity(&self) -> Result<Option<Vec<VoterReport>>, Error> {
         let mut next_log = Instant::now();
         loop {
             let own = self.identities.current().own;
@@ -161,7 +161,7 @@ impl Bootstrap {
     }
 
     /// The voters that have had a Raft log and have none now, including this one, if they are a majority.
-    fn lost_majority(&self, reports: &[Report]) -> Option<Vec<NodeId>> {
+    fn lost_majority(&self, reports: &[VoterReport]) -> Option<Vec<NodeId>> {
         initial_state(reports.iter().map(|it| &it.status)).lost_end?;
         let had_log = |id: &NodeId| {
             let tables = reports.iter().filter_map(|it| it.identities.as_ref());
@@ -224,11 +224,11 @@ impl Bootstrap {
     async fn poll_all(
         &self,
         is_ready: fn(&VoterStatus) -> bool,
-    ) -> Result<Vec<Report>, VotersChanged> {
+    ) -> Result<Vec<VoterReport>, VotersChanged> {
         let mut missing: BTreeSet<NodeId> = self.membership.others().into_iter().collect();
         let mut polls: JoinSet<_> =
             missing.iter().map(|id| self.clone().poll(*id, is_ready)).collect();
-        let mut reports: Vec<Report> = Vec::new();
+        let mut reports: Vec<VoterReport> = Vec::new();
         loop {
             let waiting = |missing| {
                 format!(
@@ -255,7 +255,7 @@ impl Bootstrap {
         self,
         id: NodeId,
         is_ready: fn(&VoterStatus) -> bool,
-    ) -> Result<Report, VotersChanged> {
+    ) -> Result<VoterReport, VotersChanged> {
         let mut first_response_at = None;
         loop {
             if let Ok(Response { header, body }) = self.request_status(id).await
@@ -268,7 +268,7 @@ impl Bootstrap {
                 }
                 // A follower sends requests only to its leader, so that one must have contacted this node instead.
                 if self.peers.has_sent_request(status.leader.unwrap_or(id), &cluster_id) {
-                    return Ok(Report { id, cluster_id, status, identities });
+                    return Ok(VoterReport { id, cluster_id, status, identities });
                 }
                 if ONE_SIDED_TIMEOUT <= first_response_at.get_or_insert_with(Instant::now).elapsed()
                 {
@@ -277,7 +277,7 @@ impl Bootstrap {
             }
             // The voter refuses this identity for good, so the round must end for another one to be chosen.
             if self.identities.is_replaced() {
-                return Ok(Report {
+                return Ok(VoterReport {
                     id,
                     cluster_id: self.node.cluster_id().to_owned(),
                     status: VoterStatus::default(),

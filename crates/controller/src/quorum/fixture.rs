@@ -8,7 +8,7 @@ use storage::{directory::Directory, disk, properties::Identity};
 use tempfile::TempDir;
 
 use super::{
-    log::{Closed, RaftLog, Start},
+    log::{CloseSignal, RaftLog, Start},
     node::Timeouts,
     opening::Setup,
     state_machine::State,
@@ -23,7 +23,7 @@ use crate::metadata::{
 pub(crate) struct Fixture {
     pub(crate) setup: Setup,
     pub(crate) raft_log: RaftLog,
-    pub(crate) closed: Closed,
+    pub(crate) closed: CloseSignal,
     pub(crate) state: State,
     pub(crate) log: Arc<MetadataLog>,
     pub(crate) images: Arc<Images>,

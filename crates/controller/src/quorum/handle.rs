@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    log::{Closed, Failure, Opened, RaftLog, Start, owner},
+    log::{CloseSignal, Failure, OpenedLog, RaftLog, Start, owner},
     membership::voter_set::VoterSet,
     migration::{quorum_state, takeover},
     opening::{Setup, StartMode},
@@ -21,7 +21,7 @@ use crate::{
 pub(crate) struct RaftHandle {
     pub(crate) raft: Raft,
     pub(crate) failure: Failure,
-    pub(crate) journal_closed: Closed,
+    pub(crate) journal_closed: CloseSignal,
 }
 
 /// Starts Raft, which publishes to `images`. A node without a Raft log first waits for a takeover, or until the leader adds it.
@@ -69,7 +69,7 @@ async fn wait_for_raft_log(
     mode: StartMode,
     log: &Arc<MetadataLog>,
     images: &Arc<Images>,
-) -> Result<Opened, Error> {
+) -> Result<OpenedLog, Error> {
     match mode {
         StartMode::Journal(opened) => Ok(opened),
         StartMode::Waiting(inherited, directories) => {

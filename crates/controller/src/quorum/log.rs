@@ -89,10 +89,10 @@ pub(crate) struct RaftLog {
 }
 
 /// An open Raft log.
-pub(crate) type Opened = (RaftLog, Closed);
+pub(crate) type OpenedLog = (RaftLog, CloseSignal);
 
 /// Resolves, with an error, once the last handle on the journal is gone and it is closed.
-pub(crate) type Closed = oneshot::Receiver<()>;
+pub(crate) type CloseSignal = oneshot::Receiver<()>;
 
 /// The cause of the first failure, once there is one.
 pub(crate) type Failure = watch::Receiver<Option<String>>;
@@ -112,7 +112,7 @@ struct Shared {
 
 impl RaftLog {
     /// Opens the Raft log in `dir`, and converts one of format version 1. `None` if there is neither.
-    pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Opened>, Error> {
+    pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<OpenedLog>, Error> {
         let path = dir.join(JOURNAL);
         let state = match State::open(&*disk, &path)? {
             Some(state) => Some(state),
@@ -142,7 +142,7 @@ impl RaftLog {
         owner: &str,
         leader: NodeId,
         membership: Membership,
-    ) -> Result<Opened, Error> {
+    ) -> Result<OpenedLog, Error> {
         const FIRST_TERM: u64 = 1;
         let entry =
             Entry { log_id: log_id(FIRST_TERM, 0), payload: EntryPayload::Membership(membership) };
@@ -161,7 +161,7 @@ impl RaftLog {
         owner: &str,
         vote: Option<Vote>,
         start: Start,
-    ) -> Result<Opened, Error> {
+    ) -> Result<OpenedLog, Error> {
         let mut records = vec![Record::Owner(owner.to_owned())];
         records.extend(vote.map(Record::Vote));
         match start {
@@ -190,7 +190,7 @@ impl RaftLog {
         owner: &str,
         base: &Base,
         vote: &Vote,
-    ) -> Result<Opened, Error> {
+    ) -> Result<OpenedLog, Error> {
         let mut records =
             vec![Record::Owner(owner.to_owned()), Record::Vote(*vote), Record::Base(base.clone())];
         records.extend(base.applied.map(Record::Purge));
@@ -215,7 +215,7 @@ impl RaftLog {
         Ok(())
     }
 
-    fn create(disk: Arc<dyn Disk>, dir: &Path, records: &[Record]) -> Result<Opened, Error> {
+    fn create(disk: Arc<dyn Disk>, dir: &Path, records: &[Record]) -> Result<OpenedLog, Error> {
         let path = dir.join(JOURNAL);
         let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
         let state = State::create(&*disk, &path, &records)?;
@@ -223,7 +223,7 @@ impl RaftLog {
         Ok(RaftLog::new(disk, path, state))
     }
 
-    fn new(disk: Arc<dyn Disk>, path: PathBuf, state: State) -> Opened {
+    fn new(disk: Arc<dyn Disk>, path: PathBuf, state: State) -> OpenedLog {
         let (sender, closed) = oneshot::channel();
         let base_id = state.content.base.as_ref().and_then(|base| base.applied);
         let shared = Arc::new(Shared {
@@ -251,7 +251,7 @@ impl RaftLog {
         self.state().content.vote
     }
 
-    /// As [`Self::vote`], but does not wait for a disk that `hangs`.
+    /// Works like [`Self::vote`], but does not wait for a disk that `hangs`.
     pub(crate) fn vote_unless(&self, hangs: impl Fn() -> bool) -> Option<Vote> {
         self.shared.state.lock_unless(hangs)?.content.vote
     }
@@ -345,8 +345,8 @@ impl RaftLog {
         Ok(self.ends(base, limit)?.0)
     }
 
-    /// As [`Self::end`], but without trailing entries that have no records. With several voters, the metadata log does not prove that those
-    /// are committed.
+    /// Works like [`Self::end`], but without trailing entries that have no records. With several voters, the metadata log does not prove
+    /// that those are committed.
     pub(crate) fn end_of_records(&self, base: &Base, limit: i64) -> Result<Base, Error> {
         Ok(self.ends(base, limit)?.1)
     }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     log::RaftLog,
-    migration::inherited::Inherited,
+    migration::inherited::InheritedQuorum,
     network::message::VoterStatus,
     snapshot::SnapshotTransfer,
     types::{LogId, NodeId, Raft, Vote},
@@ -68,7 +68,7 @@ pub struct Leader {
 pub(crate) struct LocalNode {
     pub(crate) id: NodeId,
     pub(crate) settings: Settings,
-    /// For connections to other controllers.
+    /// The TLS and SASL settings for connections to other controllers.
     pub(crate) security: Security,
     pub(crate) monitor: Monitor,
     cluster_id: OnceLock<String>,
@@ -101,7 +101,7 @@ pub(super) enum NodeState {
 
 #[derive(Clone)]
 pub(super) struct Waiting {
-    pub(super) inherited: Arc<Inherited>,
+    pub(super) inherited: Arc<InheritedQuorum>,
     pub(super) snapshots: Arc<SnapshotTransfer>,
 }
 

@@ -25,11 +25,11 @@ use uuid::Uuid;
 use super::{
     existing_logs::ExistingLogs,
     formatted::{formatted_voters, has_had_other_voters},
-    log::{self, Base, Opened, RaftLog},
+    log::{self, Base, OpenedLog, RaftLog},
     membership::voter_set::address_of,
     migration::{
-        committed::Committed,
-        inherited::Inherited,
+        committed::CommittedMetadata,
+        inherited::InheritedQuorum,
         quorum_state::{self, QuorumState},
     },
     types::{
@@ -56,7 +56,7 @@ pub(super) const REVERTING: &str = "raft.reverting";
 /// A marker file in the log directory, while `sordini metadata recover` replaces the metadata folder. It holds the old folder's new name.
 pub(super) const RECOVERING: &str = ".sordini_recovering";
 
-/// What a controller finds in its directory at startup. `Display` gives the log message for the operator.
+/// The state that a controller finds in its directory at startup. `Display` gives the log message for the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
     /// No metadata: a new cluster starts.
@@ -122,7 +122,7 @@ pub fn cluster_of_journal(disk: Arc<dyn Disk>, log_dir: &Path, node_id: NodeId) 
     cluster_id.map(str::to_owned)
 }
 
-/// What a node needs to take part in the quorum.
+/// Everything that a node needs to take part in the quorum.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) node_id: i32,
@@ -140,11 +140,11 @@ pub(crate) struct Setup {
 /// How a node enters the quorum.
 pub(crate) enum StartMode {
     /// It has a Raft log, so Raft can start at once.
-    Journal(Opened),
+    Journal(OpenedLog),
     /// It is a voter with Apache Kafka's log, and waits for the takeover. The map has the voters' directory ids, if the log records them.
-    Waiting(Arc<Inherited>, BTreeMap<NodeId, Uuid>),
+    Waiting(Arc<InheritedQuorum>, BTreeMap<NodeId, Uuid>),
     /// It is not a voter. It may have the log of an Apache Kafka observer.
-    Observer(Option<Arc<Inherited>>),
+    Observer(Option<Arc<InheritedQuorum>>),
 }
 
 /// Opens the metadata log and the Raft log, concurrently where they do not depend on each other.
@@ -289,7 +289,7 @@ async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Res
 }
 
 /// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. `None` if the node is no voter.
-async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error> {
+async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<OpenedLog>, Error> {
     let voters = &setup.voters;
     let node_id = setup.node_id;
     let disk = setup.disk.clone();
@@ -361,7 +361,7 @@ fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Resul
 fn resume_or_inherit(
     setup: &Setup,
     log: &Arc<MetadataLog>,
-    opened: Opened,
+    opened: OpenedLog,
 ) -> Result<StartMode, Error> {
     let journal = &opened.0;
     check_owner(journal, log, &setup.owner())?;
@@ -489,13 +489,13 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
         named.map(|it| (it.voter_id, it.voter_directory_id)).collect();
     let is_voter = membership.voter_ids().any(|id| id == node_id)
         && directories.get(&node_id).is_none_or(|id| *id == voters.node.directory_id());
-    let inherited = Arc::new(Inherited::new(
+    let inherited = Arc::new(InheritedQuorum::new(
         node_id,
         log.clone(),
         &image,
         membership.clone(),
         term,
-        Committed::open(setup.disk.clone(), setup.directory.path(), &setup.cluster_id)?,
+        CommittedMetadata::open(setup.disk.clone(), setup.directory.path(), &setup.cluster_id)?,
     ));
     if !is_voter {
         info!(target: LOG, "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote");
@@ -568,7 +568,7 @@ fn take_over_alone(
     mut image: ClusterImage,
     membership: Membership,
     term: Option<u64>,
-) -> Result<Opened, Error> {
+) -> Result<OpenedLog, Error> {
     // Abort an open transaction, as a new leader would. The log is about to become a snapshot, which cannot hold one.
     if let Some(abort) = abort_transaction(&image, now())? {
         let epoch = image.epoch;

@@ -23,6 +23,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Why the controller can no longer commit anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: QuorumFailure released
 pub enum Failed {
     /// The Raft log cannot be written or read, or a snapshot cannot be written.
     Storage(String),

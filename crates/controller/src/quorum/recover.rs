@@ -53,7 +53,7 @@ use crate::{
 const EPOCH_JUMP: i32 = 100_000;
 /// More records than the lost quorum can have written. A broker's epoch is an offset.
 const OFFSET_JUMP: i64 = 1 << 30;
-/// For the leader epoch and the partition epoch of each partition.
+/// The amount by which the leader epoch and the partition epoch of each partition are raised.
 const PARTITION_JUMP: i32 = 1_000_000;
 const PRODUCER_ID_JUMP: i64 = 1 << 40;
 

@@ -58,8 +58,8 @@ impl SnapshotTransfer {
     ) -> Result<Option<SnapshotFile>, String> {
         let mut incoming = self.incoming.lock().await;
         match self.add(incoming.take(), chunk).await {
-            Ok(Received::All(snapshot_file)) => Ok(Some(snapshot_file)),
-            Ok(Received::Part(partial)) => {
+            Ok(SnapshotProgress::All(snapshot_file)) => Ok(Some(snapshot_file)),
+            Ok(SnapshotProgress::Part(partial)) => {
                 *incoming = Some(partial);
                 Ok(None)
             }
@@ -95,7 +95,7 @@ impl SnapshotTransfer {
         &self,
         mut partial: Option<IncomingSnapshot>,
         chunk: SnapshotChunk,
-    ) -> Result<Received, Error> {
+    ) -> Result<SnapshotProgress, Error> {
         let metadata = self.metadata.clone();
         blocking(move || {
             let id = SnapshotId { end_offset: chunk.end_offset, epoch: chunk.epoch };
@@ -117,7 +117,7 @@ impl SnapshotTransfer {
             };
             incoming.append(&chunk.bytes)?;
             if incoming.size < chunk.size {
-                return Ok(Received::Part(incoming));
+                return Ok(SnapshotProgress::Part(incoming));
             }
             incoming.file.sync().map_err(|err| incoming.failed(err))?;
             // Raft cannot recover from an installation that fails.
@@ -125,7 +125,7 @@ impl SnapshotTransfer {
                 let _ = incoming.snapshot_file.remove(disk);
                 return Err(Error::Corrupt("it is damaged".to_owned()));
             }
-            Ok(Received::All(incoming.snapshot_file.with_tail(chunk.tail)))
+            Ok(SnapshotProgress::All(incoming.snapshot_file.with_tail(chunk.tail)))
         })
         .await
     }
@@ -177,7 +177,7 @@ impl SnapshotTransfer {
     }
 }
 
-enum Received {
+enum SnapshotProgress {
     Part(IncomingSnapshot),
     All(SnapshotFile),
 }
@@ -222,7 +222,7 @@ mod tests {
                 tail: Bytes::new(),
                 bytes: Bytes::from_static(b"beginning"),
             };
-            let Ok(Received::Part(part)) = transfer.add(partial, chunk).await else {
+            let Ok(SnapshotProgress::Part(part)) = transfer.add(partial, chunk).await else {
                 panic!("the chunk is not the last");
             };
             partial = Some(part);

@@ -18,7 +18,7 @@ use openraft::{
 
 use super::{
     log::{Base, RaftLog, error_chain},
-    types::{Applied, Batches, Entry, LogId, NodeId, StoredMembership, TypeConfig},
+    types::{ApplyResult, Batches, Entry, LogId, NodeId, StoredMembership, TypeConfig},
 };
 use crate::{
     error::Error,
@@ -113,14 +113,14 @@ impl State {
         published.inspect_err(|err| self.raft_log.fail(err.to_string()))
     }
 
-    fn append(&mut self, term: u64, batches: &Batches) -> Result<Applied, Error> {
+    fn append(&mut self, term: u64, batches: &Batches) -> Result<ApplyResult, Error> {
         let epoch = i32::try_from(term)
             .map_err(|_| Error::Corrupt(format!("Raft's term {term} overflows an epoch")))?;
         let batches = batches
             .of_term(term)
             .map_err(|err| Error::Corrupt(format!("a committed batch: {err}")))?;
         let Some(batches) = batches else {
-            return Ok(Applied::Void);
+            return Ok(ApplyResult::Void);
         };
         let image = Arc::make_mut(&mut self.image);
         may_block(|| {
@@ -128,7 +128,7 @@ impl State {
                 let base_offset = self.log.append(batch, epoch)?;
                 replay(image, batch, base_offset, epoch)?;
             }
-            Ok(Applied::Done)
+            Ok(ApplyResult::Done)
         })
     }
 }
@@ -142,7 +142,7 @@ impl RaftStateMachine<TypeConfig> for State {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError<NodeId>>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, StorageError<NodeId>>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -150,10 +150,10 @@ impl RaftStateMachine<TypeConfig> for State {
         let mut results = Vec::new();
         for entry in entries {
             results.push(match &entry.payload {
-                EntryPayload::Blank => Applied::Done,
+                EntryPayload::Blank => ApplyResult::Done,
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                    Applied::Done
+                    ApplyResult::Done
                 }
                 EntryPayload::Normal(batches) => self
                     .append(entry.log_id.leader_id.term, batches)

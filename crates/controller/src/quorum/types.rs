@@ -16,7 +16,7 @@ use crate::metadata::snapshot::SnapshotFile;
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
         D = Batches,
-        R = Applied,
+        R = ApplyResult,
         NodeId = i32,
         Node = BasicNode,
         SnapshotData = SnapshotFile,
@@ -44,7 +44,7 @@ pub(crate) struct Position {
 
 /// The result of applying a committed entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Applied {
+pub(crate) enum ApplyResult {
     Done,
     /// The entry was skipped. Its records were computed in one term and appended in another, so they may rest on stale metadata.
     Void,

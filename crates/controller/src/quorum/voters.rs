@@ -13,7 +13,7 @@ use super::{
     identity::store::IdentityStore,
     log::RaftLog,
     membership::MembershipState,
-    migration::inherited::Inherited,
+    migration::inherited::InheritedQuorum,
     network::{client::Client, message::Malformed, peers::Peers, server::Server},
     node::{Leader, LocalNode, Member, NodeState, Settings, Timeouts, Waiting},
     observer::Observer,
@@ -177,7 +177,11 @@ impl Voters {
     }
 
     /// This node has Apache Kafka's log and no Raft log. It follows the leader by Fetch until the takeover.
-    pub(super) fn become_waiting(&self, inherited: Arc<Inherited>, metadata: Arc<MetadataLog>) {
+    pub(super) fn become_waiting(
+        &self,
+        inherited: Arc<InheritedQuorum>,
+        metadata: Arc<MetadataLog>,
+    ) {
         let snapshots = Arc::new(SnapshotTransfer::new(metadata));
         self.node.set_state(NodeState::Waiting(Waiting { inherited, snapshots }));
         self.observer.set_enabled(true);

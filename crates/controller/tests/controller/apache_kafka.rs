@@ -35,7 +35,7 @@ const CLUSTER_ID: &str = "sordini-compat-testsAA";
 
 const LOG: &[u8] = include_bytes!("kafka/00000000000000000000.log");
 
-/// What the log has before `SNAPSHOT_END`.
+/// The state that the log has before `SNAPSHOT_END`.
 const SNAPSHOT: &[u8] = include_bytes!("kafka/00000000000000000125-0000000002.checkpoint");
 const SNAPSHOT_END: i64 = 125;
 
@@ -193,7 +193,7 @@ impl Quorum {
         Location::To(self.addresses[&id].to_string())
     }
 
-    /// Of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.
+    /// Returns the setup of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.
     fn setup(&self, known: &[i32]) -> Setup {
         let address = |id: &i32| Address { id: None, address: self.addresses[id].to_string() };
         Setup {
@@ -250,7 +250,7 @@ impl Quorum {
         }
     }
 
-    /// As `KafkaRaftClient.handleFetchRequest`.
+    /// Mirrors `KafkaRaftClient.handleFetchRequest`.
     async fn fetch(&self, id: i32, request: &FetchRequest) -> FetchResponse {
         if request.cluster_id.as_deref() != Some(CLUSTER_ID) {
             let code = ErrorCode::InconsistentClusterId.code();

@@ -53,7 +53,7 @@ pub(crate) const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 /// Longer than anything here takes on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is slow on a slow link: more bytes than these.
+/// On a slow link, a message of more than this many bytes is slow.
 const LIGHT: usize = 100_000;
 
 /// The keys of what only a leader sends: entries and checkpoints.
@@ -518,7 +518,7 @@ pub(crate) async fn within<T>(work: impl Future<Output = T>, what: &str) -> T {
     done.unwrap_or_else(|_| panic!("waiting for {what}"))
 }
 
-/// What can happen to a node's network.
+/// The faults of a node's network.
 #[derive(Clone)]
 struct Network {
     cut: watch::Receiver<BTreeSet<i32>>,

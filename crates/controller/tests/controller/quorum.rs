@@ -22,7 +22,7 @@ async fn voters_that_start_at_once_elect_one_and_agree() {
     }
 }
 
-/// What was committed is there, and what another quorum would make of it is refused.
+/// Committed records are kept, and a different quorum is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_that_was_stopped_goes_on() {
     let mut cluster = Cluster::new(3);
@@ -289,7 +289,7 @@ async fn a_voter_that_comes_back_empty_is_caught_up_before_it_votes() {
     cluster.stop().await;
 }
 
-/// Of three, two are left then, and one of them has everything that the new one may have had.
+/// Two of three voters are left then, and one of them has everything that the new one may have had.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_has_nothing_yet_helps_to_replace_the_leader() {
     let mut cluster = Cluster::new(3);
@@ -335,7 +335,7 @@ async fn an_empty_voter_does_not_vote_for_a_candidate_that_lacks_committed_entri
     cluster.stop().await;
 }
 
-/// As docs/cluster.md tells it.
+/// This follows the procedure in docs/cluster.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn others_join_a_controller_that_was_alone() {
     let mut cluster = Cluster::new(3);

@@ -214,7 +214,7 @@ async fn old_history_goes_once_a_checkpoint_has_it() {
     node.stop(epoch).await;
 }
 
-/// For example, the disk is full. A controller that kept running could commit nothing, and the operator would not notice.
+/// The cause may be a full disk. A controller that kept running could commit nothing, and the operator would not notice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_that_cannot_be_written_ends_the_controller() {
     let dir = tempfile::tempdir().unwrap();
@@ -246,7 +246,7 @@ async fn a_checkpoint_that_cannot_be_written_ends_the_controller() {
     node.kill().await;
 }
 
-/// As Apache Kafka counts: a checkpoint of a large cluster is larger than all that happens in a day.
+/// Apache Kafka counts them too: a checkpoint of a large cluster is larger than all that happens in a day.
 #[tokio::test(flavor = "multi_thread")]
 async fn checkpoints_are_history_too() {
     const LIMIT: u64 = 20_000;
@@ -409,7 +409,7 @@ async fn a_cluster_begins_as_an_earlier_kafka_has_formatted_it() {
     }
 }
 
-/// What Apache Kafka 4.4.0 wrote into a directory that was formatted with the release version 3.3-IV3, and
+/// The data is what Apache Kafka 4.4.0 wrote into a directory that was formatted with the release version 3.3-IV3, and
 /// what a Kafka 3.3 can read.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_metadata_version_is_kept_to() {

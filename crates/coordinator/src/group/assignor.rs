@@ -21,7 +21,7 @@ pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Assignor {
-    /// As even as subscriptions allow, and as much as possible as it was.
+    /// Assigns as evenly as the subscriptions allow, and keeps as much of the previous assignment as possible.
     Uniform,
     /// A range of each topic's partitions for each member, so that members get partitions of the same numbers.
     Range,

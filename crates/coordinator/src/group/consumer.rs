@@ -51,13 +51,15 @@ pub(super) use self::{
 };
 use self::{
     member::{About, Current, Member},
-    regex::Resolved,
-    subscription::{Hashed, Subscriptions},
+    regex::ResolvedRegex,
+    subscription::{Subscriptions, TopicsHash},
 };
 use super::{
     Committer,
     assignor::Partitions,
-    members::{self, Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of},
+    members::{
+        self, AwaitedMember, Timer, group_key, member_key, overrides, partitions_of, target_of,
+    },
 };
 use crate::Env;
 
@@ -66,7 +68,7 @@ pub struct ConsumerGroup {
     epoch: i32,
     /// When the record with the group's epoch was written (ms).
     pub(super) epoch_timestamp: i64,
-    /// Of the topics that its members read.
+    /// The hash of the topics that its members read.
     metadata_hash: i64,
     members: BTreeMap<Arc<str>, Member>,
     subscriptions: Subscriptions,
@@ -76,18 +78,18 @@ pub struct ConsumerGroup {
     target_epoch: i32,
     target_timestamp: i64,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// For each owned partition, the epoch of its owner, until the owner has revoked it.
+    /// The epoch of each owned partition's owner, until the owner has revoked it.
     owners: BTreeMap<Uuid, BTreeMap<i32, i32>>,
     /// The topics that the members' regular expressions resolved to.
-    regexes: BTreeMap<Arc<str>, Resolved>,
-    looked: Looked,
+    regexes: BTreeMap<Arc<str>, ResolvedRegex>,
+    looked: MetadataRefresh,
 }
 
 /// When the group last looked at the cluster. Not in the log: after a restart it looks again.
 #[derive(Debug, Clone)]
-struct Looked {
+struct MetadataRefresh {
     /// The last hash that was computed.
-    hashed: Option<Arc<Hashed>>,
+    hashed: Option<Arc<TopicsHash>>,
     /// Offset of the metadata in which expressions were resolved, and when that was, by the steady clock as all that
     /// follows (ms).
     regexes: i64,
@@ -100,7 +102,7 @@ struct Looked {
     regexes_at_once: usize,
     /// Expressions that match more topics than can be written, each with the time of its next attempt (ms).
     regexes_too_large: BTreeMap<Arc<str>, i64>,
-    /// Of the member with an expression that spoke last. As in Apache Kafka, they hold for all expressions of the group.
+    /// The permissions of the last member with an expression to be heard. As in Apache Kafka, they hold for all expressions of the group.
     access: Access,
 }
 
@@ -118,7 +120,7 @@ impl Default for ConsumerGroup {
             targets: BTreeMap::new(),
             owners: BTreeMap::new(),
             regexes: BTreeMap::new(),
-            looked: Looked {
+            looked: MetadataRefresh {
                 hashed: None,
                 regexes: i64::MIN,
                 regexes_at: i64::MIN,
@@ -233,9 +235,9 @@ impl ConsumerGroup {
         deadlines
     }
 
-    pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
+    pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
-        Some(Awaited {
+        Some(AwaitedMember {
             client_id: &member.about.client_id,
             client_host: &member.about.client_host,
             is_revoking: member.current.state == member::State::Unrevoked,
@@ -285,7 +287,7 @@ impl ConsumerGroup {
             R::ConsumerGroupRegularExpression { key, value } => match value {
                 Some(value) => {
                     let pattern = Arc::from(key.regular_expression);
-                    self.regexes.insert(pattern, Resolved::of_record(value));
+                    self.regexes.insert(pattern, ResolvedRegex::of_record(value));
                 }
                 None => {
                     self.regexes.remove(&*key.regular_expression);

@@ -42,7 +42,7 @@ pub(super) enum Timer {
 }
 
 /// A member that is waited for.
-pub(super) struct Awaited<'a> {
+pub(super) struct AwaitedMember<'a> {
     pub(super) client_id: &'a str,
     pub(super) client_host: &'a str,
     /// It has to give something back.

@@ -25,7 +25,7 @@ use cluster::ClusterImage;
 use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue};
 
 pub(crate) use self::table::Topics;
-use self::table::{Committed, Names, Table};
+use self::table::{CommittedOffset, Names, Table};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};
 use crate::{Origin, Producer};
 
@@ -80,7 +80,7 @@ impl Offsets {
         origin: Origin,
     ) {
         let topic = self.topics.shared(&key.topic);
-        let committed = Committed::new(key.partition, value, origin.offset);
+        let committed = CommittedOffset::new(key.partition, value, origin.offset);
         match origin.producer {
             None => self.committed.put(group_id, &topic, committed),
             Some(producer) => {

@@ -23,7 +23,7 @@ pub struct Rebalance {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Culprit {
     pub client_id: String,
-    /// As DescribeGroups has it, with a leading slash.
+    /// The host, as DescribeGroups has it, with a leading slash.
     pub client_host: String,
 }
 

@@ -11,8 +11,8 @@ pub(super) fn encode(record: &GroupRecord, out: &mut Encoded) -> Result<(), Enco
     record.encode(version(record), out)
 }
 
-/// As seen in a real broker's log. Kafka has newer versions of some records than it writes, so that the broker before
-/// it could read them after a downgrade.
+/// Returns the version that is seen in a real broker's log. Kafka has newer versions of some records than it writes, so that the broker
+/// before it could read them after a downgrade.
 fn version(record: &GroupRecord) -> i16 {
     match record {
         // Only version 1 says when the offset goes, and only clients of long ago say it.

@@ -25,13 +25,14 @@ use super::{
     GroupCoordinator,
     assignor::Partitions,
     consumer::{Resolution, check_regex},
-    share::{Deleting, Initialized, KnownStates, StatesChanged, StatesOf},
+    share::{InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged, StatesOf},
     streams::Heartbeat,
 };
 use crate::Machine;
 
 /// A request's body and its sender.
 #[derive(Debug, Clone)]
+// RENAME: ClientRequest released
 pub struct Sent<T> {
     pub client: Client,
     pub body: T,
@@ -152,23 +153,23 @@ requests! {
     /// Groups to delete, with their offsets.
     Delete(DeleteGroups) -> Vec<DeletableGroupResult>,
     List(ListFilter) -> Vec<ListedGroup>,
-    /// As DescribeGroups shows them.
+    /// Describes groups as DescribeGroups shows them.
     Describe(DescribeGroups) -> Vec<describe_groups_response::DescribedGroup>,
     ConsumerHeartbeat(ConsumerHeartbeat) -> ConsumerGroupHeartbeatResponse,
     /// The topics that the members' regular expressions resolved to.
     Resolved(Resolution) -> (),
-    /// As ConsumerGroupDescribe shows them.
+    /// Describes groups as ConsumerGroupDescribe shows them.
     ConsumerDescribe(DescribeConsumerGroups) -> Vec<consumer_group_describe_response::DescribedGroup>,
     ShareHeartbeat(Sent<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
-    /// As ShareGroupDescribe shows them.
+    /// Describes groups as ShareGroupDescribe shows them.
     ShareDescribe(DescribeShareGroups) -> Vec<share_group_describe_response::DescribedGroup>,
     StreamsHeartbeat(Sent<StreamsGroupHeartbeatRequest>) -> Heartbeat,
-    /// As StreamsGroupDescribe shows them.
+    /// Describes groups as StreamsGroupDescribe shows them.
     StreamsDescribe(DescribeStreamsGroups) -> Vec<streams::DescribedGroup>,
     /// The share coordinator has begun states of a group.
-    ShareInitialized(Initialized) -> (),
+    ShareInitialized(InitializedPartitions) -> (),
     /// The states that go with a group.
-    ShareDeleting(Deleting) -> Partitions,
+    ShareDeleting(ShareGroupDeletion) -> Partitions,
     ShareStates(StatesOf) -> KnownStates,
     ShareStatesChanged(StatesChanged) -> (),
 }
@@ -180,7 +181,7 @@ pub struct DeleteGroups(pub Vec<Arc<str>>);
 #[derive(Debug, Clone)]
 pub struct DescribeGroups {
     pub group_ids: Vec<Arc<str>>,
-    /// Of the request: from version 6 on a group that is not there is an error.
+    /// The API version of the request. From version 6 on, a missing group is an error.
     pub version: i16,
 }
 

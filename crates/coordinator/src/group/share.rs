@@ -27,15 +27,18 @@ use protocol::records::group::{
 use uuid::Uuid;
 
 pub use self::state::{
-    Deleting, InitializeStates, Initialized, KnownStates, StatesChanged, StatesOf,
+    InitializeStates, InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged,
+    StatesOf,
 };
 use super::{
     assignor::Partitions,
     members::{
-        self, Awaited, Timer, group_key, member_key, overrides, partitions_of, target_of, topics_of,
+        self, AwaitedMember, Timer, group_key, member_key, overrides, partitions_of, target_of,
+        topics_of,
     },
 };
 use crate::Env;
+pub use crate::released::group_share::*;
 
 /// The only state that a member has after it joins.
 const STABLE: i8 = 0;
@@ -43,7 +46,7 @@ const STABLE: i8 = 0;
 #[derive(Debug, Clone)]
 pub struct ShareGroup {
     epoch: i32,
-    /// Of the topics that its members read.
+    /// The hash of the topics that its members read.
     metadata_hash: i64,
     members: BTreeMap<Arc<str>, Member>,
     /// The epoch that the target assignment is for, and when it was computed (ms).
@@ -139,9 +142,9 @@ impl ShareGroup {
         sessions.chain(begins.then_some((Timer::States, 0))).collect()
     }
 
-    pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
+    pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
-        Some(Awaited {
+        Some(AwaitedMember {
             client_id: &member.about.client_id,
             client_host: &member.about.client_host,
             is_revoking: false,

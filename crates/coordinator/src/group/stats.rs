@@ -20,9 +20,9 @@ pub struct Stats {
     pub offset_commits: Count,
     pub offset_expirations: Count,
     pub offset_deletions: Count,
-    /// Of classic groups: those that ended with an assignment.
+    /// The rebalances of classic groups that ended with an assignment.
     pub completed_rebalances: Count,
-    /// Of groups of the consumer protocol: whenever one comes into another epoch.
+    /// The rebalances of groups of the consumer protocol. Each new epoch counts as one.
     pub consumer_rebalances: Count,
 }
 
@@ -56,7 +56,7 @@ pub struct GroupView {
     pub id: Arc<str>,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
-    /// As ListGroups names it.
+    /// The state, as ListGroups names it.
     pub state: &'static str,
     pub member_count: usize,
     pub topics: Vec<TopicView>,
@@ -72,7 +72,7 @@ pub struct TopicView {
 /// One group in full.
 #[derive(Debug)]
 pub struct Detail {
-    /// As in [`GroupView`].
+    /// This has the same meaning as in [`GroupView`].
     pub kind: &'static str,
     pub state: &'static str,
     pub members: Vec<MemberView>,
@@ -85,7 +85,7 @@ pub struct MemberView {
     pub id: Arc<str>,
     pub instance_id: Option<String>,
     pub client_id: String,
-    /// As DescribeGroups has it, with a leading slash.
+    /// The host, as DescribeGroups has it, with a leading slash.
     pub client_host: String,
     /// By topic. Empty in a classic group whose members are not consumers.
     pub assignment: Vec<(String, Vec<i32>)>,
@@ -154,7 +154,7 @@ impl GroupCoordinator {
         self.show_where(to, room, |_| true);
     }
 
-    /// As [`Self::show`], with one room for the groups that have members, and one for the others. Abandoned groups then never
+    /// Works like [`Self::show`], with one room for the groups that have members, and one for the others. Abandoned groups then never
     /// displace one that is in use.
     #[doc(hidden)]
     pub fn show_apart(&self, to: &mut View, [with_members, empty]: &mut [usize; 2]) {

@@ -51,7 +51,7 @@ use self::{
 use super::{
     Committer,
     consumer::MemberState,
-    members::{self, Awaited, Timer, group_key, member_key, overrides},
+    members::{self, AwaitedMember, Timer, group_key, member_key, overrides},
 };
 use crate::Env;
 
@@ -80,15 +80,15 @@ pub struct StreamsGroup {
     target_epoch: i32,
     target_timestamp: i64,
     targets: BTreeMap<Arc<str>, Roles>,
-    known: Known,
+    known: TransientState,
 }
 
 /// State that is not in the log. After a restart it is rebuilt from heartbeats.
 #[derive(Debug, Clone, Default)]
-struct Known {
+struct TransientState {
     layout: Option<Arc<Layout>>,
     /// How far each member's copies of state are, and how far they could be.
-    positions: BTreeMap<Arc<str>, Said>,
+    positions: BTreeMap<Arc<str>, ReportedOffsets>,
     /// The member that requested the shutdown of all members.
     shutdown: Option<Arc<str>>,
     /// Counts changes to the tasks of members that have an endpoint.
@@ -97,7 +97,7 @@ struct Known {
 
 /// A member's last report on its copies of state.
 #[derive(Debug, Clone, Default)]
-struct Said {
+struct ReportedOffsets {
     offsets: Positions,
     end_offsets: Positions,
 }
@@ -117,7 +117,7 @@ impl Default for StreamsGroup {
             target_epoch: 1,
             target_timestamp: 0,
             targets: BTreeMap::new(),
-            known: Known::default(),
+            known: TransientState::default(),
         }
     }
 }
@@ -226,9 +226,9 @@ impl StreamsGroup {
         deadlines
     }
 
-    pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
+    pub(super) fn awaited(&self, member_id: &str) -> Option<AwaitedMember<'_>> {
         let member = self.members.get(member_id)?;
-        Some(Awaited {
+        Some(AwaitedMember {
             client_id: &member.about.client_id,
             client_host: &member.about.client_host,
             is_revoking: member.current.is_waited_for(),

@@ -6,7 +6,7 @@ use protocol::records::share::{ShareKey, StateBatch};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-/// Whose state it is: a group's, of a partition.
+/// The key of a state: a group and a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Key {
     pub group_id: Arc<str>,

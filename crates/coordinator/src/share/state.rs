@@ -22,7 +22,7 @@ struct Batch {
     outcome: Outcome,
 }
 
-/// Of two outcomes the greater one is newer: a record that comes back is delivered again, and then has a higher count.
+/// The greater of two outcomes is the newer one: a record that comes back is delivered again, and then has a higher count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Outcome {
     delivery_count: i16,

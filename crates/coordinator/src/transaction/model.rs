@@ -64,14 +64,14 @@ fn a_reader_sees_committed_transactions_whole_and_nothing_else() {
 fn injected_faults_are_detected() {
     let config = Config::single_node(&[]).expect("a configuration");
     for broken in [
-        Broken::NoProducerIsVerified,
-        Broken::LooksTooLate,
-        Broken::EpochsAreIgnored,
-        Broken::MarkersAreForgotten,
-        Broken::APartitionIsNotTold,
-        Broken::TheLastRowIsLost,
-        Broken::ARetriedMarkerAborts,
-        Broken::TimeNeverEnds,
+        InjectedFault::NoProducerIsVerified,
+        InjectedFault::LooksTooLate,
+        InjectedFault::EpochsAreIgnored,
+        InjectedFault::MarkersAreForgotten,
+        InjectedFault::APartitionIsNotTold,
+        InjectedFault::TheLastRowIsLost,
+        InjectedFault::ARetriedMarkerAborts,
+        InjectedFault::TimeNeverEnds,
     ] {
         let found =
             (0..SEEDS).find_map(|seed| Some((seed, run(seed, Some(broken), &config).err()?)));
@@ -81,7 +81,7 @@ fn injected_faults_are_detected() {
 
 /// The faults that can be injected into the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Broken {
+enum InjectedFault {
     /// Partitions accept transactional writes without verification.
     NoProducerIsVerified,
     /// The log's producer state is noted after the coordinator's response instead of before it.
@@ -128,7 +128,7 @@ struct Log {
 
 /// The model's knowledge of a transaction.
 #[derive(Debug, Default)]
-struct Known {
+struct ModelTransaction {
     /// Where its records were sent to.
     sent: Vec<usize>,
     commit_requested: bool,
@@ -171,7 +171,7 @@ struct Late {
 }
 
 /// A Produce on its way through the broker.
-struct Writing {
+struct ProduceInFlight {
     client: Client,
     /// `false` if the client no longer waits for the response.
     responses: bool,
@@ -188,7 +188,7 @@ enum Stage {
 }
 
 /// Markers on their way.
-struct Telling {
+struct MarkersInFlight {
     task: WriteMarkers,
     coordinator_epoch: i32,
     left: Vec<usize>,
@@ -196,7 +196,7 @@ struct Telling {
 
 struct World<'a> {
     random: Random,
-    broken: Option<Broken>,
+    broken: Option<InjectedFault>,
     config: &'a Config,
     image: Arc<ClusterImage>,
     now: i64,
@@ -205,18 +205,18 @@ struct World<'a> {
     coordinator_epoch: i32,
     next_id: i64,
     logs: Vec<Log>,
-    telling: Vec<Telling>,
-    writing: Vec<Writing>,
+    telling: Vec<MarkersInFlight>,
+    writing: Vec<ProduceInFlight>,
     clients: Vec<Client>,
     client_count: usize,
     late: Vec<Late>,
-    known: Vec<Known>,
+    known: Vec<ModelTransaction>,
     is_resting: bool,
     was_silent: bool,
 }
 
 /// Returns the number of committed transactions, or the violation found.
-fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, String> {
+fn run(seed: u64, broken: Option<InjectedFault>, config: &Config) -> Result<usize, String> {
     let mut world = World {
         random: Random(seed),
         broken,
@@ -254,7 +254,7 @@ fn run(seed: u64, broken: Option<Broken>, config: &Config) -> Result<usize, Stri
 }
 
 impl World<'_> {
-    fn is(&self, broken: Broken) -> bool {
+    fn is(&self, broken: InjectedFault) -> bool {
         self.broken == Some(broken)
     }
 
@@ -339,7 +339,7 @@ impl World<'_> {
         self.send_twice(&client, &request)?;
         if let Call::Produce { index, sequence, label } = request {
             self.clients[at].waits = true;
-            self.writing.push(Writing {
+            self.writing.push(ProduceInFlight {
                 client,
                 responses: true,
                 index,
@@ -395,7 +395,7 @@ impl World<'_> {
         }
         let Late { client, request } = self.late.swap_remove(self.random.below(self.late.len()));
         match request {
-            Call::Produce { index, sequence, label } => self.writing.push(Writing {
+            Call::Produce { index, sequence, label } => self.writing.push(ProduceInFlight {
                 client,
                 responses: false,
                 index,
@@ -418,7 +418,7 @@ impl World<'_> {
             return Call::Init { expected: None };
         }
         let transaction = *client.transaction.get_or_insert_with(|| {
-            self.known.push(Known::default());
+            self.known.push(ModelTransaction::default());
             self.known.len() - 1
         });
         let sent = &mut self.known[transaction].sent;
@@ -566,7 +566,7 @@ impl World<'_> {
         let claimed = client.producer.unwrap_or(no_producer);
         let id = format!("id-{}", client.id);
         match self.machine.transactions.get(&*id) {
-            Some(known) if self.is(Broken::EpochsAreIgnored) => known.state().producer,
+            Some(known) if self.is(InjectedFault::EpochsAreIgnored) => known.state().producer,
             _ => claimed,
         }
     }
@@ -614,10 +614,14 @@ impl World<'_> {
             let indexes = task.partitions.values().flatten();
             let mut left: Vec<usize> =
                 indexes.map(|index| usize::try_from(*index).expect("an index")).collect();
-            if self.is(Broken::APartitionIsNotTold) && 2 < left.len() {
+            if self.is(InjectedFault::APartitionIsNotTold) && 2 < left.len() {
                 left.pop();
             }
-            self.telling.push(Telling { task, coordinator_epoch: self.coordinator_epoch, left });
+            self.telling.push(MarkersInFlight {
+                task,
+                coordinator_epoch: self.coordinator_epoch,
+                left,
+            });
         }
     }
 
@@ -627,7 +631,7 @@ impl World<'_> {
             return;
         }
         let at = self.random.below(self.telling.len());
-        let Telling { task, coordinator_epoch, left } = &mut self.telling[at];
+        let MarkersInFlight { task, coordinator_epoch, left } = &mut self.telling[at];
         if left.is_empty() {
             let done = self.telling.swap_remove(at);
             // Markers of a previous coordinator epoch are not reported.
@@ -690,7 +694,7 @@ impl World<'_> {
                 if !writing.responses {
                     return Ok(());
                 }
-                let Writing { index, sequence, label, .. } = writing;
+                let ProduceInFlight { index, sequence, label, .. } = writing;
                 let number = writing.client.number;
                 if self.random.one_in(8) {
                     let client = self.clients.iter_mut().find(|it| it.number == number);
@@ -703,12 +707,12 @@ impl World<'_> {
         }
     }
 
-    fn write(&mut self, writing: &Writing) -> Result<Option<Stage>, ErrorCode> {
+    fn write(&mut self, writing: &ProduceInFlight) -> Result<Option<Stage>, ErrorCode> {
         let client = &writing.client;
         let producer = self.claimed(client);
         let log = &self.logs[writing.index];
         match writing.stage {
-            Stage::Looks if self.is(Broken::NoProducerIsVerified) => {
+            Stage::Looks if self.is(InjectedFault::NoProducerIsVerified) => {
                 Ok(Some(Stage::Appends(VerificationGuard::Unverified)))
             }
             Stage::Looks => Ok(Some(match log.verification_guard(producer, client.bumps)? {
@@ -734,7 +738,7 @@ impl World<'_> {
             }
             Stage::Appends(standing) => {
                 let standing = match standing {
-                    VerificationGuard::Verified { .. } if self.is(Broken::LooksTooLate) => {
+                    VerificationGuard::Verified { .. } if self.is(InjectedFault::LooksTooLate) => {
                         log.verification_guard(producer, client.bumps)?
                     }
                     standing => standing,
@@ -748,7 +752,7 @@ impl World<'_> {
 
     fn pass(&mut self, ms: i64) {
         self.now += ms + 1;
-        if self.is(Broken::TimeNeverEnds) {
+        if self.is(InjectedFault::TimeNeverEnds) {
             return;
         }
         while let Some(effects) = self.with_env(Machine::tick) {
@@ -778,14 +782,14 @@ impl World<'_> {
         }
         // Markers of the coordinator before may still be on their way to other brokers.
         self.telling.retain(|_| self.random.one_in(3));
-        if self.is(Broken::TheLastRowIsLost) {
+        if self.is(InjectedFault::TheLastRowIsLost) {
             self.rows.pop();
         }
         for log in &mut self.logs {
             let snapshot = log.producers.encode();
             log.producers = Producers::decode(&snapshot).expect("a snapshot");
         }
-        if self.is(Broken::ARetriedMarkerAborts) {
+        if self.is(InjectedFault::ARetriedMarkerAborts) {
             for telling in &mut self.telling {
                 telling.task.commit = false;
                 telling.coordinator_epoch += 1;
@@ -802,7 +806,7 @@ impl World<'_> {
             self.machine.replay(record.expect("a known record"), NOWHERE);
         }
         let mut effects = self.with_env(Machine::loaded);
-        if self.is(Broken::MarkersAreForgotten) {
+        if self.is(InjectedFault::MarkersAreForgotten) {
             effects.tasks.clear();
         }
         self.carry_out(effects);

@@ -30,12 +30,12 @@ pub struct Search {
     topic: String,
     deleted_at: i64,
     /// By producer id.
-    wanted: HashMap<i64, Vec<Wanted>>,
+    wanted: HashMap<i64, Vec<OutcomeSearch>>,
 }
 
 /// An open transaction of one partition, and the producer's transactions that may be it.
 #[derive(Debug, Default)]
-struct Wanted {
+struct OutcomeSearch {
     index: i32,
     epoch: i16,
     /// With its start.
@@ -55,9 +55,13 @@ impl Search {
         deleted_at: i64,
         open: impl IntoIterator<Item = (i32, Producer)>,
     ) -> Self {
-        let mut wanted: HashMap<i64, Vec<Wanted>> = HashMap::new();
+        let mut wanted: HashMap<i64, Vec<OutcomeSearch>> = HashMap::new();
         for (index, Producer { id, epoch }) in open {
-            wanted.entry(id).or_default().push(Wanted { index, epoch, ..Wanted::default() });
+            wanted.entry(id).or_default().push(OutcomeSearch {
+                index,
+                epoch,
+                ..OutcomeSearch::default()
+            });
         }
         Self { topic: topic.to_owned(), deleted_at, wanted }
     }
@@ -92,7 +96,7 @@ impl Search {
     }
 }
 
-impl Wanted {
+impl OutcomeSearch {
     fn apply(&mut self, transactional_id: &str, state: &State, is_named: bool, deleted_at: i64) {
         let outcome = match state.status {
             Status::Empty => return,

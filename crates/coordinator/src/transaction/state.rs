@@ -63,9 +63,9 @@ impl Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub producer: Producer,
-    /// Whose id this transactional id had before this row.
+    /// The producer id that this transactional id had before this row.
     pub previous_producer_id: i64,
-    /// Whose id it has when the markers are written, because the epochs of this one are used up.
+    /// The producer id that it gets when the markers are written, because the epochs of the current one are used up.
     pub next_producer_id: i64,
     pub timeout_ms: i32,
     pub status: Status,

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{json::Json, source::Invalid};
 
-/// For all defaults of a schema. A default is tried on each branch of a union, and takes missing fields from further defaults.
+/// The most steps for all defaults of a schema. A default is tried on each branch of a union, and takes missing fields from others.
 const STEPS_MAX: u64 = 1_000_000;
 
 /// A default as Java keeps it. That of a `float` or a `double` may be given as a string.

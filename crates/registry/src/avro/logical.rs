@@ -72,7 +72,7 @@ impl Logical {
         })
     }
 
-    /// For a type that is an `int` or a `long`.
+    /// Converts a value of a type that is an `int` or a `long`.
     pub(super) fn of_number(self, number: i64) -> Option<Json> {
         let (seconds, digits, format) = match self {
             Self::Date => (number.checked_mul(86_400)?, 0, "%F"),
@@ -98,7 +98,7 @@ impl Logical {
         Some(Json::String(text))
     }
 
-    /// For a type that is `bytes` or a `fixed`.
+    /// Converts a value of a type that is `bytes` or a `fixed`.
     pub(super) fn of_bytes(self, bytes: &[u8]) -> Option<Json> {
         let Self::Decimal { scale, .. } = self else {
             return Some(Json::String(Uuid::from_slice(bytes).ok()?.to_string()));

@@ -25,7 +25,7 @@ pub(super) enum Form {
 struct Printer<'a> {
     definitions: &'a [Definition],
     form: Form,
-    /// For each definition, whether its name is enough.
+    /// Whether the name of each definition is enough.
     is_known: Vec<bool>,
     defaults: Defaults<'a>,
 }

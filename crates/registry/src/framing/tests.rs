@@ -7,10 +7,11 @@ const GUID: &[u8] = b"\x010123456789abcdef";
 
 /// The id, the indexes and the payload of a value, or the reason for its refusal.
 fn read(format: Format, data: &[u8], headers: &[Header<'_>]) -> String {
-    let read = Framed::parse(Part::Value, data, headers.iter().copied()).and_then(|framed| {
-        let (indexes, payload) = framed.split(format)?;
-        Ok(format!("{} {:?} {}", framed.id, &*indexes, payload.escape_ascii()))
-    });
+    let read =
+        FramedPayload::parse(Part::Value, data, headers.iter().copied()).and_then(|framed| {
+            let (indexes, payload) = framed.split(format)?;
+            Ok(format!("{} {:?} {}", framed.id, &*indexes, payload.escape_ascii()))
+        });
     read.unwrap_or_else(|invalid| invalid.to_string())
 }
 

@@ -12,9 +12,9 @@ const SIZE_PER_BYTE: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
-    /// As the format's specification has it.
+    /// The style of the format's specification.
     Standard,
-    /// For people: Avro's logical types are decoded, and Protobuf's fields are there also if they have their default values.
+    /// A style for people: Avro's logical types are decoded, and Protobuf's fields are there also if they have their default values.
     Readable,
 }
 

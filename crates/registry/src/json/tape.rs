@@ -25,14 +25,14 @@ pub(crate) struct Value<'a> {
 pub(crate) enum View<'a> {
     Null,
     Bool(bool),
-    /// As written.
+    /// A number, as it was written.
     Number(&'a str),
     String(Text<'a>),
     Array(Items<'a>),
     Object(Members<'a>),
 }
 
-/// What a value is, which is quicker to find out than its [`View`].
+/// The kind of a value, which is quicker to find out than its [`View`].
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Null,

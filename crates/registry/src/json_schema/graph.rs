@@ -74,7 +74,7 @@ pub(super) enum Type {
     Object,
 }
 
-/// What a keyword's value must be.
+/// The form that a keyword's value must have.
 #[derive(Clone, Copy)]
 enum Syntax {
     Count,
@@ -266,7 +266,7 @@ impl Node {
         rows.filter_map(|(.., constrained)| constrained).collect()
     }
 
-    /// Of two spellings of one keyword, such as `dependencies` and its successors, the last holds.
+    /// If a keyword has two spellings, such as `dependencies` and its successors, the last one holds.
     fn put(&mut self, keyword: &'static str, operand: Operand) {
         self.keywords.retain(|(name, _)| *name != keyword);
         self.keywords.push((keyword, operand));

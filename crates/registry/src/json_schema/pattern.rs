@@ -11,7 +11,7 @@ mod parser;
 use get_size2::GetSize;
 
 use self::{class::Class, compiler::Instruction};
-use super::steps::{Exhausted, Steps};
+use super::steps::{Steps, StepsExhausted};
 use crate::source::Invalid;
 
 #[derive(Debug, GetSize)]
@@ -37,13 +37,13 @@ impl Pattern {
     }
 
     /// Whether the pattern matches anywhere in the text.
-    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Result<bool, Exhausted> {
+    pub(super) fn is_match(&self, text: &str, steps: &mut Steps) -> Result<bool, StepsExhausted> {
         matcher::is_match(self, text, steps)
     }
 }
 
-impl From<Exhausted> for Refusal {
-    fn from(_: Exhausted) -> Self {
+impl From<StepsExhausted> for Refusal {
+    fn from(_: StepsExhausted) -> Self {
         Refusal("is too large with its repeats, alone or together with the other patterns")
     }
 }

@@ -274,7 +274,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// What follows the host in the URL of a draft's meta-schema.
+/// Returns the path that follows the host in the URL of a draft's meta-schema.
 fn meta_schema_path(url: &str) -> Option<&str> {
     let (_, rest) = url.trim_end_matches('#').split_once("://")?;
     let path = rest.strip_prefix("json-schema.org/")?;

@@ -6,18 +6,18 @@ pub(super) struct Steps(pub(super) usize);
 
 /// The steps are used up.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Exhausted;
+pub(super) struct StepsExhausted;
 
 impl Steps {
     #[inline(always)]
-    pub(super) fn spend(&mut self, count: usize) -> Result<(), Exhausted> {
-        self.0 = self.0.checked_sub(count).ok_or(Exhausted)?;
+    pub(super) fn spend(&mut self, count: usize) -> Result<(), StepsExhausted> {
+        self.0 = self.0.checked_sub(count).ok_or(StepsExhausted)?;
         Ok(())
     }
 
     /// Pays for reading, comparing or copying `text`.
     #[inline(always)]
-    pub(super) fn spend_on(&mut self, text: &str) -> Result<(), Exhausted> {
+    pub(super) fn spend_on(&mut self, text: &str) -> Result<(), StepsExhausted> {
         self.spend(1 + text.len() / 16)
     }
 }

@@ -7,7 +7,7 @@ use std::mem::take;
 
 use super::options::{self, Target};
 use super::syntax::{
-    Block, Enum, Field, File, Key, Label, Message, Reserved, Setting, Syntax, Type, Value,
+    Block, Enum, Field, File, Key, Label, Message, Reservation, Setting, Syntax, Type, Value,
     camel_case, scalar,
 };
 use super::types::{Id, Types};
@@ -141,7 +141,7 @@ impl Normalizer<'_> {
     }
 }
 
-fn one_a_statement(statements: &mut Vec<Vec<Reserved>>) {
+fn one_a_statement(statements: &mut Vec<Vec<Reservation>>) {
     *statements = take(statements).into_iter().flatten().map(|it| vec![it]).collect();
     statements.sort();
 }

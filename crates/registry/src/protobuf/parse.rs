@@ -3,7 +3,7 @@
 use super::lexer::Lexer;
 use super::syntax::{
     Argument, Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label,
-    Message, Method, NESTING_MAX, Reserved, Service, Setting, Syntax, Type, Value, Visibility,
+    Message, Method, NESTING_MAX, Reservation, Service, Setting, Syntax, Type, Value, Visibility,
     is_identifier,
 };
 use crate::source::Invalid;
@@ -202,12 +202,12 @@ impl Parser<'_> {
         Ok(Type::Map(key, value))
     }
 
-    fn reserved(&mut self, max: i32) -> Result<Vec<Reserved>, Invalid> {
+    fn reserved(&mut self, max: i32) -> Result<Vec<Reservation>, Invalid> {
         let item = |it: &mut Self| {
             if it.is_edition() && is_identifier(it.tokens.peek()) {
-                it.tokens.identifier().map(Reserved::Name)
+                it.tokens.identifier().map(Reservation::Name)
             } else if !it.is_edition() && it.tokens.is_at_string() {
-                it.tokens.string().map(Reserved::Name)
+                it.tokens.string().map(Reservation::Name)
             } else {
                 it.range(max)
             }
@@ -217,7 +217,7 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    fn range(&mut self, max: i32) -> Result<Reserved, Invalid> {
+    fn range(&mut self, max: i32) -> Result<Reservation, Invalid> {
         let first = self.tokens.integer()?;
         let last = if !self.tokens.accept("to") {
             first
@@ -226,7 +226,7 @@ impl Parser<'_> {
         } else {
             self.tokens.integer()?
         };
-        Ok(Reserved::Range(first, last))
+        Ok(Reservation::Range(first, last))
     }
 
     fn enumeration(&mut self) -> Result<Enum, Invalid> {

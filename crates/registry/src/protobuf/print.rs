@@ -4,7 +4,7 @@
 
 use super::syntax::{
     Argument, Block, Enum, FIELD_NUMBER_MAX, Field, File, ImportKind, Key, Label, Message, Method,
-    Reserved, Service, Setting, Syntax, Type, Value, Visibility, is_identifier,
+    Reservation, Service, Setting, Syntax, Type, Value, Visibility, is_identifier,
 };
 
 pub(super) fn file(file: &File) -> String {
@@ -139,13 +139,13 @@ impl Printer {
         }
     }
 
-    fn ranges(&mut self, keyword: &str, items: &[Reserved], max: i32) {
-        let item = |item: &Reserved| match *item {
-            Reserved::Range(first, last) if first == last => first.to_string(),
-            Reserved::Range(first, last) if last == max => format!("{first} to max"),
-            Reserved::Range(first, last) => format!("{first} to {last}"),
-            Reserved::Name(ref name) if self.is_edition && is_identifier(name) => name.clone(),
-            Reserved::Name(ref name) => format!("\"{}\"", escaped(name.as_bytes())),
+    fn ranges(&mut self, keyword: &str, items: &[Reservation], max: i32) {
+        let item = |item: &Reservation| match *item {
+            Reservation::Range(first, last) if first == last => first.to_string(),
+            Reservation::Range(first, last) if last == max => format!("{first} to max"),
+            Reservation::Range(first, last) => format!("{first} to {last}"),
+            Reservation::Name(ref name) if self.is_edition && is_identifier(name) => name.clone(),
+            Reservation::Name(ref name) => format!("\"{}\"", escaped(name.as_bytes())),
         };
         self.put(&[keyword, &items.iter().map(item).collect::<Vec<_>>().join(", "), ";\n"]);
     }

@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use super::features::Features;
 use super::options::{self, Misfit, Target};
-use super::syntax::{Enum, Field, File, Key, Message, Reserved, Scalar, Setting, Value};
+use super::syntax::{Enum, Field, File, Key, Message, Reservation, Scalar, Setting, Value};
 use super::types::{Id, Kind, Types};
 use super::wire::WireType;
 use crate::source::Invalid;
@@ -44,7 +44,7 @@ struct Checker<'a> {
 }
 
 /// Numbers and names that no field or constant may have.
-struct Excluded<'a> {
+struct Exclusions<'a> {
     /// Sorted. They do not overlap.
     ranges: Vec<(i32, i32)>,
     names: HashSet<&'a str>,
@@ -202,28 +202,28 @@ impl Checker<'_> {
 
     fn excluded<'n>(
         self,
-        statements: impl Iterator<Item = &'n Vec<Reserved>>,
-    ) -> Result<Excluded<'n>, Invalid> {
+        statements: impl Iterator<Item = &'n Vec<Reservation>>,
+    ) -> Result<Exclusions<'n>, Invalid> {
         let mut ranges = Vec::new();
         let mut names = HashSet::new();
         for item in statements.flatten() {
             match *item {
-                Reserved::Range(first, last) if last < first => {
+                Reservation::Range(first, last) if last < first => {
                     return self
                         .refuse(format_args!("has a range that ends before its start {first}"));
                 }
-                Reserved::Range(first, last) => ranges.push((first, last)),
-                Reserved::Name(ref name) => drop(names.insert(name.as_str())),
+                Reservation::Range(first, last) => ranges.push((first, last)),
+                Reservation::Name(ref name) => drop(names.insert(name.as_str())),
             }
         }
         ranges.sort_unstable();
         match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
             Some(pair) => self.refuse(format_args!("has ranges that overlap at {}", pair[1].0)),
-            None => Ok(Excluded { ranges, names }),
+            None => Ok(Exclusions { ranges, names }),
         }
     }
 
-    fn exclude(self, excluded: &Excluded<'_>, name: &str, number: i32) -> Result<(), Invalid> {
+    fn exclude(self, excluded: &Exclusions<'_>, name: &str, number: i32) -> Result<(), Invalid> {
         let ranges = &excluded.ranges;
         let range = ranges.get(ranges.partition_point(|it| it.1 < number));
         if excluded.names.contains(name) || range.is_some_and(|it| it.0 <= number) {

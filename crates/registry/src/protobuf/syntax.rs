@@ -69,11 +69,11 @@ pub(super) struct Message {
     pub visibility: Option<Visibility>,
     pub name: String,
     /// One list a statement, here and in `extensions`.
-    pub reserved: Vec<Vec<Reserved>>,
+    pub reserved: Vec<Vec<Reservation>>,
     pub options: Vec<Setting>,
     pub fields: Vec<Field>,
     pub oneofs: Vec<Block>,
-    pub extensions: Vec<Vec<Reserved>>,
+    pub extensions: Vec<Vec<Reservation>>,
     pub extends: Vec<Block>,
     pub messages: Vec<Message>,
     pub enums: Vec<Enum>,
@@ -107,7 +107,7 @@ pub(super) enum Type {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
-pub(super) enum Reserved {
+pub(super) enum Reservation {
     /// Both ends belong to it.
     Range(i32, i32),
     Name(String),
@@ -117,7 +117,7 @@ pub(super) enum Reserved {
 pub(super) struct Enum {
     pub visibility: Option<Visibility>,
     pub name: String,
-    pub reserved: Vec<Vec<Reserved>>,
+    pub reserved: Vec<Vec<Reservation>>,
     pub options: Vec<Setting>,
     pub constants: Vec<Constant>,
 }

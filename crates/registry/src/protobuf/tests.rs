@@ -1,4 +1,4 @@
-//! What the tests share. `protox`, a compiler that follows protoc, stands for the generated code of clients.
+//! The helpers that the tests share. `protox`, a compiler that follows protoc, stands for the generated code of clients.
 
 mod bounds;
 mod compatibility;

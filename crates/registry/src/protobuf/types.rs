@@ -7,7 +7,7 @@ use std::ops::Index;
 use get_size2::GetSize;
 
 use super::features::Features;
-use super::syntax::{self, File, Label, Message, NAME_SIZE_MAX, Reserved, Scalar, Type};
+use super::syntax::{self, File, Label, Message, NAME_SIZE_MAX, Reservation, Scalar, Type};
 use crate::source::Invalid;
 
 /// A position in [`Types`].
@@ -206,7 +206,7 @@ impl Types {
         field.or_else(extension)
     }
 
-    /// As a descriptor has it: there a message is no group just because its features encode it as one.
+    /// Returns the kind as a descriptor has it: there a message is no group just because its features encode it as one.
     pub(super) fn kind_of(&self, scope: Id, field: &syntax::Field) -> Result<Kind, Invalid> {
         Ok(match (self.resolve(scope, &field.type_name())?, &field.ty) {
             (Kind::Message(id), Type::Group(_)) => Kind::Group(id),
@@ -283,7 +283,7 @@ impl Types {
         Ok(name)
     }
 
-    /// As the wire has it. The entries and the values of a map always have a length.
+    /// Returns the kind as the wire has it. The entries and the values of a map always have a length.
     fn wire_kind(
         &self,
         scope: Id,
@@ -321,7 +321,7 @@ impl Types {
         }
         self.scopes[id].oneofs.extend(body.oneofs.iter().map(|it| it.name.clone()));
         for item in body.extensions.iter().flatten() {
-            if let Reserved::Range(first, last) = *item {
+            if let Reservation::Range(first, last) = *item {
                 self.scopes[id].extension_ranges.push((first, last));
             }
         }

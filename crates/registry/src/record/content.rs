@@ -23,7 +23,7 @@ pub(crate) struct Content {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reference {
     pub(crate) name: String,
-    /// As the client wrote it. Without a context, it is in the context of the schema that refers to it.
+    /// The subject, as the client wrote it. Without a context, it is in the context of the schema that refers to it.
     pub(crate) subject: String,
     pub(crate) version: i32,
 }
@@ -54,7 +54,7 @@ impl Content {
             .with("schema", &self.text)
     }
 
-    /// As Confluent computes it, so a GUID in a record's header keeps its meaning after a move. The parts are hashed without
+    /// Returns Confluent's GUID, so a GUID in a record's header keeps its meaning after a move. The parts are hashed without
     /// separators: equal GUIDs do not prove equal contents.
     pub(crate) fn guid(&self) -> Uuid {
         let mut md5 = Md5::new_with_prefix(&self.text);

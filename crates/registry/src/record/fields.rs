@@ -26,7 +26,7 @@ impl Fields {
         Self::of(Json::parse(str::from_utf8(bytes).map_err(Invalid::new)?)?)
     }
 
-    /// For what a client chooses.
+    /// Parses bytes that a client has chosen, within bounds.
     pub(crate) fn parse_bounded(bytes: &[u8]) -> Result<Self, Invalid> {
         let text = str::from_utf8(bytes).map_err(Invalid::new)?;
         Self::of(Json::parse_at_most(text, VALUES_MAX)?)
@@ -110,7 +110,7 @@ impl Fields {
         self
     }
 
-    /// As [`Self::with`], but also leaves out an empty array or object.
+    /// Works like [`Self::with`], but also leaves out an empty array or object.
     pub(crate) fn with_any(self, name: &str, value: impl ToJson) -> Self {
         match value.to_json() {
             Json::Array(items) if items.is_empty() => self,

@@ -36,7 +36,7 @@ impl Metadata {
         Ok(metadata)
     }
 
-    /// For a path or a property that both have, `over` wins.
+    /// If both have a path or a property, `over` wins.
     pub(crate) fn merge(mut self, over: Self) -> Self {
         self.tags.extend(over.tags);
         self.properties.extend(over.properties);

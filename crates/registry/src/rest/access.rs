@@ -12,7 +12,7 @@ use super::{Call, Error, error::Code};
 use crate::{
     framing::Part,
     record::subject,
-    state::{Stored, Version},
+    state::{StoredSchema, Version},
 };
 
 /// The most versions that a search for a readable referrer visits.
@@ -30,7 +30,7 @@ pub enum Operation {
 pub enum Resource<'a> {
     /// The subject less `-key` or `-value`.
     Topic(&'a str),
-    /// For the config and the mode of a context.
+    /// The resource for the config and the mode of a context.
     Cluster,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
     }
 
     /// Authorizes reading a schema that `ids` stand for. The refusal names no subject.
-    pub(super) fn authorize_schema(&self, ids: &[&'a Stored]) -> Result<Grant<'a>, Error> {
+    pub(super) fn authorize_schema(&self, ids: &[&'a StoredSchema]) -> Result<Grant<'a>, Error> {
         let grant = self.grant(ids);
         let first = || Some(self.state.uses(&ids.first()?.id).next()?.0);
         let audited = grant.as_ref().map(|it| it.through).or_else(first);
@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
     }
 
     /// A readable version that has one of the ids, preferably in the subject of the request. Nothing is audited.
-    pub(super) fn grant(&self, ids: &[&'a Stored]) -> Option<Grant<'a>> {
+    pub(super) fn grant(&self, ids: &[&'a StoredSchema]) -> Option<Grant<'a>> {
         let state = self.state;
         let named = state.follow_alias(&self.query.subject);
         let preferred = ids.iter().filter_map(|it| Some((named, state.use_in(&it.id, named)?)));

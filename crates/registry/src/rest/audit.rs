@@ -1,4 +1,4 @@
-//! What would stop working if this registry took over the topic of another (pure).
+//! The audit, which finds what would stop working if this registry took over the topic of another (pure).
 //!
 //! Each version goes through the code that serves it later: the parser, a look-up, a comparison, and the compiler of payload checks.
 

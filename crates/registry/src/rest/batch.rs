@@ -42,7 +42,7 @@ impl Batch<'_> {
         self.records.push(record);
     }
 
-    /// For a value that is merged from several requests, which must not outgrow the limit of one.
+    /// Pushes a value that is merged from several requests, which must not outgrow the limit of one.
     pub(super) fn push_merged(&mut self, record: Record) -> Result<(), Error> {
         let value = record.value.as_deref().unwrap_or_default();
         let too_large = |reason| {

@@ -13,7 +13,7 @@ use crate::{
     state::Version,
 };
 
-/// For all comparisons of a request. A step takes about 100 ns.
+/// The most steps for all comparisons of a request. A step takes about 100 ns.
 pub(super) const STEPS_MAX: u64 = 2_000_000;
 
 /// The property with the names that no field may have, separated by commas. `validateFields` enforces it.

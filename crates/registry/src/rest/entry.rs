@@ -5,7 +5,7 @@ use crate::{
     json::Json,
     record::{fields::Fields, subject},
     schema::Schema,
-    state::{Stored, Version},
+    state::{StoredSchema, Version},
 };
 
 /// With the stored text.
@@ -42,7 +42,7 @@ impl Call<'_> {
     }
 
     /// In the request's `format`. The stored text needs no parser, so it is served even if it does not parse.
-    pub(super) fn text(&self, schema: &Stored) -> Result<String, Error> {
+    pub(super) fn text(&self, schema: &StoredSchema) -> Result<String, Error> {
         let mut text = None;
         if self.is_formatted(schema) {
             let parsed = self.state.parsed(schema).map_err(Error::invalid_schema)?;
@@ -55,7 +55,7 @@ impl Call<'_> {
         schema.formatted(&self.query.format).map_err(Error::invalid_schema)
     }
 
-    pub(super) fn is_formatted(&self, schema: &Stored) -> bool {
+    pub(super) fn is_formatted(&self, schema: &StoredSchema) -> bool {
         schema.format().has_form(&self.query.format)
     }
 }

@@ -72,7 +72,7 @@ impl Error {
         self.code / 100 == 404
     }
 
-    /// For a parameter or a field that Confluent's registry knows.
+    /// Returns the error for a parameter or a field that Confluent's registry knows.
     pub(super) fn not_served(name: &str) -> Self {
         Self::bad_request(format_args!("this registry does not support {name}"))
     }

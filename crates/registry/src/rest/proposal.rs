@@ -23,7 +23,7 @@ use crate::{
     schema::{Format, Schema},
     source::Invalid,
     state::{
-        Digests, State, Stored, Version,
+        Digests, State, StoredSchema, Version,
         references::{self, COUNT_MAX, Parser},
     },
 };
@@ -166,7 +166,7 @@ impl<'a> Proposal<'a> {
         self.find_as(self.spelling, is_wanted)
     }
 
-    /// As [`Self::find`], but also in other spellings, because generated code spells a Protobuf file differently from its source.
+    /// Works like [`Self::find`], but also in other spellings, because generated code spells a Protobuf file differently from its source.
     pub(super) fn look_up(
         &self,
         is_wanted: impl Fn(&Version) -> bool,
@@ -259,7 +259,7 @@ impl<'a> Proposal<'a> {
     }
 
     /// `None` if the stored text does not parse.
-    fn digests<'b>(&self, stored: &'b Stored) -> Result<Option<&'b Digests>, Error> {
+    fn digests<'b>(&self, stored: &'b StoredSchema) -> Result<Option<&'b Digests>, Error> {
         if let Some(digests) = stored.digests.get() {
             return Ok(digests.as_deref());
         }
@@ -288,7 +288,7 @@ impl Spelling {
     }
 }
 
-/// As Confluent normalizes them: by subject and version, in Java's order of strings, and each once.
+/// Sorts references as Confluent normalizes them: by subject and version, in Java's order of strings, and each once.
 fn sorted(references: &[Reference]) -> Vec<Reference> {
     let mut seen = HashSet::new();
     let mut sorted = Vec::from_iter(references.iter().filter(|it| seen.insert(*it)).cloned());

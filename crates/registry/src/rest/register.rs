@@ -121,7 +121,7 @@ impl<'a> Call<'a> {
         Ok((number, SchemaValue::new(id, content.clone())))
     }
 
-    /// As [`Self::admit`], with the client's id and version, and without a check of compatibility.
+    /// Works like [`Self::admit`], with the client's id and version, and without a check of compatibility.
     fn import(
         &self,
         proposal: &Proposal<'_>,

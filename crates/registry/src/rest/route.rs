@@ -31,7 +31,7 @@ pub(super) enum Route {
     Schemas,
     Schema(SchemaKey, View),
     Subject(String, SubjectRoute),
-    /// Of a subject or a context.
+    /// The config of a subject or a context.
     Config(String, Action<Box<ConfigChange>>),
     Mode(String, Action<Mode>),
 }

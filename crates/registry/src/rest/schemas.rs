@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     record::{fields::Fields, subject},
-    state::Stored,
+    state::StoredSchema,
 };
 
 /// The most entries of `/schemas`.
@@ -104,11 +104,11 @@ impl<'a> Call<'a> {
         })
     }
 
-    fn is_in_context(&self, schema: &Stored) -> bool {
+    fn is_in_context(&self, schema: &StoredSchema) -> bool {
         &*schema.id.context == subject::context(self.state.follow_alias(&self.query.subject))
     }
 
-    fn known_schema(&self, route: &Route) -> Option<&'a Stored> {
+    fn known_schema(&self, route: &Route) -> Option<&'a StoredSchema> {
         let Route::Schema(key, View::Entry | View::Text) = route else {
             return None;
         };
@@ -116,7 +116,7 @@ impl<'a> Call<'a> {
     }
 
     /// A GUID may have several ids, in one context or in several. Those of the request's context come first.
-    fn ids(&self, key: SchemaKey) -> Vec<&'a Stored> {
+    fn ids(&self, key: SchemaKey) -> Vec<&'a StoredSchema> {
         match key {
             SchemaKey::Id(id) => {
                 Vec::from_iter(self.state.by_id(id, &self.query.subject).map(|it| &**it))

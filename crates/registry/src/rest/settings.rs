@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// Of a subject's name with its context, in bytes.
+/// The maximum size of a subject's name with its context, in bytes.
 const NAME_SIZE_MAX: usize = 2048;
 
 impl<'a> Call<'a> {

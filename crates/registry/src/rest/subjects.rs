@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
         subject.ok_or_else(|| Error::subject_not_found(name))
     }
 
-    /// What `find` has for the subject. If that has no context and `find` has nothing, the first result for a readable subject of that
+    /// Returns the result of `find` for the subject. If that has no context and no result, returns the first for a readable subject of that
     /// name in another context.
     pub(super) fn in_any_context<T>(
         &self,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use protocol::memory;
 
-use super::{State, Stored, map::Map};
+use super::{State, StoredSchema, map::Map};
 use crate::{schema::Schema, source::Invalid};
 
 /// In bytes. A schema that is larger still is cached alone.
@@ -24,7 +24,7 @@ pub(super) struct Cache(ArcSwap<Queue>);
 #[derive(Clone, Default)]
 struct Queue {
     /// With their bytes, by the numbers from `oldest` up to `next`.
-    schemas: Map<u64, (Weak<Stored>, usize)>,
+    schemas: Map<u64, (Weak<StoredSchema>, usize)>,
     oldest: u64,
     next: u64,
     size: usize,
@@ -32,7 +32,7 @@ struct Queue {
 
 impl State {
     /// The schema, parsed with its references and ready to check payloads. Fails if the text does not parse or a reference is missing.
-    pub fn parsed(&self, schema: &Stored) -> Result<Arc<Schema>, Invalid> {
+    pub fn parsed(&self, schema: &StoredSchema) -> Result<Arc<Schema>, Invalid> {
         if let Some(parsed) = schema.cached() {
             return parsed;
         }
@@ -51,7 +51,7 @@ impl State {
     }
 }
 
-impl Stored {
+impl StoredSchema {
     /// Whether [`State::parsed`] would return at once. The schema may be evicted again.
     pub fn is_parsed(&self) -> bool {
         self.parsed.load().is_some()
@@ -63,8 +63,8 @@ impl Stored {
 }
 
 impl Cache {
-    fn admit(&self, schema: &Arc<Stored>, size: usize) {
-        let size = size + size_of::<Stored>();
+    fn admit(&self, schema: &Arc<StoredSchema>, size: usize) {
+        let size = size + size_of::<StoredSchema>();
         let mut evicted = Vec::new();
         self.0.rcu(|queue| {
             let mut queue = Queue::clone(queue);

@@ -14,7 +14,7 @@ pub(crate) enum Map<K: Ord + Clone, V: Clone, const CHUNK: usize = 8> {
     Tree(Tree<K, V, CHUNK>),
 }
 
-/// For a map with an entry for each subject or schema.
+/// A map with an entry for each subject or schema.
 pub(crate) type LargeMap<K, V> = Map<K, V, 64>;
 
 pub(crate) type Set<K> = Map<K, ()>;

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, collections::HashMap};
 
-use super::{State, Stored};
+use super::{State, StoredSchema};
 use crate::{
     record::{content::Content, subject},
     schema::Schema,
@@ -110,7 +110,7 @@ impl Closure<'_> {
 
 impl Parser<'_> {
     /// `None` once the parser has read its share of bytes.
-    pub(crate) fn parse(&self, stored: &Stored) -> Option<Result<Schema, Invalid>> {
+    pub(crate) fn parse(&self, stored: &StoredSchema) -> Option<Result<Schema, Invalid>> {
         let closure = self.state.closure(&stored.id.context, &stored.content);
         let size = self.parsed_size.get() + closure.as_ref().map_or(0, Closure::size);
         self.parsed_size.set(size);

@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 use super::{
-    Context, Id, Registration, Replayed, Spelling, State, Stored, StoredConfig, Subject, Version,
+    Context, Id, Registration, ReplayOutcome, Spelling, State, StoredConfig, StoredSchema, Subject,
+    Version,
     cache::Slot,
     map::{Map, Vacant},
 };
@@ -41,13 +42,13 @@ impl State {
         timestamp: i64,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-    ) -> Replayed {
+    ) -> ReplayOutcome {
         // Karapace writes a tombstone as an empty value.
         let value = value.filter(|value| !matches!(*value, b"" | b"null" | b"\"\""));
         let key = key.ok_or_else(|| Invalid::new("the record has no key"));
         match key.and_then(|key| self.apply(offset, timestamp, key, value)) {
-            Ok(()) => Replayed::Applied,
-            Err(reason) => Replayed::Skipped(reason),
+            Ok(()) => ReplayOutcome::Applied,
+            Err(reason) => ReplayOutcome::Skipped(reason),
         }
     }
 
@@ -148,7 +149,7 @@ impl State {
             Some(first) if is_respelled(&first.content, &value.content) => first.clone(),
             // An id's only version may change its text, because compaction leaves only the new one.
             Some(_) if self.uses(&id).any(is_other) => return Value::Rival(id),
-            _ => Arc::new(Stored {
+            _ => Arc::new(StoredSchema {
                 id,
                 guid: value.guid,
                 content: value.content,
@@ -235,7 +236,7 @@ impl State {
     }
 
     /// Adds a version to its id. The first version creates the id.
-    fn link(&mut self, schema: &Arc<Stored>, name: &Arc<str>, number: i32) {
+    fn link(&mut self, schema: &Arc<StoredSchema>, name: &Arc<str>, number: i32) {
         let id = &schema.id;
         let add = |versions: &mut Map<_, Map<_, _>>| {
             versions.update(name, |it| it.insert(number, ()));
@@ -259,7 +260,7 @@ impl State {
     }
 
     /// Takes a version from its id. The last version retires the id.
-    fn unlink(&mut self, schema: &Stored, name: &Arc<str>, number: i32) {
+    fn unlink(&mut self, schema: &StoredSchema, name: &Arc<str>, number: i32) {
         let id = &schema.id;
         let is_unused = self.contexts.update(&id.context, |context| {
             context.ids.get_mut(&id.number).is_some_and(|registration| {
@@ -289,7 +290,11 @@ impl State {
     }
 
     /// Changes every set of ids that lists the schema.
-    fn update_indexes(&mut self, schema: &Stored, change: impl Fn(&mut Map<Id, ()>) -> Option<()>) {
+    fn update_indexes(
+        &mut self,
+        schema: &StoredSchema,
+        change: impl Fn(&mut Map<Id, ()>) -> Option<()>,
+    ) {
         self.guids.update(&schema.guid, &change);
         for reference in &schema.content.references {
             let name = subject::qualify(&schema.id.context, &reference.subject).into();

@@ -1,7 +1,7 @@
 use protocol::batch::Builder;
 
 use super::*;
-use crate::{framing::prefix, json::Quoted, state::Replayed};
+use crate::{framing::prefix, json::Quoted, state::ReplayOutcome};
 
 const AVRO: &str = r#"{"type":"record","name":"Order","namespace":"shop","fields":[{"name":"item","type":"string"}]}"#;
 const PROTOBUF: &str =
@@ -38,7 +38,7 @@ fn state() -> State {
             Quoted(text)
         );
         let replayed = state.replay(version, 0, Some(key.as_bytes()), Some(value.as_bytes()));
-        assert!(matches!(replayed, Replayed::Applied));
+        assert!(matches!(replayed, ReplayOutcome::Applied));
     }
     state
 }

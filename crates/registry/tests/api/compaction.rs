@@ -11,7 +11,7 @@ use crate::{foreign::open, *};
 
 const SUBJECTS: [&str; 3] = ["a", "b", ":.c:a"];
 
-/// What other registries may have left: old spellings, versions that only a CLEAR_SUBJECT hides,
+/// Records that other registries may have left: old spellings, versions that only a CLEAR_SUBJECT hides,
 /// and an id with two texts.
 const INHERITED: &str = r#"
     {"keytype":"SCHEMA","subject":"a","version":1,"magic":0} {"id":1,"schema":"\"int\""}

@@ -7,7 +7,7 @@ pub(crate) fn store(registry: &mut Registry, subject: &str, id: i32, body: Value
     let key =
         format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#).into();
     let value = Some(with(body, json!({"id": id})).to_string().into());
-    assert_eq!(registry.append(Record { key, value }), Replayed::Applied);
+    assert_eq!(registry.append(Record { key, value }), ReplayOutcome::Applied);
 }
 
 /// Each line is a key, a space, and a value, `null` or `empty`. Also returns the offsets of the skipped records.
@@ -21,7 +21,7 @@ pub(crate) fn open(log: &str) -> (Registry, Vec<i64>) {
             value => Some(value.to_owned().into()),
         };
         let key = key.to_owned().into();
-        if registry.append(Record { key, value }) != Replayed::Applied {
+        if registry.append(Record { key, value }) != ReplayOutcome::Applied {
             skipped.push(offset);
         }
     }
@@ -123,7 +123,7 @@ fn unreadable_records_are_skipped_and_a_schema_that_does_not_parse_is_served() {
         "#,
     );
     assert_eq!(skipped, [0, 1, 2, 3, 4, 5]);
-    assert_ne!(registry.state.replay(7, 0, None, Some(b"{}")), Replayed::Applied);
+    assert_ne!(registry.state.replay(7, 0, None, Some(b"{}")), ReplayOutcome::Applied);
     registry.check(r#"GET /schemas/ids/2/schema => {"type":"what"}"#);
     assert_eq!(registry.register("t", &avro(r#"{"type":"what"}"#)), Ok((2, 1)));
     assert_eq!(registry.register("u", &avro(r#"{"type":"what"}"#)), Err(42201));

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use registry::{
     record::Record,
     rest::{Authorizer, Level, Operation, Request, Resource, Server},
-    state::{Replayed, State},
+    state::{ReplayOutcome, State},
 };
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ impl Registry {
                 let decision = request.decide(&self.state, &server(), authorizer);
                 assert!(decision.response.status().is_success() || decision.records.is_empty());
                 for record in decision.records {
-                    assert_eq!(self.append(record), Replayed::Applied, "{line}");
+                    assert_eq!(self.append(record), ReplayOutcome::Applied, "{line}");
                 }
                 decision.response
             }
@@ -163,7 +163,7 @@ impl Registry {
         }
     }
 
-    fn append(&mut self, record: Record) -> Replayed {
+    fn append(&mut self, record: Record) -> ReplayOutcome {
         let (offset, value) = (self.end_offset, record.value.as_deref());
         let replayed = self.state.replay(offset, TIMESTAMP, Some(&record.key), value);
         self.log.push((offset, record));

@@ -38,13 +38,13 @@ pub struct Authorization {
     pub rules: Authorizer,
     pub allowed: AtomicU64,
     pub denied: AtomicU64,
-    owned: Mutex<Owned>,
+    owned: Mutex<PrincipalAcls>,
 }
 
 /// A cache of each principal's ACL entries. Many producers that start at once need them, and each lookup would otherwise walk
 /// through all entries.
 #[derive(Debug, Default)]
-struct Owned {
+struct PrincipalAcls {
     /// The ACLs for which the cache is valid.
     acls: Arc<Acls>,
     by_principal: HashMap<Principal, Arc<[Arc<Acl>]>>,
@@ -129,7 +129,7 @@ impl Authorization {
         let entries: Arc<[Arc<Acl>]> = acls.of_principal(principal.as_str()).cloned().collect();
         let mut known = owned();
         if !Arc::ptr_eq(&known.acls, acls) || OWNERS_MAX <= known.by_principal.len() {
-            *known = Owned { acls: Arc::clone(acls), by_principal: HashMap::new() };
+            *known = PrincipalAcls { acls: Arc::clone(acls), by_principal: HashMap::new() };
         }
         let by_principal = &mut known.by_principal;
         by_principal.insert(principal.clone(), Arc::clone(&entries));
@@ -263,7 +263,7 @@ impl Access {
         if is_allowed { Ok(()) } else { self.cluster(Operation::IDEMPOTENT_WRITE) }
     }
 
-    /// Of the operations in `all` those that the client may do, as bits (KIP-430).
+    /// Returns those operations in `all` that the client may perform, as bits (KIP-430).
     pub fn operations(&self, all: i32, kind: ResourceType, name: &str) -> i32 {
         if self.0.is_none() {
             return all;

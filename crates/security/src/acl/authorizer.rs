@@ -11,11 +11,11 @@ use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
 
 use super::{
     Acl, Operation, PatternType, Permission, ResourceType, WILDCARD,
-    list::{Acls, Found},
+    list::{AclMatch, Acls},
 };
 use crate::principal::Principal;
 
-/// What is configured beside the entries.
+/// The authorizer's settings, which apply beside the entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorizer {
     pub super_users: BTreeSet<String>,
@@ -31,7 +31,7 @@ pub struct Client<'a> {
     pub host: IpAddr,
 }
 
-/// What has decided. Shown in the words of Apache Kafka's log.
+/// The rule that has decided. It is shown in the words of Apache Kafka's log.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Rule<'a> {
     SuperUser,
@@ -96,10 +96,10 @@ impl Authorizer {
                 && acl.hosts.contain(client.host)
         };
         match acls.find(client.principal.as_str(), resource_type, name, fits) {
-            Found::Acl(acl) => Rule::Matching(acl),
-            Found::OnlyOthers => Rule::DefaultDeny,
-            Found::Nothing if self.allow_if_no_acl => Rule::DefaultAllow,
-            Found::Nothing => Rule::DefaultDeny,
+            AclMatch::Acl(acl) => Rule::Matching(acl),
+            AclMatch::OnlyOthers => Rule::DefaultDeny,
+            AclMatch::Nothing if self.allow_if_no_acl => Rule::DefaultAllow,
+            AclMatch::Nothing => Rule::DefaultDeny,
         }
     }
 

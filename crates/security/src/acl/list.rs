@@ -13,13 +13,14 @@ use std::{
 use super::{
     Acl, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL, filter::Filter,
 };
+pub use crate::released::acl_list::*;
 
 /// Into how many pieces each map is cut.
 const PIECES: usize = 1024;
 
-/// What [`Acls::find`] has found.
+/// The result of [`Acls::find`].
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Found<'a> {
+pub enum AclMatch<'a> {
     /// An entry that fits: one that denies, if there is such a one.
     Acl(&'a Acl),
     /// There are entries for the resource, and none fits.
@@ -32,9 +33,9 @@ pub enum Found<'a> {
 pub struct Acls {
     by_id: Pieces<BTreeMap<u128, Arc<Acl>>>,
     /// By [`Key`] of a pattern and a principal.
-    by_principal: Pieces<Hashed<Vec<Entry>>>,
+    by_principal: Pieces<PrehashedMap<Vec<Entry>>>,
     /// How many entries a pattern has, by its [`Key`].
-    patterns: Pieces<Hashed<Vec<Pattern>>>,
+    patterns: Pieces<PrehashedMap<Vec<Pattern>>>,
     /// Which lengths prefixes have, and how many entries have them.
     prefix_sizes: BTreeMap<(ResourceType, usize), usize>,
     count: usize,
@@ -52,7 +53,7 @@ struct Pattern {
 type Entry = (u128, Arc<Acl>);
 
 /// The keys are hashes already. What is found is compared with what was looked for.
-type Hashed<V> = HashMap<u64, V, BuildHasherDefault<AsItIs>>;
+type PrehashedMap<V> = HashMap<u64, V, BuildHasherDefault<AsItIs>>;
 
 impl Acls {
     pub fn len(&self) -> usize {
@@ -176,8 +177,8 @@ impl Acls {
         resource_type: ResourceType,
         name: &str,
         fits: impl Fn(&Acl) -> bool,
-    ) -> Found<'_> {
-        let mut found = Found::Nothing;
+    ) -> AclMatch<'_> {
+        let mut found = AclMatch::Nothing;
         if self.is_empty() {
             return found;
         }
@@ -190,8 +191,8 @@ impl Acls {
             if !patterns.any(is_this) {
                 return false;
             }
-            if found == Found::Nothing {
-                found = Found::OnlyOthers;
+            if found == AclMatch::Nothing {
+                found = AclMatch::OnlyOthers;
             }
             for (principal, hash) in principals {
                 let entries = self.by_principal.at(key.with(hash));
@@ -203,11 +204,11 @@ impl Acls {
                 for acl in entries {
                     match acl.permission {
                         Permission::DENY => {
-                            found = Found::Acl(acl);
+                            found = AclMatch::Acl(acl);
                             return true;
                         }
-                        Permission::ALLOW if !matches!(found, Found::Acl(_)) => {
-                            found = Found::Acl(acl);
+                        Permission::ALLOW if !matches!(found, AclMatch::Acl(_)) => {
+                            found = AclMatch::Acl(acl);
                         }
                         _ => (),
                     }
@@ -311,13 +312,13 @@ impl<M: Clone> Pieces<M> {
     }
 }
 
-impl<V> Pieces<Hashed<V>> {
+impl<V> Pieces<PrehashedMap<V>> {
     fn at(&self, key: Key) -> Option<&V> {
         self.0[key.place()].get(&key.0)
     }
 }
 
-/// For keys that are hashes.
+/// A hasher for keys that are hashes.
 #[derive(Debug, Clone, Copy, Default)]
 struct AsItIs(u64);
 

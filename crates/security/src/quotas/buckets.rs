@@ -1,4 +1,4 @@
-//! What each name has used, in bounded memory however many names a peer makes up.
+//! The quota usage of each name, in bounded memory however many names a peer makes up.
 //!
 //! A bucket is dropped when it is as good as a new one. If there are too many that are not, the names that come later share
 //! one bucket: a client gains nothing by inventing names.
@@ -22,7 +22,7 @@ const SEARCH_INTERVAL_MS: i64 = 1000;
 /// The bucket of all names that have none of their own.
 const SHARED: u64 = 0;
 
-/// What counts for a while and is then over.
+/// Usage that counts for a while and is then over.
 pub trait Forgettable: Default {
     /// Is it as good as a new one?
     fn is_forgotten(&self, now: i64, window: Window) -> bool;

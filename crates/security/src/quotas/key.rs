@@ -1,4 +1,4 @@
-//! What can be limited, by Kafka's names.
+//! The quantities that can be limited, by Kafka's names.
 
 /// The type of an entity: a user.
 pub const USER: &str = "user";

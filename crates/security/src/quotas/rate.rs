@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use super::{Window, buckets::Forgettable};
 
-/// What was used lately.
+/// The recent usage of a quota.
 #[derive(Debug, Default)]
 pub struct Rate {
     samples: VecDeque<Sample>,

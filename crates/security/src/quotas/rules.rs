@@ -20,7 +20,7 @@ use super::key::{CLIENT_ID, IP, Key, USER};
 #[derive(Debug, Clone, Default)]
 pub struct Rules {
     clients: HashMap<Key, Users>,
-    addresses: Named<f64>,
+    addresses: ByName<f64>,
 }
 
 /// A limit, and the names that share it: `None` for a part that plays no role.
@@ -34,7 +34,7 @@ pub struct Rule<'a> {
 
 /// Something for each name, and for those without.
 #[derive(Debug, Clone)]
-struct Named<T: Clone> {
+struct ByName<T: Clone> {
     own: Map<Arc<str>, T, 16>,
     default: Option<T>,
 }
@@ -42,24 +42,24 @@ struct Named<T: Clone> {
 /// The limits of one key.
 #[derive(Debug, Clone, Default)]
 struct Users {
-    users: Named<User>,
-    /// For client ids of any user.
-    clients: Named<f64>,
+    users: ByName<User>,
+    /// The limits for client ids of any user.
+    clients: ByName<f64>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct User {
-    clients: Named<f64>,
+    clients: ByName<f64>,
     all: Option<f64>,
 }
 
-impl<T: Clone> Default for Named<T> {
+impl<T: Clone> Default for ByName<T> {
     fn default() -> Self {
         Self { own: Map::new(), default: None }
     }
 }
 
-impl<T: Clone> Named<T> {
+impl<T: Clone> ByName<T> {
     /// Sets or removes the value of a name, or the default for `None`.
     fn set(&mut self, name: Option<&str>, value: Option<T>) {
         match (name, value) {

@@ -8,12 +8,12 @@ use super::{Window, buckets::Forgettable, rate::rounded};
 #[derive(Debug, Default)]
 pub struct Tokens {
     /// `None` is a full bucket.
-    taken: Option<Taken>,
+    taken: Option<TakenTokens>,
 }
 
 #[derive(Debug)]
-struct Taken {
-    /// What is missing in a full bucket.
+struct TakenTokens {
+    /// The tokens that are missing from a full bucket.
     amount: f64,
     at: i64,
     /// When the bucket will be full again.
@@ -29,7 +29,7 @@ impl Tokens {
 
     pub fn take(&mut self, amount: f64, limit: f64, now: i64) {
         let amount = self.missing(limit, now) + amount;
-        self.taken = Some(Taken {
+        self.taken = Some(TakenTokens {
             amount,
             at: now,
             full_at: now.saturating_add(rounded(amount / limit * 1000.0)),

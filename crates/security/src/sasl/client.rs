@@ -29,11 +29,11 @@ pub enum Login {
     },
     /// A token of an issuer.
     Issued {
-        /// For messages only. The server reads the user from the token.
+        /// The name is for messages only. The server reads the user from the token.
         user: String,
         tokens: Arc<dyn Tokens>,
     },
-    Kerberos(gssapi::Login),
+    Kerberos(gssapi::KerberosCredentials),
 }
 
 /// Gets tokens from an issuer. That needs sockets, so a crate above this one does it.
@@ -74,13 +74,13 @@ pub struct Step {
 }
 
 #[derive(Debug)]
-pub struct Next(Awaited);
+pub struct Next(AwaitedMessage);
 
 #[derive(Debug)]
-enum Awaited {
+enum AwaitedMessage {
     Nothing,
     Challenge(scram::Client),
-    Signature(scram::Expected),
+    Signature(scram::ExpectedSignature),
     Verdict,
     Context(gssapi::Client),
 }
@@ -150,24 +150,26 @@ impl Login {
     /// Returns the first message for `host`. `now_ms` is the time of day. This may block, because Kerberos requests a ticket.
     pub fn begin(&self, host: &str, now_ms: i64) -> Result<Step, Error> {
         let (message, next) = match self {
-            Self::Plain { user, password } => (plain::message(user, password), Awaited::Nothing),
+            Self::Plain { user, password } => {
+                (plain::message(user, password), AwaitedMessage::Nothing)
+            }
             Self::Scram { hash, user, password, by_token } => {
                 let nonce = scram::new_nonce();
                 let (client, message) =
                     scram::Client::begin(*hash, user, password, *by_token, &nonce);
-                (message, Awaited::Challenge(client))
+                (message, AwaitedMessage::Challenge(client))
             }
             Self::Unsecured { user, lifetime_ms } => {
                 let token = oauthbearer::unsecured_token(user, now_ms, *lifetime_ms);
-                (oauthbearer::Message::new(&token).to_bytes(), Awaited::Verdict)
+                (oauthbearer::Message::new(&token).to_bytes(), AwaitedMessage::Verdict)
             }
             Self::Issued { tokens, .. } => {
                 let message = tokens.message(now_ms).map_err(Error::Issuer)?;
-                (message, Awaited::Verdict)
+                (message, AwaitedMessage::Verdict)
             }
             Self::Kerberos(credentials) => {
                 let (client, message) = credentials.begin(host).map_err(Error::Kerberos)?;
-                (message, Awaited::Context(client))
+                (message, AwaitedMessage::Context(client))
             }
         };
         Ok(Step { message, next: Next(next) })
@@ -179,22 +181,25 @@ impl Next {
     // RENAME: handle_response released
     pub fn answer(self, message: &[u8]) -> Result<Option<Step>, Error> {
         match self.0 {
-            Awaited::Challenge(client) => {
+            AwaitedMessage::Challenge(client) => {
                 let (expected, message) = client.prove(message).map_err(Error::Scram)?;
-                let next = Next(Awaited::Signature(expected));
+                let next = Next(AwaitedMessage::Signature(expected));
                 Ok(Some(Step { message, next }))
             }
-            Awaited::Signature(expected) => {
+            AwaitedMessage::Signature(expected) => {
                 expected.verify(message).map_err(Error::Scram)?;
                 Ok(None)
             }
-            Awaited::Context(mut client) => {
+            AwaitedMessage::Context(mut client) => {
                 let message = client.handle_response(message).map_err(Error::Kerberos)?;
-                Ok(message.map(|message| Step { message, next: Next(Awaited::Context(client)) }))
+                Ok(message
+                    .map(|message| Step { message, next: Next(AwaitedMessage::Context(client)) }))
             }
-            Awaited::Nothing | Awaited::Verdict if message.is_empty() => Ok(None),
-            Awaited::Verdict => Err(Error::Token(String::from_utf8_lossy(message).into_owned())),
-            Awaited::Nothing => Err(Error::Unexpected),
+            AwaitedMessage::Nothing | AwaitedMessage::Verdict if message.is_empty() => Ok(None),
+            AwaitedMessage::Verdict => {
+                Err(Error::Token(String::from_utf8_lossy(message).into_owned()))
+            }
+            AwaitedMessage::Nothing => Err(Error::Unexpected),
         }
     }
 }

@@ -20,6 +20,7 @@ mod library;
 
 use self::library::Context;
 use super::{Refused, Secret, jaas, kerberos::Rules};
+pub use crate::released::sasl_gssapi::*;
 
 /// Can this program do it? It needs the system's Kerberos library, so it is a feature of the build.
 pub const IS_PRESENT: bool = library::IS_PRESENT;
@@ -47,7 +48,7 @@ struct Keys {
 
 /// The credentials with which this side authenticates by Kerberos.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Login {
+pub struct KerberosCredentials {
     /// The first part of the others' names.
     service: String,
     tickets: Tickets,
@@ -65,11 +66,11 @@ enum Tickets {
 #[derive(Debug)]
 pub struct Server {
     context: Context,
-    awaited: Awaited,
+    awaited: AwaitedMessage,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Awaited {
+enum AwaitedMessage {
     Token,
     /// The client has nothing more to say for the context.
     Nothing,
@@ -100,7 +101,7 @@ pub struct Client {
     has_chosen: bool,
 }
 
-/// What the Kerberos library says.
+/// An error of the Kerberos library.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Error {
@@ -166,24 +167,24 @@ impl Service {
             // This side is at fault, and may be mended.
             Failure::Temporary(format!("the keys of {} cannot be used: {err}", self.keys.principal))
         })?;
-        Ok(Server { context, awaited: Awaited::Token })
+        Ok(Server { context, awaited: AwaitedMessage::Token })
     }
 }
 
 impl Server {
     pub fn take(&mut self, message: &[u8], service: &Service) -> Result<Answer, Failure> {
         match self.awaited {
-            Awaited::Token => {
+            AwaitedMessage::Token => {
                 let token = self.context.step(Some(message))?;
                 if !self.context.is_complete() {
                     return Ok(Answer::Continue(token));
                 }
-                self.awaited = Awaited::Nothing;
+                self.awaited = AwaitedMessage::Nothing;
                 if token.is_empty() { self.offer() } else { Ok(Answer::Continue(token)) }
             }
-            Awaited::Nothing if message.is_empty() => self.offer(),
-            Awaited::Nothing => Err(refused("more came after the context was complete")),
-            Awaited::Layer => {
+            AwaitedMessage::Nothing if message.is_empty() => self.offer(),
+            AwaitedMessage::Nothing => Err(refused("more came after the context was complete")),
+            AwaitedMessage::Layer => {
                 let choice = self.context.unwrap(message)?;
                 if choice.len() < OFFER.len() || choice[0] & NO_LAYER == 0 {
                     return Err(refused("the client wants a layer that was not offered"));
@@ -198,7 +199,7 @@ impl Server {
     }
 
     fn offer(&mut self) -> Result<Answer, Failure> {
-        self.awaited = Awaited::Layer;
+        self.awaited = AwaitedMessage::Layer;
         Ok(Answer::Continue(self.context.wrap(&OFFER)?))
     }
 }
@@ -207,7 +208,7 @@ fn refused(reason: &str) -> Failure {
     Failure::Refused(Refused::silently(reason))
 }
 
-impl Login {
+impl KerberosCredentials {
     /// An error follows the name of the JAAS text.
     pub fn new(entry: &jaas::Entry, set: Option<&str>) -> Result<Self, String> {
         let tickets = match (is_true(entry, "useKeyTab"), is_true(entry, "useTicketCache")) {
@@ -243,7 +244,7 @@ impl Login {
 }
 
 impl Client {
-    /// What to send next; `None`: this side is logged in.
+    /// Returns the next message to send, or `None` once this side is authenticated.
     pub fn handle_response(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         if !self.context.is_complete() {
             return self.context.step(Some(message)).map(Some);
@@ -316,12 +317,15 @@ mod tests {
 
     #[test]
     fn this_side_logs_in_by_keys_or_by_the_tickets_of_kinit() {
-        let credentials = |options: &str| Login::new(&entry(options), Some("kafka"));
+        let credentials = |options: &str| KerberosCredentials::new(&entry(options), Some("kafka"));
         let by_keys = credentials("useKeyTab=true principal=\"a@X\"").expect("credentials");
         assert_eq!(by_keys.user(), "a@X");
         let cache = credentials("useTicketCache=true ticketCache=\"/tmp/a\"").expect("credentials");
         assert_eq!(cache.tickets, Tickets::In(Some("/tmp/a".to_owned())));
-        assert_eq!(credentials("useTicketCache=true"), Ok(Login::by_tickets("kafka")));
+        assert_eq!(
+            credentials("useTicketCache=true"),
+            Ok(KerberosCredentials::by_tickets("kafka"))
+        );
         assert!(credentials("principal=\"a@X\"").is_err());
     }
 }

@@ -19,7 +19,7 @@ pub struct Entry {
     options: BTreeMap<String, Secret>,
 }
 
-/// What logs in, or is logged in to.
+/// A login module, which a client or a server uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Module {
     Plain,
@@ -100,7 +100,7 @@ impl Entry {
         Ok(())
     }
 
-    /// What this side says of itself where it connects.
+    /// Returns the user and the password with which this side authenticates where it connects.
     pub fn credentials(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.reveal(), self.option("password")?))
     }

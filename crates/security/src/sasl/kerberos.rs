@@ -46,7 +46,7 @@ enum Case {
     Upper,
 }
 
-/// As in Apache Kafka, so that the same texts are rules.
+/// The pattern is that of Apache Kafka, so that the same texts are rules.
 static RULE: LazyLock<Regex> = LazyLock::new(|| {
     let text = r"^RULE:\[(?<parts>[0-9]*):(?<format>[^\]]*)\](?:\((?<pattern>[^)]*)\))?(?:s/(?<from>[^/]*)/(?<to>[^/]*)/(?<all>g)?)?/?(?<case>L|U)?$";
     Regex::new(text).expect("it is constant, and a test uses it")

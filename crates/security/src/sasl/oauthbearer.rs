@@ -5,7 +5,7 @@
 //! client <- server   nothing, or why the token is refused as JSON. The client replies with ^A, and learns that it failed
 //! ```
 //!
-//! Without more settings, tokens are [`Unsecured`], as in Kafka: any client can make one. That is for tests. [`Signed`] ones are
+//! Without more settings, tokens are [`UnsecuredValidator`], as in Kafka: any client can make one. That is for tests. [`Signed`] ones are
 //! checked with the issuer's keys.
 
 pub mod issued;
@@ -19,8 +19,9 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BAS
 use serde_json::{Map, Value, json};
 
 use super::{Refused, jaas, shown};
+pub use crate::released::sasl_oauthbearer::*;
 
-/// What a client sends when it has read why its token is refused.
+/// The message that a client sends when it has read why its token is refused.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
 /// A client's first message.
@@ -30,7 +31,7 @@ pub struct Message {
     pub token: String,
 }
 
-/// What a token says, once it is believed.
+/// The claims of a token that has been validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claims {
     pub user: String,
@@ -43,7 +44,7 @@ pub struct Claims {
 pub struct Invalid {
     /// The scope that the token lacks, if that is all.
     pub missing_scope: Option<String>,
-    /// For this side's log. It has nothing of the token but its claims' names.
+    /// The reason for this side's log. It has nothing of the token but its claims' names.
     pub reason: String,
 }
 
@@ -97,7 +98,7 @@ impl Message {
         })
     }
 
-    /// What a client sends.
+    /// Returns the bytes that a client sends.
     pub fn to_bytes(&self) -> Vec<u8> {
         format!("n,,\x01auth=Bearer {}\x01\x01", self.token).into_bytes()
     }
@@ -127,14 +128,14 @@ impl std::fmt::Debug for Message {
 
 /// A validator that accepts unsigned tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unsecured {
+pub struct UnsecuredValidator {
     user_claim: String,
     scope_claim: String,
     required_scope: Vec<String>,
     skew_ms: i64,
 }
 
-impl Unsecured {
+impl UnsecuredValidator {
     /// With the options that Kafka's validator takes from the login module. Fails with what is wrong.
     pub fn of(entry: Option<&jaas::Entry>) -> Result<Self, String> {
         let option = |name: &str| {
@@ -170,7 +171,7 @@ impl Unsecured {
             return Err(Invalid::new("the token has an algorithm, but no signature"));
         }
         let claims = object(claims).ok_or_else(|| Invalid::new("the token has no claims"))?;
-        let claims = Read { claims: &claims, now_ms, skew_ms: self.skew_ms };
+        let claims = ClaimsReader { claims: &claims, now_ms, skew_ms: self.skew_ms };
         claims.check_issued(false)?;
         let found =
             Claims { expires_at: claims.expires_at()?, user: claims.user(&self.user_claim)? };
@@ -198,13 +199,13 @@ fn object(part: &str) -> Option<Map<String, Value>> {
 }
 
 /// Claims that are being checked.
-struct Read<'a> {
+struct ClaimsReader<'a> {
     claims: &'a Map<String, Value>,
     now_ms: i64,
     skew_ms: i64,
 }
 
-impl Read<'_> {
+impl ClaimsReader<'_> {
     /// A moment in milliseconds. Tokens have seconds, with or without a fraction.
     fn time(&self, name: &str) -> Result<Option<i64>, Invalid> {
         match self.claims.get(name) {
@@ -267,11 +268,11 @@ mod tests {
 
     const NOW: i64 = 1_700_000_000_000;
 
-    fn validator(options: &str) -> Unsecured {
+    fn validator(options: &str) -> UnsecuredValidator {
         let text = format!(
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required {options};"
         );
-        Unsecured::of(Some(&jaas::parse(&text).expect("an entry"))).expect("a validator")
+        UnsecuredValidator::of(Some(&jaas::parse(&text).expect("an entry"))).expect("a validator")
     }
 
     fn token(claims: &Value) -> String {
@@ -306,7 +307,7 @@ mod tests {
 
     #[test]
     fn an_unsecured_token_is_taken_until_it_expires() {
-        let plain = Unsecured::of(None).expect("the defaults");
+        let plain = UnsecuredValidator::of(None).expect("the defaults");
         let made = unsecured_token("alice", NOW, 1000);
         let want = Claims { user: "alice".to_owned(), expires_at: NOW + 1000 };
         assert_eq!(plain.validate(&made, NOW), Ok(want.clone()));
@@ -320,7 +321,7 @@ mod tests {
     #[test]
     fn claims_that_are_missing_or_of_another_type_refuse_the_token() {
         let later = NOW / 1000 + 10;
-        let plain = Unsecured::of(None).expect("the defaults");
+        let plain = UnsecuredValidator::of(None).expect("the defaults");
         for (claims, why) in [
             (json!({"sub": "a"}), "exp"),
             (json!({"sub": "a", "exp": "soon"}), "exp"),
@@ -360,7 +361,7 @@ mod tests {
         ) {
             let _ = Message::parse(&bytes);
             let _ = Message::parse(text.as_bytes());
-            let plain = Unsecured::of(None).unwrap();
+            let plain = UnsecuredValidator::of(None).unwrap();
             let _ = plain.validate(&text, NOW);
             let _ = plain.validate(&format!("eyJhbGciOiJub25lIn0.{}.", BASE64.encode(claims)), i64::MIN);
         }

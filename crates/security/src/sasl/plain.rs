@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Refused, Secret, jaas, shown};
 
-/// Who may log in, with their passwords.
+/// The users that may authenticate, with their passwords.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Accounts(BTreeMap<String, Secret>);
 
@@ -65,7 +65,7 @@ impl Accounts {
     }
 }
 
-/// What a client sends.
+/// Returns the message that a client sends.
 pub fn message(user: &str, password: &Secret) -> Vec<u8> {
     format!("\0{user}\0{}", password.reveal()).into_bytes()
 }

@@ -18,6 +18,7 @@ use aws_lc_rs::{constant_time, digest, hmac, pbkdf2, rand};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{Refused, Secret, shown};
+pub use crate::released::sasl_scram::*;
 
 /// The iteration counts that Kafka accepts for a new account.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;
@@ -70,7 +71,7 @@ impl Hash {
         hmac::sign(&key, data).as_ref().to_vec()
     }
 
-    /// What is made of a password. It takes milliseconds.
+    /// Derives the salted password. It takes milliseconds.
     pub fn salted_password(self, password: &Secret, salt: &[u8], iterations: u32) -> Vec<u8> {
         let (algorithm, size) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
@@ -114,7 +115,7 @@ impl Credential {
         }
     }
 
-    /// For a user that does not exist: looks as the credential of one who does, and fits no password. It is the same each time,
+    /// Returns a credential for a missing user, which looks like a real one and fits no password. It is the same each time,
     /// on every broker that has the same `secret`.
     ///
     /// Any client can request the salt. The secret must therefore not come from a password: the salt would confirm guesses of it.
@@ -128,8 +129,8 @@ impl Credential {
         }
     }
 
-    /// For a password that is not stored with a salt. Without a password it is a [decoy](Self::decoy) that looks the same. It takes
-    /// milliseconds.
+    /// Salts a password that is stored without a salt. Without a password the result is a [decoy](Self::decoy) that looks the same. It
+    /// takes milliseconds.
     pub fn salted_by_name(hash: Hash, user: &str, password: Option<&Secret>) -> Self {
         let decoy = Self::decoy(hash, user, &[], *ITERATIONS.start());
         match password {
@@ -179,7 +180,7 @@ pub struct ClientFirst {
     pub user: String,
     pub by_token: bool,
     nonce: String,
-    /// What both sides sign: the message from the name on.
+    /// The text that both sides sign: the message from the name on.
     bare: String,
 }
 
@@ -245,7 +246,7 @@ pub struct Server {
     hash: Hash,
     credential: Credential,
     nonce: String,
-    /// What both sides sign, so far.
+    /// The text that both sides sign, so far.
     said: String,
 }
 
@@ -305,9 +306,9 @@ pub struct Client {
     bare: String,
 }
 
-/// What the server must show in the end.
+/// The signature that the server must show in the end.
 #[derive(Debug)]
-pub struct Expected(String);
+pub struct ExpectedSignature(String);
 
 /// Why the side that logs in goes no further.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -346,7 +347,7 @@ impl Client {
     }
 
     /// Responds to the server's first message.
-    pub fn prove(self, message: &[u8]) -> Result<(Expected, Vec<u8>), ClientError> {
+    pub fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ClientError> {
         let response = std::str::from_utf8(message).map_err(|_| ClientError::Malformed)?;
         let mut fields = response.split(',');
         let mut next = |name| {
@@ -373,12 +374,12 @@ impl Client {
         let proof = STANDARD.encode(xor(&client_key, &signature));
         let server_key = self.hash.hmac(&salted, b"Server Key");
         let expected = self.hash.hmac(&server_key, said.as_bytes());
-        let expected = Expected(format!("v={}", STANDARD.encode(expected)));
+        let expected = ExpectedSignature(format!("v={}", STANDARD.encode(expected)));
         Ok((expected, format!("{signed},p={proof}").into_bytes()))
     }
 }
 
-impl Expected {
+impl ExpectedSignature {
     /// Checks the server's last message.
     pub fn verify(&self, message: &[u8]) -> Result<(), ClientError> {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), message)
@@ -454,7 +455,7 @@ mod tests {
         }
     }
 
-    /// As librdkafka before 2.6.1 does. Debian 12 has it.
+    /// librdkafka before 2.6.1 sends such a nonce. Debian 12 has it.
     #[test]
     fn a_nonce_that_has_the_clients_part_twice_is_accepted_and_that_of_another_exchange_is_not() {
         let hash = Hash::Sha256;

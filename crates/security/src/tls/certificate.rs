@@ -1,4 +1,4 @@
-//! What a certificate says, read as leniently as Java reads it.
+//! The content of a certificate, read as leniently as Java reads it.
 
 use std::{fmt, sync::Arc};
 
@@ -10,7 +10,7 @@ use x509_cert::der::{
 
 use super::{
     der::{Element, Extension, INTEGER, Oid, SEQUENCE, SET, constructed, primitive},
-    signature::{Algorithms, PublicKey, Signed},
+    signature::{Algorithms, PublicKey, SignedEnvelope},
 };
 
 pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
@@ -31,7 +31,7 @@ pub(super) const URI: u8 = primitive(6);
 pub(super) const ADDRESS: u8 = primitive(7);
 
 pub(super) struct Certificate {
-    signed: Signed,
+    signed: SignedEnvelope,
     pub(super) is_version_1: bool,
     /// Without leading zeros.
     pub(super) serial_number: Vec<u8>,
@@ -101,14 +101,14 @@ impl Name {
         Some(Self { parts: parts?, encoded: der.to_vec() })
     }
 
-    /// As Java writes it: RFC 2253, the last part first.
+    /// Returns the name as Java writes it: RFC 2253, the last part first.
     fn written(&self) -> String {
         let parts = self.parts.iter().rev();
         let parts = parts.map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
         parts.collect::<Vec<_>>().join(",")
     }
 
-    /// For a log: quoted, and not too long.
+    /// Returns the name for a log: quoted, and not too long.
     pub(super) fn shown(&self) -> String {
         crate::sasl::shown(&self.written())
     }
@@ -159,7 +159,7 @@ impl Certificate {
     }
 
     fn parse(der: &[u8]) -> Option<Self> {
-        let (mut signed, mut fields) = Signed::read(der)?;
+        let (mut signed, mut fields) = SignedEnvelope::read(der)?;
         let version = match fields.take(constructed(0)) {
             Some(field) => u8::from_der(field.contents).ok().filter(|it| *it <= 2)?,
             None => 0,

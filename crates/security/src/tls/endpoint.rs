@@ -26,7 +26,7 @@ use super::{
     revocation::{self, List, Lists},
     settings::{CRL_LOCATION, ClientAuth, DefaultTrust, Settings, Source, Version, check_type},
     signature::signing_key,
-    store::{self, Flaw, KeyAndChain, Trusted},
+    store::{self, Flaw, KeyAndChain, TrustedCertificate},
     trust::{Clients, Servers, Trust},
 };
 use crate::{principal::Principal, sasl::Secret};
@@ -42,12 +42,12 @@ const COMMON_AUTHORITIES: [&str; 4] = [
 /// More than any store has.
 const STORE_MAX: u64 = 64 << 20;
 
-/// What a listener or a client uses.
+/// The TLS configuration that a listener or a client uses.
 #[derive(Debug)]
 pub struct Endpoint<C> {
     current: ArcSwap<Current<C>>,
-    /// What was last tried, whether it could be used or not.
-    tried: Mutex<Tried>,
+    /// The last attempt to load the stores, whether they could be used or not.
+    tried: Mutex<ReloadAttempt>,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ struct Current<C> {
     config: Arc<C>,
     identity: Option<Identity>,
     lists_expire_at: Option<u64>,
-    /// Of a listener between nodes.
+    /// The certificate and the trust of a listener between nodes.
     to_nodes: Option<ToNodes>,
 }
 
@@ -67,7 +67,7 @@ struct ToNodes {
     trust: Trust,
 }
 
-/// Whose certificate this side shows.
+/// The identity in the certificate that this side presents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Identity {
     subject: String,
@@ -78,27 +78,27 @@ struct Identity {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Tried {
+struct ReloadAttempt {
     settings: Settings,
-    files: Vec<Seen>,
+    files: Vec<FileStamp>,
     /// When the certificate that was refused becomes valid.
     again_at: Option<u64>,
 }
 
 /// A file's path, and the metadata that changes when it is written, replaced or given other permissions. `None` if it is missing.
-type Seen = (PathBuf, Option<(i64, i64, u64, u64)>);
+type FileStamp = (PathBuf, Option<(i64, i64, u64, u64)>);
 
-/// What makes a configuration of rustls of what was read.
+/// The client's or the server's side, which builds a configuration of rustls from the stores' contents.
 pub trait Side: Sized {
     #[doc(hidden)]
-    fn build(settings: &Settings, read: Read) -> Result<Self, Error>;
+    fn build(settings: &Settings, read: StoreContents) -> Result<Self, Error>;
 }
 
 /// The stores' contents.
-pub struct Read {
+pub struct StoreContents {
     keys: Vec<Arc<CertifiedKey>>,
     /// `None`: `ssl.*` names no trust store.
-    trusted: Option<Vec<Trusted>>,
+    trusted: Option<Vec<TrustedCertificate>>,
     lists: Arc<Lists>,
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -107,12 +107,12 @@ pub struct Read {
 impl<C: Side> Endpoint<C> {
     /// Reads the stores.
     pub fn open(settings: Settings) -> Result<Self, Error> {
-        let tried = Mutex::new(Tried::now(&settings));
+        let tried = Mutex::new(ReloadAttempt::now(&settings));
         let current = ArcSwap::from_pointee(load(settings)?);
         Ok(Self { current, tried })
     }
 
-    /// For the next connection.
+    /// Returns the configuration for the next connection.
     pub fn config(&self) -> Arc<C> {
         Arc::clone(&self.current.load().config)
     }
@@ -149,7 +149,7 @@ impl<C: Side> Endpoint<C> {
 
     /// Later connections use these settings, and the files as they are now. If they cannot be used, everything stays as it is.
     pub fn exchange(&self, settings: Settings, now: u64) -> Result<(), Error> {
-        *self.tried() = Tried::now(&settings);
+        *self.tried() = ReloadAttempt::now(&settings);
         let loaded = load(settings)?;
         if let Err(err) = self.check_successor(&loaded, now) {
             self.tried().again_at = loaded.identity.map(|it| it.begins_at).filter(|at| now < *at);
@@ -165,19 +165,19 @@ impl<C: Side> Endpoint<C> {
         check_trust(&old, new, now)
     }
 
-    fn tried(&self) -> MutexGuard<'_, Tried> {
+    fn tried(&self) -> MutexGuard<'_, ReloadAttempt> {
         self.tried.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Tried {
+impl ReloadAttempt {
     fn now(settings: &Settings) -> Self {
         Self { files: look_at(settings), settings: settings.clone(), again_at: None }
     }
 }
 
 impl Endpoint<ServerConfig> {
-    /// Who a client is that has shown this certificate, or none. An error ends the connection: no rule fits.
+    /// Returns the principal of a client that has shown this certificate, or none. An error ends the connection: no rule fits.
     pub fn principal(&self, shown: Option<&[CertificateDer<'_>]>) -> Result<Principal, String> {
         let Some(leaf) = shown.and_then(<[_]>::first) else {
             return Ok(Principal::anonymous());
@@ -271,7 +271,7 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
         Version::Tls12 => &version::TLS12,
         Version::Tls13 => &version::TLS13,
     });
-    let read = Read {
+    let read = StoreContents {
         keys,
         trusted: trusted(&settings.truststore, TRUSTSTORE)?,
         lists: Arc::new(revocation_lists(&settings)?),
@@ -295,7 +295,7 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
 }
 
 impl Side for ServerConfig {
-    fn build(settings: &Settings, read: Read) -> Result<Self, Error> {
+    fn build(settings: &Settings, read: StoreContents) -> Result<Self, Error> {
         if read.keys.is_empty() {
             return Err(Error::of(
                 "ssl.keystore.location",
@@ -334,7 +334,7 @@ impl Side for ServerConfig {
 }
 
 impl Side for ClientConfig {
-    fn build(settings: &Settings, read: Read) -> Result<Self, Error> {
+    fn build(settings: &Settings, read: StoreContents) -> Result<Self, Error> {
         let servers = Servers {
             trust: trust_in_servers(settings, &read)?,
             checks_hosts: settings.checks_hosts,
@@ -444,8 +444,10 @@ fn key_files(path: &Path) -> Vec<PathBuf> {
 }
 
 /// The trust store of `ssl.*`, else that of Java's properties, else the system's.
-fn trust_in_servers(settings: &Settings, read: &Read) -> Result<Trust, Error> {
-    let trust = |store: &[Trusted]| Trust::new(store, &read.lists, Purpose::Server, &read.provider);
+fn trust_in_servers(settings: &Settings, read: &StoreContents) -> Result<Trust, Error> {
+    let trust = |store: &[TrustedCertificate]| {
+        Trust::new(store, &read.lists, Purpose::Server, &read.provider)
+    };
     let trust = match &read.trusted {
         Some(own) => trust(own),
         None => trust(&default_trusted(settings)?.unwrap_or_else(common_authorities)),
@@ -465,12 +467,12 @@ fn revocation_lists(settings: &Settings) -> Result<Lists, Error> {
     Ok(Lists { lists, are_required: settings.requires_crls })
 }
 
-fn default_trusted(settings: &Settings) -> Result<Option<Vec<Trusted>>, Error> {
+fn default_trusted(settings: &Settings) -> Result<Option<Vec<TrustedCertificate>>, Error> {
     check_type(DefaultTrust::TYPE, &settings.default_trust.kind)?;
     trusted(&settings.default_trust.source, DEFAULT_TRUST)
 }
 
-fn trusted(source: &Source, keywords: Keywords) -> Result<Option<Vec<Trusted>>, Error> {
+fn trusted(source: &Source, keywords: Keywords) -> Result<Option<Vec<TrustedCertificate>>, Error> {
     let trusted = match source {
         Source::None => return Ok(None),
         Source::File { path, password } => {
@@ -504,7 +506,7 @@ fn certified(
 }
 
 /// Returns the system's public authorities, or none if this machine has no list.
-fn common_authorities() -> Vec<Trusted> {
+fn common_authorities() -> Vec<TrustedCertificate> {
     let mut found = COMMON_AUTHORITIES.iter().filter_map(|path| fs::read(path).ok());
     let list = found.find_map(|bytes| store::trusted(&bytes, None).ok());
     list.unwrap_or_default()
@@ -545,7 +547,7 @@ fn flawed(source: &Source, keywords: Keywords, flaw: Flaw) -> Error {
     Error { key, ..at(source, keywords, reason.to_owned()) }
 }
 
-fn look_at(settings: &Settings) -> Vec<Seen> {
+fn look_at(settings: &Settings) -> Vec<FileStamp> {
     let path = |source: &Source| match source {
         Source::File { path, .. } => Some(path.clone()),
         _ => None,
@@ -562,7 +564,7 @@ fn look_at(settings: &Settings) -> Vec<Seen> {
     seen.collect()
 }
 
-impl fmt::Debug for Read {
+impl fmt::Debug for StoreContents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Read({} keys)", self.keys.len())
     }

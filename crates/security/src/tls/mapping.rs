@@ -114,7 +114,7 @@ fn with_plain_hyphens(pattern: &str) -> String {
     pattern.split(r"\\").map(escape).collect::<Vec<_>>().join(r"\\")
 }
 
-/// What stands before the next slash that has no backslash before it, and what after it.
+/// Splits the text at the next slash that has no backslash before it.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     for (at, c) in text.char_indices() {

@@ -13,7 +13,7 @@ use super::{
     der::{Element, Extension, INTEGER, SEQUENCE, constructed, primitive},
     path,
     settings::CRL_LOCATION,
-    signature::{Algorithms, PublicKey, Signed},
+    signature::{Algorithms, PublicKey, SignedEnvelope},
 };
 
 const DELTA_INDICATOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.27");
@@ -30,7 +30,7 @@ pub(super) struct Lists {
 }
 
 pub(super) struct List {
-    signed: Signed,
+    signed: SignedEnvelope,
     /// The key that is known to have signed the list. It saves hashing a large list in every handshake.
     signer: OnceLock<PublicKey>,
     issuer: Canonical,
@@ -53,7 +53,7 @@ struct Scope {
 /// Why a certificate is refused that a list has.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Revoked(String);
+struct RevocationError(String);
 
 impl Lists {
     /// Checks a path that is otherwise valid. Each of `shown` is signed by the next, and the last by `trusted`.
@@ -191,7 +191,7 @@ impl List {
 
     /// Also returns the list's extensions, followed by the critical ones of its entries.
     fn parse(der: &[u8]) -> Option<(Self, Vec<Extension>)> {
-        let (mut signed, mut fields) = Signed::read(der)?;
+        let (mut signed, mut fields) = SignedEnvelope::read(der)?;
         let _version = fields.take(INTEGER);
         signed.compare_algorithm(fields.take(SEQUENCE)?);
         let issuer = Name::read(fields.take(SEQUENCE)?.encoded)?;
@@ -279,7 +279,7 @@ fn point_names(field: Element<'_>) -> Option<Vec<Vec<u8>>> {
 }
 
 pub(super) fn is_revocation(error: &Error) -> bool {
-    matches!(error, Error::InvalidCertificate(CertificateError::Other(it)) if it.0.is::<Revoked>())
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(it)) if it.0.is::<RevocationError>())
 }
 
 /// rustls' own variant for this would keep the certificate's name out of the log.
@@ -291,7 +291,7 @@ fn revoked(certificate: &Certificate) -> Error {
         certificate.shown(),
         certificate.shown_issuer()
     );
-    CertificateError::Other(OtherError(std::sync::Arc::new(Revoked(text)))).into()
+    CertificateError::Other(OtherError(std::sync::Arc::new(RevocationError(text)))).into()
 }
 
 fn date(seconds: u64) -> String {

@@ -1,4 +1,4 @@
-//! What `ssl.*` says of a listener, or of a client.
+//! The `ssl.*` settings of a listener, or of a client.
 
 use std::path::PathBuf;
 

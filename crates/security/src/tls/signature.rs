@@ -36,7 +36,7 @@ pub(super) struct PublicKey {
 }
 
 /// The envelope of a certificate or a revocation list.
-pub(super) struct Signed {
+pub(super) struct SignedEnvelope {
     message: Vec<u8>,
     algorithm: Vec<u8>,
     /// `None` if it does not consist of whole bytes.
@@ -112,7 +112,7 @@ impl PublicKey {
     }
 }
 
-impl Signed {
+impl SignedEnvelope {
     /// Also returns the fields of the signed part.
     pub(super) fn read(der: &[u8]) -> Option<(Self, Reader<'_>)> {
         let mut fields = Element::of(der, SEQUENCE)?.fields();

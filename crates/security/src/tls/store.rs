@@ -20,13 +20,13 @@ pub(super) struct KeyAndChain {
 }
 
 /// A certificate of a trust store.
-pub(super) struct Trusted {
+pub(super) struct TrustedCertificate {
     pub(super) der: CertificateDer<'static>,
     /// The purposes for which the store says that it does not count.
     pub(super) rejected: Vec<Purpose>,
 }
 
-impl From<Vec<u8>> for Trusted {
+impl From<Vec<u8>> for TrustedCertificate {
     fn from(der: Vec<u8>) -> Self {
         Self { der: der.into(), rejected: Vec::new() }
     }
@@ -46,7 +46,7 @@ pub(crate) enum Flaw {
 
 /// A store of Java's, opened.
 #[derive(Default)]
-struct Opened {
+struct OpenedStore {
     keys: Vec<Entry>,
     trusted: Vec<Vec<u8>>,
 }
@@ -129,7 +129,10 @@ pub(super) fn keys(
 
 /// The certificates that a store says are to be trusted. Of a key's chain Java trusts the first certificate, and not its
 /// authorities.
-pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Trusted>, Flaw> {
+pub(super) fn trusted(
+    bytes: &[u8],
+    password: Option<&str>,
+) -> Result<Vec<TrustedCertificate>, Flaw> {
     let certificates = match Format::of(bytes) {
         Format::Pem => return pem::trusted(&text(bytes)?),
         Format::Jks => jks::read(bytes, password, None)?.trusted,
@@ -147,7 +150,7 @@ pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Truste
     if certificates.is_empty() {
         Err(Flaw::Damaged("there is no certificate in it that is to be trusted".to_owned()))
     } else {
-        Ok(certificates.into_iter().map(Trusted::from).collect())
+        Ok(certificates.into_iter().map(TrustedCertificate::from).collect())
     }
 }
 

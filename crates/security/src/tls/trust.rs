@@ -1,4 +1,4 @@
-//! Whose certificates are accepted: those in the trust store, and those with a valid [path](super::path) to it.
+//! The certificates that are accepted: those in the trust store, and those with a valid [path](super::path) to it.
 //!
 //! rustls' own verifier is not used. It ignores key usages and the common name, and it refuses much that Java accepts: version 1,
 //! constraints on directory names, critical policies, and peers that are trusted by their own certificate.
@@ -21,10 +21,10 @@ use super::{
     path,
     revocation::Lists,
     signature::Digest,
-    store::Trusted,
+    store::TrustedCertificate,
 };
 
-/// As in rustls.
+/// The most intermediate certificates, which is the limit of rustls too.
 const INTERMEDIATES_MAX: usize = 6;
 
 /// How many signatures one peer can make this node verify. It bounds the search for a path.
@@ -33,7 +33,7 @@ const SIGNATURES_MAX: usize = 32;
 /// The certificates of a trust store that count for one purpose.
 pub(super) struct Trust {
     certificates: Vec<Certificate>,
-    /// For each certificate: an error if it is revoked.
+    /// The standing of each certificate: an error if it is revoked.
     standings: Vec<Result<(), Error>>,
     lists: Arc<Lists>,
     purpose: Purpose,
@@ -60,7 +60,7 @@ impl Trust {
     /// Certificates that cannot be read are left out: a system's own list has such.
     /// Fails if a revocation list is not valid for the trusted CA that it names.
     pub(super) fn new(
-        store: &[Trusted],
+        store: &[TrustedCertificate],
         lists: &Arc<Lists>,
         purpose: Purpose,
         provider: &CryptoProvider,
@@ -207,7 +207,7 @@ impl Search<'_> {
 pub(super) struct Clients {
     trust: Trust,
     is_required: bool,
-    /// Who may have issued a client's certificate. Java's clients show none if theirs is of another.
+    /// The accepted issuers of a client's certificate. Java's clients show none if theirs has another issuer.
     hints: Vec<DistinguishedName>,
 }
 

@@ -23,7 +23,7 @@ const CENTER_SETTINGS: &str = "KRB5_KDC_PROFILE";
 /// Where Debian has the programs.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What a JAAS text says of these keys.
+/// Returns the JAAS text for these keys.
 pub(crate) fn jaas(keytab: &str, principal: &str) -> String {
     let module =
         "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true";
@@ -34,7 +34,7 @@ pub(crate) fn entry(keytab: &str, principal: &str) -> jaas::Entry {
     jaas::parse(&jaas(keytab, principal)).expect("an entry")
 }
 
-/// As a test sees it, from the process that it runs in.
+/// A realm as a test sees it, from the process that it runs in.
 pub(crate) struct Realm {
     dir: PathBuf,
 }
@@ -156,9 +156,10 @@ impl Realm {
     }
 
     /// Returns credentials with new keys of this principal.
-    pub(crate) fn owner(&self, principal: &str) -> gssapi::Login {
+    pub(crate) fn owner(&self, principal: &str) -> gssapi::KerberosCredentials {
         let keytab = self.keys(principal, &format!("{principal}.keytab"));
-        let credentials = gssapi::Login::new(&entry(&keytab, principal), Some("kafka"));
+        let credentials =
+            gssapi::KerberosCredentials::new(&entry(&keytab, principal), Some("kafka"));
         credentials.expect("credentials")
     }
 

@@ -11,7 +11,7 @@ use zstd::stream::raw::{DParameter, Decoder, Operation};
 
 use super::{
     Error, Shared,
-    cache::{Held, Key, Part, Promise},
+    cache::{CachedValue, Key, Part, Promise},
     in_memory,
     manifest::{Chunks, Manifest},
     names::Name,
@@ -35,7 +35,7 @@ pub(super) struct Log {
     pub(super) name: Name,
     /// Before compression.
     pub(super) size: u64,
-    pub(super) manifest: Arc<Held<Manifest>>,
+    pub(super) manifest: Arc<CachedValue<Manifest>>,
 }
 
 /// The blocks that one request has yet to deliver, each with its size.
@@ -51,7 +51,7 @@ impl Log {
         self: &Arc<Self>,
         number: u64,
         horizon: u64,
-    ) -> Result<Arc<Held<Bytes>>, Error> {
+    ) -> Result<Arc<CachedValue<Bytes>>, Error> {
         let size = self.block_size(number);
         let (pending, promise) = self.shared.cache.demand(self.key(number), size).await?;
         if let Some(promise) = promise {

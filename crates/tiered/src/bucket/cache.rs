@@ -31,7 +31,7 @@ pub(super) const PROTECTION: Duration = Duration::from_secs(10);
 /// The bytes of one permit. It also covers the bookkeeping of an entry.
 const UNIT: usize = 1024;
 
-/// What is cached of a segment. Each part has one type of value.
+/// A cached part of a segment. Each part has one type of value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
     Manifest,
@@ -64,7 +64,7 @@ struct State {
 }
 
 struct Entry {
-    outcome: Pending,
+    outcome: PendingEntry,
     /// Tells the entry from a later one with the same key.
     number: u64,
     /// `None` during the download.
@@ -72,7 +72,7 @@ struct Entry {
 }
 
 /// A value with its room in the cache.
-pub(super) struct Held<T> {
+pub(super) struct CachedValue<T> {
     value: T,
     _room: Option<OwnedSemaphorePermit>,
 }
@@ -81,7 +81,7 @@ type Outcome = Option<Result<Arc<dyn Any + Send + Sync>, Error>>;
 
 /// The readers' end of an entry.
 #[derive(Clone)]
-pub(super) struct Pending(watch::Receiver<Outcome>);
+pub(super) struct PendingEntry(watch::Receiver<Outcome>);
 
 /// The download's end of an entry. Dropping it without a value removes the entry.
 pub(super) struct Promise {
@@ -118,7 +118,7 @@ impl Cache {
         self: &Arc<Self>,
         key: Key,
         size: usize,
-    ) -> Result<(Pending, Option<Promise>), Error> {
+    ) -> Result<(PendingEntry, Option<Promise>), Error> {
         if let Some(pending) = self.state().touch(key, Instant::now() + PROTECTION) {
             return Ok((pending, None));
         }
@@ -190,7 +190,7 @@ impl Cache {
         self: &Arc<Self>,
         key: Key,
         room: OwnedSemaphorePermit,
-    ) -> (Pending, Option<Promise>) {
+    ) -> (PendingEntry, Option<Promise>) {
         let mut state = self.state();
         if let Some(entry) = state.entries.get(&key) {
             return (entry.outcome.clone(), None);
@@ -198,7 +198,8 @@ impl Cache {
         let (sender, receiver) = watch::channel(None);
         state.entry_count += 1;
         let number = state.entry_count;
-        let entry = Entry { outcome: Pending(receiver.clone()), number, protected_until: None };
+        let entry =
+            Entry { outcome: PendingEntry(receiver.clone()), number, protected_until: None };
         state.entries.insert(key, entry);
         if let Some(retention) = self.retention.filter(|_| !state.has_sweeper) {
             state.has_sweeper = true;
@@ -206,7 +207,7 @@ impl Cache {
         }
         let promise =
             Promise { cache: Arc::clone(self), key, number, room: Some(room), outcome: sender };
-        (Pending(receiver), Some(promise))
+        (PendingEntry(receiver), Some(promise))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -233,7 +234,7 @@ async fn sweep(cache: Weak<Cache>, retention: Duration) {
 }
 
 impl State {
-    fn touch(&mut self, key: Key, protected_until: Instant) -> Option<Pending> {
+    fn touch(&mut self, key: Key, protected_until: Instant) -> Option<PendingEntry> {
         let entry = self.entries.get_mut(&key)?;
         if let Some(until) = &mut entry.protected_until {
             self.order.remove(&(*until, entry.number));
@@ -263,8 +264,10 @@ impl State {
     }
 }
 
-impl Pending {
-    pub(super) async fn wait<T: Send + Sync + 'static>(mut self) -> Result<Arc<Held<T>>, Error> {
+impl PendingEntry {
+    pub(super) async fn wait<T: Send + Sync + 'static>(
+        mut self,
+    ) -> Result<Arc<CachedValue<T>>, Error> {
         let outcome = self.0.wait_for(Option::is_some).await;
         let outcome = outcome.ok().and_then(|outcome| outcome.clone());
         let value = outcome.transpose()?.and_then(|value| value.downcast().ok());
@@ -299,7 +302,7 @@ impl Promise {
         }
         drop(state);
         let _room = self.room.take();
-        let held = result.map(|value| Arc::new(Held { value, _room }) as _);
+        let held = result.map(|value| Arc::new(CachedValue { value, _room }) as _);
         self.outcome.send_replace(Some(held));
     }
 }
@@ -316,7 +319,7 @@ impl Drop for Promise {
     }
 }
 
-impl<T> Deref for Held<T> {
+impl<T> Deref for CachedValue<T> {
     type Target = T;
 
     fn deref(&self) -> &T {

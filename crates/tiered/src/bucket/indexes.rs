@@ -13,7 +13,7 @@ use storage::{
 
 use super::{
     Error, Shared,
-    cache::{Held, Part},
+    cache::{CachedValue, Part},
     in_memory,
     manifest::{self, IndexFile, Manifest},
     names::Name,
@@ -29,7 +29,7 @@ const MANIFEST_ESTIMATE: usize = 16 << 10;
 pub(super) async fn manifest(
     shared: &Arc<Shared>,
     segment: &Segment,
-) -> Result<Arc<Held<Manifest>>, Error> {
+) -> Result<Arc<CachedValue<Manifest>>, Error> {
     let load = |shared: Arc<Shared>, segment: Segment| async move {
         let name = shared.layout.names(&segment)?.manifest;
         let bytes = shared.store.whole(&name, manifest::SIZE_MAX).await?;
@@ -103,7 +103,7 @@ async fn entries<E: Send + Sync + 'static>(
     part: Part,
     file: IndexFile,
     decode: impl FnOnce(&[u8], &Segment) -> Option<Arc<[E]>> + Send + 'static,
-) -> Result<Arc<Held<Arc<[E]>>>, Error> {
+) -> Result<Arc<CachedValue<Arc<[E]>>>, Error> {
     let manifest = manifest(shared, segment).await?;
     let range = &manifest.file(file).range;
     // The file and its entries are in memory together for a moment.
@@ -125,7 +125,7 @@ async fn cached<T, F>(
     part: Part,
     estimate: usize,
     load: impl FnOnce(Arc<Shared>, Segment) -> F,
-) -> Result<Arc<Held<T>>, Error>
+) -> Result<Arc<CachedValue<T>>, Error>
 where
     T: Send + Sync + 'static,
     F: Future<Output = Result<(usize, T), Error>> + Send + 'static,

@@ -25,11 +25,11 @@ const PIECE_SIZE: usize = 1 << 20;
 
 /// The objects of one segment that a listing has found. `Display` gives their names.
 #[derive(Debug)]
-pub struct Listed {
+pub struct ListedSegment {
     /// Only the fields that decide the objects' names are filled in.
     pub(super) named: Segment,
     pub(super) names: Names,
-    /// Of the log, the indexes and the manifest. `None` if the object was not found.
+    /// The sizes of the log, the indexes and the manifest. `None` if the object was not found.
     sizes: [Option<u64>; 3],
 }
 
@@ -43,7 +43,7 @@ impl Bucket {
         key_prefix: Option<&str>,
         topic: Option<&str>,
         on_object: impl FnMut(),
-    ) -> Result<Vec<Listed>, Error> {
+    ) -> Result<Vec<ListedSegment>, Error> {
         let start = topic.map(|topic| format!("{topic}-")).unwrap_or_default();
         let mut listed = self.list_segments(key_prefix, &start, on_object).await?;
         listed.retain(|it| topic.is_none_or(|topic| topic == it.topic()));
@@ -55,7 +55,7 @@ impl Bucket {
         &self,
         topic: &str,
         partition: PartitionId,
-    ) -> Result<Vec<Listed>, Error> {
+    ) -> Result<Vec<ListedSegment>, Error> {
         let start = format!("{}/", names::directory(topic, partition));
         self.list_segments(None, &start, || ()).await
     }
@@ -66,7 +66,7 @@ impl Bucket {
         key_prefix: Option<&str>,
         start: &str,
         mut on_object: impl FnMut(),
-    ) -> Result<Vec<Listed>, Error> {
+    ) -> Result<Vec<ListedSegment>, Error> {
         let layout = &self.0.layout;
         let prefix = key_prefix.unwrap_or(layout.prefix());
         let custom_metadata = key_prefix.map(names::custom_prefix);
@@ -80,7 +80,8 @@ impl Bucket {
             {
                 let order = (named.topic.clone(), named.partition, named.start_offset, named.id);
                 let sizes = [None; 3];
-                found.entry(order).or_insert(Listed { named, names, sizes }).sizes[at] = Some(size);
+                found.entry(order).or_insert(ListedSegment { named, names, sizes }).sizes[at] =
+                    Some(size);
             }
             true
         };
@@ -92,7 +93,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] unless the three objects exist, with the sizes that the manifest gives.
-    pub async fn describe(&self, listed: &Listed) -> Result<Segment, Error> {
+    pub async fn describe(&self, listed: &ListedSegment) -> Result<Segment, Error> {
         let name = &listed.names.manifest;
         let bytes = self.0.store.whole(name, manifest::SIZE_MAX).await?;
         let described = manifest::describe(&bytes, &listed.named);
@@ -105,7 +106,7 @@ impl Bucket {
     pub async fn check_objects(
         &self,
         segment: &Segment,
-        listed: Option<&Listed>,
+        listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
         let name = self.0.layout.names(segment)?.manifest;
         let bytes = self.0.store.whole(&name, manifest::SIZE_MAX).await?;
@@ -190,7 +191,7 @@ impl Bucket {
     }
 
     /// Whether any object of a listed segment exists now.
-    pub async fn still_has(&self, listed: &Listed) -> Result<bool, Error> {
+    pub async fn still_has(&self, listed: &ListedSegment) -> Result<bool, Error> {
         for name in listed.names.all() {
             if self.0.store.size(name).await?.is_some() {
                 return Ok(true);
@@ -199,8 +200,8 @@ impl Bucket {
         Ok(false)
     }
 
-    /// As [`Self::delete`].
-    pub async fn delete_listed(&self, listed: &Listed) -> Result<(), Error> {
+    /// Works like [`Self::delete`], for a segment that a listing has found.
+    pub async fn delete_listed(&self, listed: &ListedSegment) -> Result<(), Error> {
         self.delete(&listed.named).await
     }
 
@@ -208,7 +209,7 @@ impl Bucket {
         &self,
         segment: &Segment,
         manifest: &Manifest,
-        listed: Option<&Listed>,
+        listed: Option<&ListedSegment>,
     ) -> Result<(), Error> {
         let names = self.0.layout.names(segment)?;
         // Custom metadata may name other objects than those that were listed.
@@ -232,7 +233,7 @@ impl Bucket {
     }
 }
 
-impl Listed {
+impl ListedSegment {
     pub fn topic(&self) -> &str {
         &self.named.topic
     }
@@ -263,13 +264,13 @@ impl Listed {
         self.sizes.iter().all(Option::is_some)
     }
 
-    /// Of the objects together.
+    /// Returns the size of the objects together.
     pub fn size_bytes(&self) -> u64 {
         self.sizes.iter().flatten().sum()
     }
 }
 
-impl fmt::Display for Listed {
+impl fmt::Display for ListedSegment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let log = self.names.log.to_string();
         write!(f, "{}*", log.strip_suffix("log").unwrap_or(&log))

@@ -42,7 +42,7 @@ const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpo
 pub(super) struct Manifest {
     /// `None` for a plain log.
     pub(super) chunks: Option<Chunks>,
-    /// Of the `.indexes` object.
+    /// The size of the `.indexes` object.
     pub(super) indexes_size: u64,
     files: [Extent; 5],
 }
@@ -50,7 +50,7 @@ pub(super) struct Manifest {
 /// A compressed log is a row of zstd frames, one for each chunk of the original.
 #[derive(Debug)]
 pub(super) struct Chunks {
-    /// Of each chunk but the last, before compression. Positive.
+    /// The size of each chunk but the last, before compression. Positive.
     pub(super) original_size: u64,
     /// Where each frame begins, and then the object's size.
     pub(super) positions: Vec<u64>,
@@ -66,7 +66,7 @@ pub(super) struct Extent {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Stored {
+struct StoredManifest {
     version: String,
     chunk_index: ChunkIndex,
     segment_indexes: BTreeMap<String, Option<StoredExtent>>,
@@ -199,7 +199,7 @@ impl Manifest {
     /// # Errors
     /// Why the bytes are not a readable manifest of this segment. The text quotes none of them.
     pub(super) fn decode(bytes: &[u8], segment: &Segment) -> Result<Manifest, String> {
-        let stored: Stored = serde_json::from_slice(bytes)
+        let stored: StoredManifest = serde_json::from_slice(bytes)
             .map_err(|err| format!("it is no manifest, at column {}", err.column()))?;
         let index = &stored.chunk_index;
         let metadata = &stored.remote_log_segment_metadata;

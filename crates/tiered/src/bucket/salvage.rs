@@ -5,7 +5,7 @@ use futures_util::{Stream, TryStreamExt, stream};
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
 use super::{
-    Bucket, Error, Listed, in_memory,
+    Bucket, Error, ListedSegment, in_memory,
     manifest::{self, Chunks, OFFSET_MAX},
 };
 use crate::segment::Segment;
@@ -16,7 +16,7 @@ const PIECE_SIZE: u64 = 4 << 20;
 /// Reads a log from its start, without an index.
 struct Reader<'a> {
     bucket: &'a Bucket,
-    listed: &'a Listed,
+    listed: &'a ListedSegment,
     /// `None` for a plain log.
     chunks: Option<Chunks>,
     object_size: u64,
@@ -28,12 +28,12 @@ struct Reader<'a> {
 
 #[doc(hidden)]
 impl Bucket {
-    /// As [`Self::describe`], and checks the index files and the manifest's end offset too. Downloads only the end of the log.
+    /// Works like [`Self::describe`], and checks the index files and the manifest's end offset too. Downloads only the end of the log.
     ///
     /// Compaction may have removed the last records of a segment. `may_end_early` says whether the other segments bear that out.
     pub async fn examine(
         &self,
-        listed: &Listed,
+        listed: &ListedSegment,
         may_end_early: impl FnOnce(&Segment) -> bool,
     ) -> Result<Segment, Error> {
         let segment = self.describe(listed).await?;
@@ -53,7 +53,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    pub async fn describe_by_batches(&self, listed: &Listed) -> Result<Segment, Error> {
+    pub async fn describe_by_batches(&self, listed: &ListedSegment) -> Result<Segment, Error> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
         while let Some(batch) = batches.try_next().await? {
@@ -82,7 +82,7 @@ impl Bucket {
     /// The batches of a listed segment below the offset `end`, checked.
     pub fn batches_without_index<'a>(
         &'a self,
-        listed: &'a Listed,
+        listed: &'a ListedSegment,
         end: i64,
     ) -> impl Stream<Item = Result<Batch, Error>> + Send + 'a {
         let batches = move |reader: Reader<'a>| {
@@ -94,10 +94,10 @@ impl Bucket {
         stream::once(Reader::open(self, listed)).map_ok(batches).try_flatten()
     }
 
-    /// What the manifest says, and its chunks. `None` if it is missing or invalid.
+    /// Returns the manifest's content, and its chunks. `None` if it is missing or invalid.
     async fn readable_manifest(
         &self,
-        listed: &Listed,
+        listed: &ListedSegment,
     ) -> Result<Option<(Segment, Option<Chunks>)>, Error> {
         let bytes = match self.0.store.whole(&listed.names.manifest, manifest::SIZE_MAX).await {
             Err(Error::Damaged(_)) => return Ok(None),
@@ -109,7 +109,7 @@ impl Bucket {
 }
 
 impl<'a> Reader<'a> {
-    async fn open(bucket: &'a Bucket, listed: &'a Listed) -> Result<Self, Error> {
+    async fn open(bucket: &'a Bucket, listed: &'a ListedSegment) -> Result<Self, Error> {
         let missing = || Error::Damaged(format!("the object {} is missing", listed.names.log));
         Ok(Self {
             object_size: listed.log_size_bytes().ok_or_else(missing)?,

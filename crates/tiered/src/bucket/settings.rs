@@ -230,7 +230,7 @@ impl Settings {
         self.number(CHUNK_SIZE).unwrap_or(4 << 20)
     }
 
-    /// For all uploads together.
+    /// Returns the limit for all uploads together.
     pub fn upload_bytes_per_second(&self) -> Option<u64> {
         self.number(UPLOAD_RATE)
     }

@@ -33,7 +33,7 @@ pub(super) struct Store {
     backend: Box<dyn Backend>,
     deadline: Deadline,
     transfers: Semaphore,
-    /// Of all downloads together.
+    /// The progress of all downloads together.
     downloads: Progress,
 }
 
@@ -182,7 +182,7 @@ impl Store {
         Ok(bytes)
     }
 
-    /// As [`Self::range`], piece by piece. `sink` never gets more than the range.
+    /// Works like [`Self::range`], piece by piece. `sink` never gets more than the range.
     pub(super) async fn stream(
         &self,
         name: &Name,

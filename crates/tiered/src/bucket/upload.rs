@@ -56,7 +56,7 @@ pub(super) enum Source<'a> {
 struct Reader<'a> {
     source: Source<'a>,
     checker: Option<Checker>,
-    /// Of the parts so far.
+    /// The digest of the parts so far.
     digest: Digest,
     name: &'a Name,
     pace: &'a Pace,

@@ -66,7 +66,7 @@ pub(super) enum Table {
 }
 
 /// The effect of some records of one metadata partition, before it is written.
-pub(super) struct Pending<'a> {
+pub(super) struct PendingRows<'a> {
     rows: Box<dyn Snapshot + 'a>,
     source: PartitionId,
     stored_offset: i64,
@@ -77,14 +77,14 @@ pub(super) struct Pending<'a> {
     size_bytes: usize,
 }
 
-impl<'a> Pending<'a> {
-    /// No other change may be written between `rows` and [`Pending::into_writes`].
+impl<'a> PendingRows<'a> {
+    /// No other change may be written between `rows` and [`PendingRows::into_writes`].
     pub(super) fn new(
         rows: Box<dyn Snapshot + 'a>,
         source: PartitionId,
-    ) -> Result<Pending<'a>, Error> {
+    ) -> Result<PendingRows<'a>, Error> {
         let stored_offset = next_offset(&*rows, source)?;
-        Ok(Pending {
+        Ok(PendingRows {
             rows,
             source,
             stored_offset,

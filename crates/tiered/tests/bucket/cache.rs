@@ -1,4 +1,4 @@
-//! What reads download, and the memory that they take.
+//! Tests of what reads download, and the memory that they take.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},

@@ -21,7 +21,7 @@ pub(crate) struct Link {
 }
 
 struct State {
-    /// For all connections and both directions together.
+    /// The bandwidth of all connections and both directions together.
     bytes_per_second: Option<u64>,
     free_at: Instant,
     victim: Option<&'static [u8]>,

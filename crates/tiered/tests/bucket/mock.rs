@@ -31,7 +31,7 @@ pub(crate) struct State {
     /// The parts of unfinished uploads, by their object and their number or id.
     pub(crate) uploads: BTreeMap<String, BTreeMap<String, Bytes>>,
     pub(crate) requests: Vec<Request>,
-    /// Of the objects' contents.
+    /// The bytes of the objects' contents that were sent.
     pub(crate) sent_bytes: usize,
     pub(crate) checksums: Checksums,
     rule: Option<Rule>,
@@ -39,7 +39,7 @@ pub(crate) struct State {
     generation: usize,
 }
 
-/// What the responses to uploads report. The mock never refuses an upload for its checksum.
+/// The checksums that the responses to uploads report. The mock never refuses an upload for its checksum.
 #[derive(Default, Clone, Copy, PartialEq)]
 pub(crate) enum Checksums {
     #[default]

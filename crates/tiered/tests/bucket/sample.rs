@@ -27,9 +27,9 @@ pub(crate) struct Shape {
     /// The offsets that are left out before the batch.
     pub(crate) gap: i64,
     pub(crate) record_count: i64,
-    /// Of the first record. The others are empty.
+    /// The value size of the first record. The others are empty.
     pub(crate) value_size: usize,
-    /// Of the first record. Each further one is 1 ms later.
+    /// The timestamp of the first record. Each further one is 1 ms later.
     pub(crate) timestamp: i64,
 }
 
@@ -141,7 +141,7 @@ impl Sample {
         format!("{topic}-AAAAAAAAAAAAAAAAAAAAAQ/7/00000000000000001000-{id}.{suffix}")
     }
 
-    /// What [`Bucket::read`] must return.
+    /// Returns the bytes that [`Bucket::read`] must return.
     pub(crate) fn expected(&self, offset: i64, end: i64, max_bytes: usize) -> Bytes {
         let batches = self.batches.iter();
         let batches = batches.filter(|(_, it)| (offset..end).contains(&it.last_offset()));

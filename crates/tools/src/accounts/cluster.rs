@@ -10,7 +10,7 @@ use security::sasl::{
 
 use super::{
     marker,
-    plan::{Found, Password, Step, Wanted},
+    plan::{ClusterAccounts, DesiredAccounts, Password, Step},
 };
 use crate::{
     Failure,
@@ -18,7 +18,10 @@ use crate::{
     refuse,
 };
 
-pub(super) async fn read(client: &mut Client, wanted: &Wanted) -> Result<Found, Failure> {
+pub(super) async fn read(
+    client: &mut Client,
+    wanted: &DesiredAccounts,
+) -> Result<ClusterAccounts, Failure> {
     let acls = match requests::describe(client, &Resource::ANY).await {
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::SecurityDisabled => {
             if !wanted.acls.is_empty() {
@@ -30,11 +33,11 @@ pub(super) async fn read(client: &mut Client, wanted: &Wanted) -> Result<Found, 
         }
         described => described?,
     };
-    let mut found = Found {
+    let mut found = ClusterAccounts {
         marked_acls: acls.iter().filter_map(marker::marked_acl).collect(),
         acls: acls.into_iter().collect(),
         tokens: tokens(client).await?,
-        ..Found::default()
+        ..ClusterAccounts::default()
     };
     for (user, hash) in client.scram_credentials().await? {
         if let Some(marked) = marker::marked_user(&user).filter(|_| hash == marker::HASH) {

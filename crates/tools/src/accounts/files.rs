@@ -13,7 +13,7 @@ use std::{
 use network::text_file;
 use security::{acl::WILDCARD, escape::is_special, sasl::Secret};
 
-use super::{marker, plan::Wanted};
+use super::{marker, plan::DesiredAccounts};
 use crate::acls::lines;
 
 /// The limit of a Secret of Kubernetes.
@@ -22,7 +22,7 @@ const ACLS_MAX: usize = 100_000;
 const ERRORS_MAX: usize = 100;
 
 /// Each error begins with its file.
-pub(super) fn read(directory: &Path) -> Result<Wanted, Vec<String>> {
+pub(super) fn read(directory: &Path) -> Result<DesiredAccounts, Vec<String>> {
     let mut reader = Reader::default();
     for account in reader.note(entries(directory)).unwrap_or_default() {
         reader.account(&account);
@@ -32,7 +32,7 @@ pub(super) fn read(directory: &Path) -> Result<Wanted, Vec<String>> {
 
 #[derive(Default)]
 struct Reader {
-    wanted: Wanted,
+    wanted: DesiredAccounts,
     errors: Vec<String>,
 }
 

@@ -21,14 +21,14 @@ const ACLS_PER_REQUEST: usize = 1000;
 
 /// The content of the files.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredAccounts {
     pub(super) passwords: BTreeMap<String, Secret>,
     pub(super) acls: BTreeSet<Binding>,
 }
 
 /// The state of the cluster.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct ClusterAccounts {
     pub(super) users: BTreeMap<String, BTreeMap<Hash, Password>>,
     pub(super) acls: BTreeSet<Binding>,
     pub(super) marked_users: BTreeSet<String>,
@@ -73,7 +73,11 @@ pub(super) enum Step<'a> {
     UnmarkAcls(Vec<&'a Binding>),
 }
 
-pub(super) fn make<'a>(wanted: &'a Wanted, found: &'a Found, policy: &Policy) -> Plan<'a> {
+pub(super) fn make<'a>(
+    wanted: &'a DesiredAccounts,
+    found: &'a ClusterAccounts,
+    policy: &Policy,
+) -> Plan<'a> {
     let mut plan = Plan::default();
     for user in &found.marked_users {
         if !wanted.passwords.contains_key(user) {
@@ -92,7 +96,7 @@ pub(super) fn make<'a>(wanted: &'a Wanted, found: &'a Found, policy: &Policy) ->
 }
 
 impl<'a> Plan<'a> {
-    fn remove_user(&mut self, user: &'a str, found: &Found, policy: &Policy) {
+    fn remove_user(&mut self, user: &'a str, found: &ClusterAccounts, policy: &Policy) {
         if let Some(passwords) = found.users.get(user) {
             if let Some(why) = policy.reason_to_keep(Some(user)) {
                 self.warnings
@@ -109,7 +113,12 @@ impl<'a> Plan<'a> {
         self.steps.push(Step::UnmarkUser(user));
     }
 
-    fn add_acls(&mut self, wanted: &'a Wanted, found: &'a Found, policy: &Policy) {
+    fn add_acls(
+        &mut self,
+        wanted: &'a DesiredAccounts,
+        found: &'a ClusterAccounts,
+        policy: &Policy,
+    ) {
         let unmarked = wanted.acls.difference(&found.marked_acls);
         let (foreign, new): (Vec<_>, Vec<_>) = unmarked.partition(|acl| found.acls.contains(acl));
         if policy.adopts {
@@ -123,7 +132,12 @@ impl<'a> Plan<'a> {
         self.in_batches(Step::AddAcls, &allowing);
     }
 
-    fn remove_acls(&mut self, wanted: &'a Wanted, found: &'a Found, policy: &Policy) {
+    fn remove_acls(
+        &mut self,
+        wanted: &'a DesiredAccounts,
+        found: &'a ClusterAccounts,
+        policy: &Policy,
+    ) {
         let mut dropped = Vec::new();
         for acl in found.marked_acls.difference(&wanted.acls) {
             match policy.reason_to_keep(acl.entry.principal.strip_prefix("User:")) {
@@ -141,7 +155,13 @@ impl<'a> Plan<'a> {
         self.in_batches(Step::UnmarkAcls, &dropped);
     }
 
-    fn add_user(&mut self, user: &'a str, password: &'a Secret, found: &Found, policy: &Policy) {
+    fn add_user(
+        &mut self,
+        user: &'a str,
+        password: &'a Secret,
+        found: &ClusterAccounts,
+        policy: &Policy,
+    ) {
         let existing = found.users.get(user);
         match existing {
             _ if found.marked_users.contains(user) => (),

@@ -15,10 +15,10 @@ use security::{
 use super::{Binding, Options, bindings};
 use crate::Failure;
 
-/// For users, resources and principals.
+/// The maximum size of the names of users, resources and principals.
 pub(crate) const NAME_SIZE_MAX: usize = 1024;
 
-/// Of one line. A controller takes no more from one command.
+/// The most ACLs of one line. A controller takes no more from one command.
 const ACLS_MAX: usize = 10_000;
 
 /// The lines with their numbers, without blank lines and lines of comment. A backslash at the end continues a line.

@@ -51,7 +51,7 @@ fn left(status: &Status) -> String {
     }
 }
 
-/// For a command that does not wait.
+/// Prints advice for a command that does not wait.
 pub(crate) fn advise(status: &Status, console: &mut Console) -> Result<(), Failure> {
     report::obstacles(status, console)?;
     console.line("`sordini balance --describe` shows the progress.")

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use client::registry::Registry;
 use registry::{
-    framing::{Framed, Part, SchemaId},
+    framing::{FramedPayload, Part, SchemaId},
     schema::Schema,
 };
 
-use super::Fetched;
+use super::FetchedRecord;
 use crate::{Failure, references};
 
 /// Producers choose the ids, so the cache starts again at this number of schemas.
@@ -34,7 +34,7 @@ impl Decoder {
         &mut self,
         part: Part,
         data: &[u8],
-        record: &Fetched,
+        record: &FetchedRecord,
     ) -> Result<Option<String>, Failure> {
         let ((topic, partition), offset) = (&record.partition, record.offset);
         let undecodable = |why: String| {
@@ -47,7 +47,7 @@ impl Decoder {
         let names_schema = |(key, value): (&[u8], Option<&[u8]>)| {
             key == part.header().as_bytes() && value.is_some()
         };
-        let framed = match Framed::parse(part, data, headers.clone()) {
+        let framed = match FramedPayload::parse(part, data, headers.clone()) {
             Ok(framed) => framed,
             Err(err) if headers.clone().any(names_schema) => {
                 return Err(undecodable(err.to_string()));

@@ -5,7 +5,7 @@ use protocol::{batch::TimestampType, records::group::GroupRecord};
 use registry::framing::Part;
 use serde_json::json;
 
-use super::{Fetched, Formatting, decoder::Decoder, deserializer::Deserializer};
+use super::{FetchedRecord, Formatting, decoder::Decoder, deserializer::Deserializer};
 use crate::{Connection, Failure, console::Console};
 
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Printer {
 
     pub(crate) async fn print(
         &mut self,
-        record: &Fetched,
+        record: &FetchedRecord,
         console: &mut Console,
     ) -> Result<(), Failure> {
         match self.formatter {
@@ -146,7 +146,7 @@ impl Printer {
         }
     }
 
-    async fn line(&mut self, record: &Fetched) -> Result<Vec<u8>, Failure> {
+    async fn line(&mut self, record: &FetchedRecord) -> Result<Vec<u8>, Failure> {
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.timestamp {
             let kind = match record.timestamp_type {
@@ -185,7 +185,7 @@ impl Printer {
         Ok(line)
     }
 
-    async fn part_text(&mut self, part: Part, record: &Fetched) -> Result<Vec<u8>, Failure> {
+    async fn part_text(&mut self, part: Part, record: &FetchedRecord) -> Result<Vec<u8>, Failure> {
         let (bytes, deserializer) = match part {
             Part::Key => (record.key.as_deref(), self.key_deserializer),
             Part::Value => (record.value.as_deref(), self.value_deserializer),
@@ -199,7 +199,7 @@ impl Printer {
         text.map_err(Failure::Refused)
     }
 
-    fn headers_text(&self, record: &Fetched) -> Result<Vec<u8>, String> {
+    fn headers_text(&self, record: &FetchedRecord) -> Result<Vec<u8>, String> {
         if record.headers.is_empty() {
             return Ok(b"NO_HEADERS".to_vec());
         }
@@ -222,7 +222,7 @@ impl Printer {
 }
 
 /// A committed offset, or a deleted one, of `__consumer_offsets`. Other records there are passed over.
-fn commit(record: &Fetched) -> Option<String> {
+fn commit(record: &FetchedRecord) -> Option<String> {
     let decoded = GroupRecord::decode(record.key.clone()?, record.value.clone()).ok()?;
     let GroupRecord::OffsetCommit { key, value } = decoded else {
         return None;

@@ -6,7 +6,7 @@ use crate::perf_test::{MEGABYTE, ratio};
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
 
-/// What has happened since the start.
+/// The totals since the start.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
     pub(super) count: u64,

@@ -36,7 +36,7 @@ pub(crate) struct Batches<'a> {
 }
 
 /// A batch, which may be damaged, and where it begins.
-pub(crate) struct Found {
+pub(crate) struct FileBatch {
     pub(super) position: u64,
     pub(crate) header: Header,
     bytes: Bytes,
@@ -53,7 +53,7 @@ impl<'a> Batches<'a> {
     }
 
     /// `None` at the end, before which there may be the beginning of another.
-    pub(crate) fn next(&mut self) -> Result<Option<Found>, Failure> {
+    pub(crate) fn next(&mut self) -> Result<Option<FileBatch>, Failure> {
         let position = self.position;
         if self.end.saturating_sub(PREFIX_SIZE as u64) <= position {
             return Ok(None);
@@ -84,7 +84,7 @@ impl<'a> Batches<'a> {
         self.read(&mut bytes, position)?;
         let header = Header::parse(&bytes).map_err(|err| damaged(err.to_string()))?;
         self.position += size;
-        Ok(Some(Found { position, header, bytes: bytes.freeze() }))
+        Ok(Some(FileBatch { position, header, bytes: bytes.freeze() }))
     }
 
     fn read(&self, buffer: &mut [u8], position: u64) -> Result<(), Failure> {
@@ -98,7 +98,7 @@ impl<'a> Batches<'a> {
     }
 }
 
-impl Found {
+impl FileBatch {
     /// The batch as far as it can be read, and whether it is as it was written.
     fn batch(&self) -> Result<(Batch, bool), BatchError> {
         match Batch::parse(self.bytes.clone()) {
@@ -174,7 +174,7 @@ fn title(path: &Path) -> Result<String, Failure> {
     }
 }
 
-fn shown(found: &Found, is_valid: bool) -> String {
+fn shown(found: &FileBatch, is_valid: bool) -> String {
     let header = &found.header;
     format!(
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \

@@ -29,10 +29,10 @@ pub(super) enum Decoder {
 }
 
 /// Key and value as they are shown.
-type Shown = (Option<String>, Option<String>);
+type KeyValueText = (Option<String>, Option<String>);
 
 impl Decoder {
-    pub(super) fn parse(self, record: &Record) -> Result<Shown, Failure> {
+    pub(super) fn parse(self, record: &Record) -> Result<KeyValueText, Failure> {
         match self {
             Self::Text => Ok((text(record.key.as_ref()), text(record.value.as_ref()))),
             Self::Offsets => coordinator(record, offsets),
@@ -55,12 +55,12 @@ struct Parts {
 }
 
 /// `Err` has the number of a type that is not known.
-type Decoded = Result<Result<Parts, i16>, DecodeError>;
+type DecodeResult = Result<Result<Parts, i16>, DecodeError>;
 
 fn coordinator(
     record: &Record,
-    decode: impl Fn(Bytes, Option<Bytes>, i16) -> Decoded,
-) -> Result<Shown, Failure> {
+    decode: impl Fn(Bytes, Option<Bytes>, i16) -> DecodeResult,
+) -> Result<KeyValueText, Failure> {
     let offset = record.offset;
     let Some(key) = record.key.clone() else {
         return Err(Failure::Refused(format!(
@@ -88,7 +88,7 @@ fn coordinator(
     })
 }
 
-fn offsets(key: Bytes, value: Option<Bytes>, version: i16) -> Decoded {
+fn offsets(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult {
     let record = GroupRecord::decode(key, value)?;
     if let GroupRecord::Unknown(number) = record {
         return Ok(Err(number));
@@ -102,7 +102,7 @@ fn offsets(key: Bytes, value: Option<Bytes>, version: i16) -> Decoded {
     Ok(Ok(Parts { number: record.number(), key: record.key_json(), value }))
 }
 
-fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> Decoded {
+fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult {
     let record = TransactionRecord::decode(key, value)?;
     Ok(match record {
         TransactionRecord::Unknown(number) => Err(number),

@@ -124,7 +124,7 @@ fn is_line_end(c: char) -> bool {
 mod tests {
     use super::*;
 
-    /// As `kafka-consumer-groups.sh` of Kafka 4.4.0 exports groups of these names.
+    /// The expected text is how `kafka-consumer-groups.sh` of Kafka 4.4.0 exports groups of these names.
     #[test]
     fn fields_are_quoted_where_kafka_quotes_them_and_read_back() {
         for (group, written) in [

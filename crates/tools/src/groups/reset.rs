@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
-use client::{Client, Committed, Committer, EARLIEST, Error, LATEST, Partition};
+use client::{Client, CommittedOffset, Committer, EARLIEST, Error, LATEST, Partition};
 use network::clock;
 use protocol::error::ErrorCode;
 
@@ -147,7 +147,7 @@ pub(super) async fn run(
 }
 
 /// Offsets by group, as a file names them.
-type Named = BTreeMap<String, Offsets>;
+type OffsetsByGroup = BTreeMap<String, Offsets>;
 
 impl Plan {
     /// Reads the offsets of `--from-file`. `None` if the plan is not in a file.
@@ -155,7 +155,7 @@ impl Plan {
         &self,
         groups: &[String],
         client: &mut Client,
-    ) -> Result<Option<Named>, Failure> {
+    ) -> Result<Option<OffsetsByGroup>, Failure> {
         let Goal::File(path) = &self.goal else {
             return Ok(None);
         };
@@ -166,7 +166,7 @@ impl Plan {
     pub(crate) async fn offsets(
         &self,
         group: &str,
-        file: Option<&Named>,
+        file: Option<&OffsetsByGroup>,
         client: &mut Client,
         console: &mut Console,
     ) -> Result<Option<Offsets>, Failure> {
@@ -190,7 +190,7 @@ pub(crate) async fn commit(
         return Ok(());
     }
     let moved = offsets.iter().map(|(partition, &offset)| {
-        let at = Committed { offset, leader_epoch: -1 };
+        let at = CommittedOffset { offset, leader_epoch: -1 };
         (partition.clone(), at)
     });
     let committer = &Committer::NON_MEMBER;
@@ -304,7 +304,7 @@ pub(crate) fn not_found(offsets: &Offsets) -> Offsets {
 /// Offsets by time or by a time with a meaning.
 pub(crate) async fn listed(wanted: &Offsets, client: &mut Client) -> Result<Offsets, Failure> {
     let responses = client.list_offsets(wanted).await?;
-    let offset = |(partition, listed): (Partition, Result<client::Listed, _>)| {
+    let offset = |(partition, listed): (Partition, Result<client::ListedOffset, _>)| {
         Ok((partition, listed.map_err(Error::Refused)?.offset))
     };
     responses.into_iter().map(offset).collect()

@@ -33,7 +33,7 @@ use crate::{
     quorum, words,
 };
 
-/// For a connection, and for a request that a broker forwards. A broker would wait for an active controller for a minute.
+/// The timeout of a connection, and of a request that a broker forwards. A broker would wait for an active controller for a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The active controller lists an observer for minutes after its last fetch.

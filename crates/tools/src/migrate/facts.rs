@@ -1,4 +1,4 @@
-//! What is known of a cluster and of its nodes' files (pure).
+//! The known facts of a cluster and of its nodes' files (pure).
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -97,7 +97,7 @@ pub(super) struct Topic {
 /// A request that has failed.
 #[derive(Debug)]
 pub(super) struct FailedRequest {
-    /// What is unknown for that reason, such as `the quorum`.
+    /// The subject that is unknown for that reason, such as `the quorum`.
     pub(super) subject: &'static str,
     pub(super) node: Option<i32>,
     pub(super) why: String,

@@ -52,7 +52,7 @@ pub(super) struct Encoder {
 struct Serializer {
     id: i32,
     schema: Schema,
-    /// Of the Protobuf message. Empty for the other formats.
+    /// The indexes of the Protobuf message. Empty for the other formats.
     indexes: Vec<u32>,
 }
 

@@ -66,7 +66,7 @@ mod tests {
 
     use super::*;
 
-    /// As `kafka-console-producer.sh` of Kafka 4.4.0 makes records of them.
+    /// `kafka-console-producer.sh` of Kafka 4.4.0 makes the same records of these lines.
     #[test]
     fn lines_end_with_lf_cr_or_both() {
         let text = "one\rtwo\r\nthree\n\rfive\r\r\nsix";

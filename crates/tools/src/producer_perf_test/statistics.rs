@@ -11,7 +11,7 @@ const PRECISION: u32 = 14;
 
 /// Records of one batch that were sent at the same time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sent {
+pub(super) struct SentRecords {
     pub(super) at: Duration,
     pub(super) count: u64,
     /// Bytes of the values.
@@ -68,7 +68,7 @@ impl Statistics {
         }
     }
 
-    pub(super) fn acknowledge(&mut self, sent: &Sent, now: Duration) {
+    pub(super) fn acknowledge(&mut self, sent: &SentRecords, now: Duration) {
         let latency = now.saturating_sub(sent.at);
         self.all.add(sent, latency);
         match &mut self.steady {
@@ -115,7 +115,7 @@ impl Statistics {
 }
 
 impl Summary {
-    fn add(&mut self, sent: &Sent, latency: Duration) {
+    fn add(&mut self, sent: &SentRecords, latency: Duration) {
         self.sums.add(sent, latency);
         let ms = (latency.as_micros() + 500) / 1000;
         let dropped = (u128::BITS - ms.leading_zeros()).saturating_sub(PRECISION);
@@ -149,7 +149,7 @@ impl Sums {
         Self { since, ..Self::default() }
     }
 
-    fn add(&mut self, sent: &Sent, latency: Duration) {
+    fn add(&mut self, sent: &SentRecords, latency: Duration) {
         let ms = latency.as_secs_f64() * 1000.0;
         self.count += sent.count;
         self.size += sent.size;
@@ -177,8 +177,8 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    fn sent(at: u64, count: u64, is_steady: bool) -> Sent {
-        Sent { at: ms(at), count, size: count << 10, is_steady }
+    fn sent(at: u64, count: u64, is_steady: bool) -> SentRecords {
+        SentRecords { at: ms(at), count, size: count << 10, is_steady }
     }
 
     #[test]

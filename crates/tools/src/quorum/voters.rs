@@ -167,7 +167,7 @@ fn metadata_directory(config: &Config) -> Result<(String, Uuid), Failure> {
     })
 }
 
-/// What has become of a node's vote.
+/// The state of a node's vote.
 pub(crate) enum Vote {
     /// It had none.
     None,

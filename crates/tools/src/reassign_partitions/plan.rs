@@ -21,7 +21,7 @@ pub(super) type Assignment = BTreeMap<Partition, Vec<i32>>;
 /// The content of a reassignment file.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// As written, so that one may be there twice.
+    /// The partitions as they were written, so one may be there twice.
     pub(super) partitions: Vec<(Partition, Vec<i32>)>,
     /// Directories for replicas, where the file names them.
     pub(super) directories: BTreeMap<Replica, String>,

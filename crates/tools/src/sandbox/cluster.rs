@@ -34,7 +34,7 @@ pub(super) struct Cluster {
     nodes: Vec<Node>,
     dir: PathBuf,
     _temporary: Option<TempDir>,
-    /// What the nodes have said of their settings. `None` until all have started.
+    /// The nodes' warnings about their settings. `None` until all have started.
     warnings: Option<BTreeSet<String>>,
 }
 

@@ -28,7 +28,7 @@ use crate::{Failure, refuse};
 const LOG_FILE: &str = "server.log";
 const SETTINGS_FILE: &str = "server.properties";
 
-/// What precedes a warning about the settings in the log.
+/// The texts that precede a warning about the settings in the log.
 const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::broker::start: "];
 
 /// How much of the log's end an error quotes.
@@ -101,7 +101,7 @@ impl Node {
         })
     }
 
-    /// As of the last [`Self::check`].
+    /// Returns the state as of the last [`Self::check`].
     pub(super) fn state(&self) -> State {
         self.state
     }
@@ -159,7 +159,7 @@ impl Node {
             .unwrap_or_else(|err| format!("cannot read its log: {err}"))
     }
 
-    /// What the node has logged about its settings.
+    /// Returns the warnings that the node has logged about its settings.
     pub(super) fn warnings(&self) -> Vec<String> {
         let log = self.read_log(|_| self.log_start).unwrap_or_default();
         // The user has not written that file.

@@ -8,7 +8,7 @@ use client::{
 };
 use registry::{
     rest::audit,
-    state::{Replayed, State},
+    state::{ReplayOutcome, State},
 };
 
 use super::BAD_SCHEMA;
@@ -92,7 +92,7 @@ async fn replay(
             for record in records_of(&chunk)? {
                 let key = record.key.as_deref();
                 let value = record.value.as_deref();
-                if let Replayed::Skipped(reason) =
+                if let ReplayOutcome::Skipped(reason) =
                     state.replay(record.offset, record.timestamp, key, value)
                 {
                     findings.push(format!(

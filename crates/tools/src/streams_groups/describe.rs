@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, EARLIEST, Error, LATEST, Listed, Partition, Refusal};
+use client::{Client, EARLIEST, Error, LATEST, ListedOffset, Partition, Refusal};
 use protocol::streams::{Assignment, DescribedGroup, TaskIds};
 
 use super::Options;
@@ -70,7 +70,7 @@ async fn offsets(
     let rows = partitions.iter().map(|partition| {
         let known = committed.get(partition);
         let listed = |offsets: &BTreeMap<Partition, Result<_, Refusal>>| {
-            let listed: Option<&Listed> = offsets.get(partition)?.as_ref().ok();
+            let listed: Option<&ListedOffset> = offsets.get(partition)?.as_ref().ok();
             listed.map(|listed| listed.offset)
         };
         let end = listed(&ends);

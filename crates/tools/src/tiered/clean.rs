@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use clap::Args;
 use storage::properties::encode_uuid;
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     segment::{Segment, State},
 };
 use uuid::Uuid;
@@ -37,7 +37,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "name")]
     topic: Option<String>,
     #[command(flatten)]
-    named: Named,
+    named: PossibleLastCopy,
     /// Delete nothing if the named segments have more records than this, as the preview counts them
     #[arg(long, value_name = "count")]
     max_records: Option<usize>,
@@ -48,7 +48,7 @@ pub(super) struct Options {
 
 /// Objects that may be the only copy of their records.
 #[derive(Debug, Args)]
-struct Named {
+struct PossibleLastCopy {
     /// Delete the objects of this topic id, which is no tiered topic of the cluster. No other cluster may use them; may be repeated
     #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
     topic_id: Vec<Uuid>,
@@ -60,7 +60,7 @@ struct Named {
     segment: Vec<Uuid>,
 }
 
-/// What the command has found out by reading the bucket and the logs.
+/// The facts that the command has found out by reading the bucket and the logs.
 struct Evidence {
     histories: Histories,
     /// The candidates whose last batch the log has.
@@ -144,7 +144,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     conclude(kept.len() + changed_count)
 }
 
-impl Named {
+impl PossibleLastCopy {
     fn is_empty(&self) -> bool {
         self.topic_id.is_empty() && self.history.is_empty() && self.segment.is_empty()
     }
@@ -152,19 +152,19 @@ impl Named {
 
 async fn candidates<'a>(
     session: &mut Session<'_>,
-    listed: &'a [Listed],
+    listed: &'a [ListedSegment],
     histories: &Histories,
-    named: &Named,
+    named: &PossibleLastCopy,
 ) -> Result<Vec<Candidate<'a>>, Failure> {
     let Session { cluster, bucket, progress, .. } = session;
     let survey = &cluster.survey;
-    let is_meant = |it: &&Listed| {
+    let is_meant = |it: &&ListedSegment| {
         histories.unrecorded.contains_key(&it.id())
             || (named.topic_id.contains(&it.partition().topic_id)
                 && survey.catalog.segment(it.id()).is_none())
     };
-    let unrecorded: Vec<&Listed> = listed.iter().filter(is_meant).collect();
-    let describe = async |it: &&'a Listed| {
+    let unrecorded: Vec<&ListedSegment> = listed.iter().filter(is_meant).collect();
+    let describe = async |it: &&'a ListedSegment| {
         // The deletion may have finished after the listing.
         if survey.catalog.is_deleted(it.id()) && !bucket.still_has(it).await? {
             return Ok(None);
@@ -185,7 +185,7 @@ async fn candidates<'a>(
 
 async fn check_names(
     session: &mut Session<'_>,
-    named: &Named,
+    named: &PossibleLastCopy,
     histories: &Histories,
     candidates: &[Candidate<'_>],
 ) -> Result<(), Failure> {

@@ -19,7 +19,7 @@ use protocol::{
     error::ErrorCode,
 };
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     metadata::{self, TOPIC},
     restoring::NO_WRITES,
     segment::{PartitionId, Segment, State},
@@ -105,7 +105,10 @@ impl Cluster {
     }
 
     /// Requests the topics that can be undeleted, if any segment has a topic id that the cluster lacks.
-    pub(super) async fn find_deleted_topics(&mut self, listed: &[Listed]) -> Result<(), Failure> {
+    pub(super) async fn find_deleted_topics(
+        &mut self,
+        listed: &[ListedSegment],
+    ) -> Result<(), Failure> {
         let survey = &self.survey;
         let recorded = survey.catalog.segments().map(|it| (it.topic.as_str(), it.partition));
         let mut all = listed.iter().map(|it| (it.topic(), it.partition())).chain(recorded);

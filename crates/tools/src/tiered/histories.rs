@@ -9,7 +9,7 @@ use std::{
 
 use storage::properties::encode_uuid;
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     history::{self, History},
     segment::{PartitionId, Segment, State},
 };
@@ -21,7 +21,7 @@ use crate::{Failure, table};
 /// The segments of the cluster's tiered partitions that have a leader.
 #[derive(Default)]
 pub(super) struct Histories {
-    /// What the manifests say of the objects that lie under the cluster's topics and have no metadata, or why they are not whole.
+    /// The manifests' data on the objects that lie under the cluster's topics and have no metadata, or why they are not whole.
     pub(super) unrecorded: HashMap<Uuid, Result<Segment, String>>,
     pub(super) others: Vec<Other>,
     /// The ids of the segments in `others`, each with its position there.
@@ -52,22 +52,23 @@ impl Histories {
     /// The survey must be later than `listed`.
     pub(super) async fn find(
         session: &mut Session<'_>,
-        listed: &[Listed],
+        listed: &[ListedSegment],
     ) -> Result<Self, Failure> {
         let Session { cluster, bucket, progress, .. } = session;
         let survey = &cluster.survey;
-        let is_unrecorded = |it: &&Listed| {
+        let is_unrecorded = |it: &&ListedSegment| {
             survey.topic(it.topic(), it.partition()).is_some()
                 && survey.catalog.segment(it.id()).is_none()
         };
-        let unrecorded: Vec<&Listed> = listed.iter().filter(is_unrecorded).collect();
-        let describe = async |it: &&Listed| Ok((it.id(), or_damage(bucket.describe(it).await)?));
+        let unrecorded: Vec<&ListedSegment> = listed.iter().filter(is_unrecorded).collect();
+        let describe =
+            async |it: &&ListedSegment| Ok((it.id(), or_damage(bucket.describe(it).await)?));
         let unrecorded = progress.each("Reading manifests", &unrecorded, describe).await?;
         let mut histories =
             Self { unrecorded: unrecorded.into_iter().collect(), ..Self::default() };
 
         let complete: HashSet<Uuid> =
-            listed.iter().filter(|it| it.is_complete()).map(Listed::id).collect();
+            listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
         let recorded = survey.segments().into_iter();
         let recorded =
             recorded.filter(|it| it.state == State::CopyFinished || complete.contains(&it.id));

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
-use tiered::bucket::{self, Bucket, Listed};
+use tiered::bucket::{self, Bucket, ListedSegment};
 
 use super::{counted, store_failure};
 use crate::{Failure, console::Console};
@@ -54,7 +54,7 @@ impl<'a> Progress<'a> {
         bucket: &Bucket,
         key_prefix: Option<&str>,
         topic: Option<&str>,
-    ) -> Result<Vec<Listed>, Failure> {
+    ) -> Result<Vec<ListedSegment>, Failure> {
         let text = |count| format!("Listing the bucket: {}", counted(count, "object"));
         let mut count = 0;
         let on_object = || {

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use clap::Args;
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     segment::{Segment, State},
 };
 
@@ -107,7 +107,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 /// The listed segments of the cluster's topics that no record mentions, and a line for each partition that cannot get its own.
-fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Listed>, Vec<String>) {
+fn without_metadata<'a>(
+    survey: &Survey,
+    listed: &'a [ListedSegment],
+) -> (Vec<&'a ListedSegment>, Vec<String>) {
     let mut lost = Vec::new();
     let mut problems = Vec::new();
     for it in listed {
@@ -134,9 +137,9 @@ fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Liste
 }
 
 /// The unfinished copies with offsets that neither the leader's disk nor a finished segment has.
-fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segment> {
+fn needed_unfinished<'a>(survey: &'a Survey, listed: &[ListedSegment]) -> Vec<&'a Segment> {
     let complete: HashSet<_> =
-        listed.iter().filter(|it| it.is_complete()).map(Listed::id).collect();
+        listed.iter().filter(|it| it.is_complete()).map(ListedSegment::id).collect();
     let finished = survey.segments_in_use().into_iter();
     // Custom metadata may name objects outside of the listing.
     let copies = Copies::new(

@@ -28,8 +28,8 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::AlterableConfig,
 };
 use tiered::{
-    bucket::{self, Bucket, Listed},
-    restoring::{self, Content, NO_WRITES, Restored, Target},
+    bucket::{self, Bucket, ListedSegment},
+    restoring::{self, Content, NO_WRITES, RestoredSegment, Target},
     segment::Segment,
 };
 use uuid::Uuid;
@@ -172,7 +172,12 @@ impl Options {
 }
 
 /// A topic that has another history than the `named` ones is not the one to restore.
-fn stage(survey: &Survey, name: &str, source: &[Listed], named: &[Uuid]) -> Result<Stage, Failure> {
+fn stage(
+    survey: &Survey,
+    name: &str,
+    source: &[ListedSegment],
+    named: &[Uuid],
+) -> Result<Stage, Failure> {
     let Some(&topic) = survey.topics.get(name) else {
         return Ok(Stage::NoTopic);
     };
@@ -182,7 +187,7 @@ fn stage(survey: &Survey, name: &str, source: &[Listed], named: &[Uuid]) -> Resu
         segments.iter().map(|it| restoring::origin(it.id, topic.id)).collect();
     let is_copied = |id: Uuid| origins.contains(&restoring::origin(id, Uuid::nil()));
     let has_copies =
-        source.iter().map(Listed::id).any(is_copied) && named.iter().copied().all(is_copied);
+        source.iter().map(ListedSegment::id).any(is_copied) && named.iter().copied().all(is_copied);
     let is_empty = topic.partitions().all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
     match (topic.is_being_restored, has_copies) {
         (true, true) => Ok(Stage::Recording(topic)),
@@ -265,14 +270,14 @@ async fn copy_all(
     topic: Topic,
 ) -> Result<Vec<Segment>, Failure> {
     let target = Target { topic: name, topic_id: topic.id };
-    let mut wanted: Vec<Restored<'_>> =
+    let mut wanted: Vec<RestoredSegment<'_>> =
         plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
     // The retention of a cluster that still runs deletes the oldest segments first.
     wanted.sort_by_key(|it| it.segment.max_timestamp_ms);
     let earlier = objects_of(session, name, topic).await?;
     let by_id: HashMap<_, _> = earlier.iter().map(|it| (it.id(), it)).collect();
     let Session { bucket, progress, .. } = session;
-    let copy_once = async |restored: &Restored<'_>| {
+    let copy_once = async |restored: &RestoredSegment<'_>| {
         if let Some(listed) = by_id.get(&restored.segment.id).filter(|it| it.is_complete())
             && let Ok(segment) = super::or_damage(bucket.describe(listed).await)?
         {
@@ -291,8 +296,8 @@ async fn copy_all(
         )));
     }
     let ids: HashSet<Uuid> = segments.iter().map(|it| it.id).collect();
-    let stale: Vec<&Listed> = earlier.iter().filter(|it| !ids.contains(&it.id())).collect();
-    let delete = async |it: &&Listed| session.bucket.delete_listed(it).await;
+    let stale: Vec<&ListedSegment> = earlier.iter().filter(|it| !ids.contains(&it.id())).collect();
+    let delete = async |it: &&ListedSegment| session.bucket.delete_listed(it).await;
     session.progress.each("Deleting copies of an earlier attempt", &stale, delete).await?;
     Ok(segments)
 }
@@ -311,7 +316,7 @@ async fn copy(
     source: &Bucket,
     target: &Bucket,
     plan: &Plan<'_>,
-    restored: &Restored<'_>,
+    restored: &RestoredSegment<'_>,
 ) -> Result<Segment, bucket::Error> {
     let mut segment = restored.segment.clone();
     match &restored.content {
@@ -351,7 +356,7 @@ async fn copied_segments(
     topic: Topic,
 ) -> Result<Vec<Segment>, Failure> {
     let listed = objects_of(session, name, topic).await?;
-    let describe = async |it: &Listed| session.bucket.describe(it).await;
+    let describe = async |it: &ListedSegment| session.bucket.describe(it).await;
     session.progress.each("Reading manifests", &listed, describe).await
 }
 
@@ -359,7 +364,7 @@ async fn objects_of(
     session: &mut Session<'_>,
     name: &str,
     topic: Topic,
-) -> Result<Vec<Listed>, Failure> {
+) -> Result<Vec<ListedSegment>, Failure> {
     let mut listed = session.progress.list(&session.bucket, None, Some(name)).await?;
     listed.retain(|it| it.partition().topic_id == topic.id);
     Ok(listed)

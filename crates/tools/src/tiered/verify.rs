@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use clap::Args;
 use storage::properties::encode_uuid;
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     segment::{Segment, State},
 };
 
@@ -68,7 +68,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
     // Their deletion may have finished after the listing.
-    let remaining = async |it: &&Listed| bucket.still_has(it).await;
+    let remaining = async |it: &&ListedSegment| bucket.still_has(it).await;
     let remains = progress.each("Looking for deleted objects", &deleted, remaining).await?;
     unknown.extend(deleted.iter().zip(remains).filter_map(|(it, remains)| remains.then_some(*it)));
     problems.extend(unknown.iter().map(|it| {
@@ -98,7 +98,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 /// Whether the objects lie under one of the cluster's topics, and lack metadata.
-fn is_unknown(survey: &Survey, listed: &Listed) -> bool {
+fn is_unknown(survey: &Survey, listed: &ListedSegment) -> bool {
     let topic = survey.topic(listed.topic(), listed.partition());
     topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
 }
@@ -134,7 +134,7 @@ fn partition_problems(survey: &Survey, histories: &Histories) -> Vec<String> {
 }
 
 /// Segments of no tiered topic are no problem: the brokers may be about to delete them, or another cluster may own them.
-fn notes(survey: &Survey, listed: &[Listed]) -> Vec<String> {
+fn notes(survey: &Survey, listed: &[ListedSegment]) -> Vec<String> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for it in survey.segments() {
         let why = match survey.topic(&it.topic, it.partition) {

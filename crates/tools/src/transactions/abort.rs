@@ -27,7 +27,7 @@ pub(super) struct Options {
 }
 
 /// How the command line names the transaction.
-enum Named {
+enum TransactionSelector {
     StartOffset(i64),
     Producer(Abort),
 }
@@ -41,8 +41,10 @@ pub(super) async fn run(
     let partition = (options.partition.topic, options.partition.partition);
     let mut client = connection.open(CLIENT_ID, console).await?;
     let mut abort = match named {
-        Named::StartOffset(offset) => starting_at(offset, &partition, &mut client).await?,
-        Named::Producer(abort) => abort,
+        TransactionSelector::StartOffset(offset) => {
+            starting_at(offset, &partition, &mut client).await?
+        }
+        TransactionSelector::Producer(abort) => abort,
     };
     // A producer that has no marker in the partition has coordinator epoch -1. Epoch 0 fences no coordinator.
     abort.coordinator_epoch = abort.coordinator_epoch.max(0);
@@ -70,11 +72,11 @@ pub(super) async fn run(
 }
 
 impl Options {
-    fn named(&self) -> Result<Named, &'static str> {
+    fn named(&self) -> Result<TransactionSelector, &'static str> {
         if let Some(offset) = self.start_offset {
-            return Ok(Named::StartOffset(offset));
+            return Ok(TransactionSelector::StartOffset(offset));
         }
-        Ok(Named::Producer(Abort {
+        Ok(TransactionSelector::Producer(Abort {
             producer_id: self.producer_id.ok_or(
                 "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with \
                  --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)",

@@ -4,7 +4,7 @@
 //! timestamp, which its producer chooses.
 //!
 //! A consumer reads ahead of its commits, so a log that begins after the committed offset proves no loss. A skip is counted only where
-//! the group cannot have read that far: see [`Lagging::skip`].
+//! the group cannot have read that far: see [`LaggingPartition::skip`].
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -45,7 +45,7 @@ pub(crate) struct Progress {
     usual_pause: (i64, i64),
     is_stable: bool,
     /// The partitions with a lag. Sorted by topic and index.
-    lagging: Vec<Lagging>,
+    lagging: Vec<LaggingPartition>,
     /// By topic and index, for as long as the group has offsets in the topic.
     skips: BTreeMap<(Arc<str>, i32), Skip>,
 }
@@ -60,7 +60,7 @@ struct Totals {
 
 /// Its times count only while the group is stable.
 #[derive(Debug, Clone)]
-struct Lagging {
+struct LaggingPartition {
     topic: Arc<str>,
     index: i32,
     offset: i64,
@@ -168,7 +168,7 @@ impl Progress {
                     continue;
                 };
                 totals.add(offset, log.end);
-                let mut sampled = Lagging {
+                let mut sampled = LaggingPartition {
                     topic: Arc::clone(&topic.name),
                     index,
                     offset,
@@ -207,7 +207,7 @@ impl Progress {
     }
 
     /// Completes the sample of a partition from the one before.
-    fn compare(&mut self, sampled: &mut Lagging, is_stable: bool, now: i64) {
+    fn compare(&mut self, sampled: &mut LaggingPartition, is_stable: bool, now: i64) {
         let Some(before) = self.find(&sampled.topic, sampled.index).cloned() else {
             return;
         };
@@ -253,13 +253,13 @@ impl Progress {
         Some(consumed as f64 / seconds)
     }
 
-    fn find(&self, topic: &str, index: i32) -> Option<&Lagging> {
-        let by_name = |it: &Lagging| (&*it.topic, it.index).cmp(&(topic, index));
+    fn find(&self, topic: &str, index: i32) -> Option<&LaggingPartition> {
+        let by_name = |it: &LaggingPartition| (&*it.topic, it.index).cmp(&(topic, index));
         self.lagging.get(self.lagging.binary_search_by(by_name).ok()?)
     }
 }
 
-impl Lagging {
+impl LaggingPartition {
     /// The deleted records that the group has skipped, if its offset has moved from this sample's to `offset` and the log now begins at
     /// `start`. `now` is the time of this sample.
     fn skip(&self, offset: i64, start: i64, now: i64) -> Option<Skip> {

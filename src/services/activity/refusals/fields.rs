@@ -30,6 +30,7 @@ pub(crate) trait ErrorFields {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+// RENAME: NamedResource
 pub(crate) enum Named<'a> {
     Nothing,
     Topic(&'a str),

@@ -29,7 +29,7 @@ pub(crate) struct Inputs {
     transactional_id: Option<StrBytes>,
     instance_id: Option<StrBytes>,
     assignors: Vec<StrBytes>,
-    /// Of the session or of the transaction.
+    /// The timeout of the session or of the transaction.
     timeout_ms: i32,
     is_from_node: bool,
 }
@@ -82,7 +82,7 @@ impl Inputs {
         }
     }
 
-    /// For a request that names neither a group nor a transactional id.
+    /// Returns the inputs of a request that names neither a group nor a transactional id.
     pub(crate) fn unnamed(is_from_node: bool) -> Self {
         Self { is_from_node, ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! What an error code means for the client that gets it (pure).
+//! The severity of an error code for the client that gets it (pure).
 //!
 //! A code that is not listed here counts as lasting, unless Kafka defines it as retriable.
 

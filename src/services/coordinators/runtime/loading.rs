@@ -26,7 +26,7 @@ const LOAD_BACKOFF: Duration = Duration::from_secs(1);
 const LOAD_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The result of replaying a partition's log.
-struct Loaded<M> {
+struct LoadedMachine<M> {
     machine: M,
     record_count: u64,
     /// The end of the replayed records. The last of them may not be committed yet.
@@ -89,7 +89,7 @@ impl<M: Machine> Runtime<M> {
             return Ok(());
         }
         match loaded {
-            Ok(Loaded { machine, record_count, end }) => {
+            Ok(LoadedMachine { machine, record_count, end }) => {
                 let mut active =
                     Active { machine, next_ticket: 0, waiting: HashMap::new(), newest: Some(end) };
                 let effects = self.with_env(shard, |env| active.machine.loaded(env));
@@ -115,7 +115,7 @@ impl<M: Machine> Runtime<M> {
 
     /// Replays the partition from its first record to its last, and skips damaged batches that cannot be repaired. Apache Kafka serves
     /// no group of a partition that has one.
-    fn load(&self, shard: &Shard<M>) -> Result<Loaded<M>, LoadError> {
+    fn load(&self, shard: &Shard<M>) -> Result<LoadedMachine<M>, LoadError> {
         let log = shard.partition.log();
         let end = log.end_offset();
         let mut offset = log.start_offset();
@@ -152,7 +152,7 @@ impl<M: Machine> Runtime<M> {
                 break;
             }
         }
-        Ok(Loaded {
+        Ok(LoadedMachine {
             machine,
             record_count,
             end: Appended {

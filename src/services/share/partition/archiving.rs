@@ -6,7 +6,7 @@
 //!
 //! The records are not delivered meanwhile, and the start offset waits. Without a dead letter queue they are archived at once.
 
-use super::{Outcome, Range, Rules, SharePartition, State, Stored, Write};
+use super::{Outcome, Range, Rules, SharePartition, State, StoredRange, Write};
 
 /// Why a group no longer delivers records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Write {
 /// The outcomes that are collected for one write.
 #[derive(Debug, Default)]
 pub(super) struct Outcomes {
-    pub(super) batches: Vec<Stored>,
+    pub(super) batches: Vec<StoredRange>,
     pub(super) undeliverable: Vec<Undeliverable>,
 }
 
@@ -62,7 +62,7 @@ impl Outcomes {
             {
                 before.range.last = range.last;
             }
-            _ => self.batches.push(Stored { range, outcome, delivery_count }),
+            _ => self.batches.push(StoredRange { range, outcome, delivery_count }),
         }
         if let Some(cause) = cause {
             push_undeliverable(&mut self.undeliverable, range, delivery_count, cause);

@@ -122,7 +122,7 @@ fn a_poison_record_is_isolated_and_archived() {
 
 #[test]
 fn the_last_delivery_of_a_record_has_none_of_its_neighbours() {
-    let bad = Stored {
+    let bad = StoredRange {
         range: Range::one(1),
         outcome: Outcome::Available,
         delivery_count: RULES.delivery_count_limit - 1,
@@ -139,7 +139,7 @@ fn only_so_many_records_are_locked() {
     let mut partition = SharePartition::restore(0, &[]);
     let a = Arc::from("a");
     let batches = ranges("0-5 6-11 12-17");
-    let read = Read { from: 0, batches: &batches, aborted: &[] };
+    let read = LogRead { from: 0, batches: &batches, aborted: &[] };
     let got = partition.acquire(&a, &read, limits(100), &rules, 0);
     assert_eq!(describe(&got), "0-11x1", "the batch in which the limit is reached is whole");
     assert_eq!(partition.fetch_offset(&rules), None);
@@ -151,7 +151,7 @@ fn only_so_many_records_are_locked() {
 
 #[test]
 fn a_new_leader_redelivers_locked_records() {
-    let stored = |first, last, outcome, delivery_count| Stored {
+    let stored = |first, last, outcome, delivery_count| StoredRange {
         range: Range { first, last },
         outcome,
         delivery_count,
@@ -187,7 +187,7 @@ fn records_that_the_log_has_lost_are_skipped() {
 fn records_of_aborted_transactions_are_not_delivered() {
     let mut partition = SharePartition::restore(0, &[]);
     let batches = ranges("0-4 5-9 10-14");
-    let read = Read { from: 0, batches: &batches, aborted: &ranges("0-4 8-9") };
+    let read = LogRead { from: 0, batches: &batches, aborted: &ranges("0-4 8-9") };
     let got = partition.acquire(&Arc::from("a"), &read, limits(100), &RULES, 0);
     assert_eq!(describe(&got), "5-7x1 10-14x1");
     assert_eq!(partition.start(), 5);
@@ -278,7 +278,7 @@ proptest! {
         let batches: Vec<Range> = (0..20).map(|at| Range { first: at * 3, last: at * 3 + 2 }).collect();
         let mut partition = SharePartition::restore(0, &[]);
         let mut plain: BTreeMap<i64, ModelRecord> = (0..60).map(|at| (at, ModelRecord::default())).collect();
-        let mut known: Vec<Stored> = Vec::new();
+        let mut known: Vec<StoredRange> = Vec::new();
         let mut known_start = 0;
         let mut now = 0;
         for step in steps {
@@ -287,7 +287,7 @@ proptest! {
                 Step::Acquire(member, records_max, is_strict) => {
                     let Some(from) = partition.fetch_offset(&rules) else { continue };
                     let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
-                    let read = Read { from, batches: &read, aborted: &[] };
+                    let read = LogRead { from, batches: &read, aborted: &[] };
                     let limits = RecordLimits { records_max, is_strict, batch_size: 4, has_others: false };
                     let got = partition.acquire(&members[member], &read, limits, &rules, now);
                     let total: i64 = got.iter().map(|one| one.range.count()).sum();
@@ -353,7 +353,7 @@ proptest! {
                     record.is_finished = one.outcome != Outcome::Available;
                     let range = Range { first: at, last: at };
                     known.retain(|known| known.range != range);
-                    known.push(Stored { range, ..*one });
+                    known.push(StoredRange { range, ..*one });
                 }
             }
             known.sort_by_key(|one| one.range.first);
@@ -370,7 +370,7 @@ proptest! {
             }
             let Some(from) = partition.fetch_offset(&rules).filter(|at| *at < 60) else { break };
             let read: Vec<Range> = batches.iter().copied().filter(|batch| from <= batch.last).collect();
-            let read = Read { from, batches: &read, aborted: &[] };
+            let read = LogRead { from, batches: &read, aborted: &[] };
             let got = partition.acquire(&members[0], &read, limits(60), &rules, now);
             let acknowledgements: Vec<_> = got.iter().map(|one| (one.range, AcknowledgeType::Accept)).collect();
             let write = partition.acknowledge("a", &acknowledgements, &rules, now).expect("held").expect("a write");
@@ -400,12 +400,12 @@ fn acquire(
     let from = partition.fetch_offset(&RULES).expect("there is room");
     let mut batches = ranges(batches);
     batches.retain(|batch| from <= batch.last);
-    let read = Read { from, batches: &batches, aborted: &[] };
+    let read = LogRead { from, batches: &batches, aborted: &[] };
     describe(&partition.acquire(&Arc::from(member), &read, limits, &RULES, now))
 }
 
-fn describe(acquired: &[Acquired]) -> String {
-    let one = |one: &Acquired| {
+fn describe(acquired: &[AcquiredRange]) -> String {
+    let one = |one: &AcquiredRange| {
         let Range { first, last } = one.range;
         format!("{first}-{last}x{}", one.delivery_count)
     };
@@ -445,7 +445,7 @@ fn ranges(text: &str) -> Vec<Range> {
 }
 
 fn stored(write: &Write) -> String {
-    let one = |one: &Stored| {
+    let one = |one: &StoredRange| {
         let Range { first, last } = one.range;
         format!("{first}-{last} {:?} x{}", one.outcome, one.delivery_count)
     };

@@ -25,7 +25,7 @@ fn append(accumulator: &mut Accumulator<usize>, count: usize) -> usize {
     (0..count).map_while(|_| one()).count()
 }
 
-fn header<N>(pending: &Pending<N>) -> Header {
+fn header<N>(pending: &OpenBatch<N>) -> Header {
     Header::parse(&pending.bytes()).unwrap()
 }
 
@@ -54,7 +54,7 @@ fn a_request_has_one_batch_of_each_partition_up_to_its_size() {
     append(&mut accumulator, 1000);
     let mut partitions = |leader| -> Vec<i32> {
         let batches = accumulator.drain(leader, ms(0));
-        batches.iter().map(Pending::partition).collect()
+        batches.iter().map(OpenBatch::partition).collect()
     };
     let mut turns = [partitions(1), partitions(1), partitions(1)].concat();
     turns.sort_unstable();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use chrono::NaiveDateTime;
-use client::{Committed, Committer, Error, Partition, refused};
+use client::{CommittedOffset, Committer, Error, Partition, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use maud::{Markup, html};
 use protocol::error::ErrorCode;
@@ -57,7 +57,7 @@ pub(super) const DELETE: Action = Action {
 };
 
 /// A group without members.
-struct Idle {
+struct EmptyGroup {
     offsets: Offsets,
     /// The input topics of a streams group. Its other offsets are those of its own topics.
     sources: Option<BTreeSet<String>>,
@@ -126,7 +126,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
         let leader_epoch = -1;
         let new = new.into_iter();
-        let new = new.map(|(at, offset)| (at, Committed { offset, leader_epoch }));
+        let new = new.map(|(at, offset)| (at, CommittedOffset { offset, leader_epoch }));
         let new: BTreeMap<_, _> = new.collect();
         client.commit(&id, &Committer::NON_MEMBER, &new).await?;
         Ok(done)
@@ -245,7 +245,7 @@ fn command(cx: &Cx, form: &Params, action: &'static str) -> Command {
 }
 
 /// `None` if there is no such consumer or share group. A group with members is an error.
-async fn idle(cx: &Cx, form: &Params) -> Result<Option<Idle>, Failure> {
+async fn idle(cx: &Cx, form: &Params) -> Result<Option<EmptyGroup>, Failure> {
     let id = form.get("group");
     let kind = form.get("kind");
     let mut client = cx.client();
@@ -280,7 +280,7 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<Idle>, Failure> {
             committed.map(|(at, it)| (at, it.offset)).collect()
         }
     };
-    Ok(Some(Idle { offsets, sources }))
+    Ok(Some(EmptyGroup { offsets, sources }))
 }
 
 impl Goal {

@@ -9,7 +9,7 @@ use axum::response::Response;
 use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
 use maud::html;
 use registry::{
-    framing::{Framed, Part},
+    framing::{FramedPayload, Part},
     json::Json,
     schema,
 };
@@ -291,7 +291,7 @@ fn schema_of(part: Part, bytes: &[u8], shown: &Data, headers: &[Header]) -> Opti
     }
     let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
     let (indexes, _) =
-        Framed::parse(part, bytes, headers).ok()?.split(schema::Format::Protobuf).ok()?;
+        FramedPayload::parse(part, bytes, headers).ok()?.split(schema::Format::Protobuf).ok()?;
     let indexes: Vec<String> = indexes.iter().map(u32::to_string).collect();
     Some(format!("{id} {}", indexes.join(".")))
 }

@@ -23,7 +23,7 @@ use crate::{
     pages::{
         access::{Remedy, limit},
         events::{
-            self, Seen,
+            self, BrokerEvent,
             sentence::{label, nodes, repeats, sentence},
         },
         words::counted,
@@ -35,7 +35,7 @@ use crate::{
     ui::{Level, fmt, link},
 };
 
-/// What has not happened for this long is history.
+/// A problem that has not occurred for this long counts as past.
 pub(super) const RECENT_MS: i64 = 300_000;
 
 /// The label of a refusal that is history.
@@ -48,7 +48,7 @@ const LOOKUPS_MAX: u64 = 3;
 pub(super) struct Facts<'a> {
     image: &'a ClusterImage,
     authorizer: Option<&'a Authorizer>,
-    /// Of the console's user.
+    /// The permissions of the console's user.
     access: &'a Access,
     /// Built for the first throttled client.
     quotas: OnceCell<Rules>,
@@ -62,7 +62,7 @@ pub(super) struct Cause {
     pub(super) remedies: Vec<Remedy>,
 }
 
-/// What the cluster's state says about a refusal.
+/// The outlook for a refusal, judged by the cluster's state.
 enum Outlook {
     /// The same request would pass now, for this reason.
     Resolved(&'static str),
@@ -88,7 +88,7 @@ impl<'a> Facts<'a> {
     }
 
     /// The causes of one client's refusals, worst first and then newest first. `events` are newest first.
-    pub(super) fn causes(&self, events: &[Seen]) -> Vec<Cause> {
+    pub(super) fn causes(&self, events: &[BrokerEvent]) -> Vec<Cause> {
         let events = merged(events);
         let mut causes: Vec<Cause> = events.iter().map(|it| self.refusal(it)).collect();
         causes.sort_by_key(|cause| Reverse(cause.level));
@@ -291,7 +291,7 @@ impl<'a> Facts<'a> {
 }
 
 /// One event for each cause, newest first: a client meets the same cause at several brokers, and from several hosts.
-fn merged(events: &[Seen]) -> Vec<Event> {
+fn merged(events: &[BrokerEvent]) -> Vec<Event> {
     let mut by_cause: BTreeMap<_, Event> = BTreeMap::new();
     for (_, event) in events {
         let detail = match &event.kind {
@@ -318,7 +318,7 @@ mod tests {
 
     const NOW: i64 = 1_000_000;
 
-    fn denial(request: &str, operation: &str, last_ms: i64) -> Seen {
+    fn denial(request: &str, operation: &str, last_ms: i64) -> BrokerEvent {
         let kind = Kind::Denial {
             client: Client {
                 id: "shop".to_owned(),
@@ -334,7 +334,7 @@ mod tests {
         (1, Event { first_ms: last_ms, last_ms, count: 2, kind })
     }
 
-    fn causes(authorizer: &Authorizer, events: &[Seen]) -> Vec<Cause> {
+    fn causes(authorizer: &Authorizer, events: &[BrokerEvent]) -> Vec<Cause> {
         let image = ClusterImage::empty("cluster");
         let access = Access::default();
         Facts::new(&image, Some(authorizer), &access, NOW).causes(events)

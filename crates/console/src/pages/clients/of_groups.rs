@@ -18,10 +18,10 @@ pub(in crate::pages) struct GroupRefusals(BTreeMap<String, Vec<Verdict>>);
 impl GroupRefusals {
     pub(in crate::pages) const LABEL: &str = "refused";
 
-    /// Of one group, or of all. It is empty for a user without DESCRIBE on the cluster.
+    /// Gathers the data of one group, or of all. The result is empty for a user without DESCRIBE on the cluster.
     pub(in crate::pages) async fn gather(cx: &Cx, group: Option<&str>) -> Self {
         let query = Refusals { group: group.map(str::to_owned) };
-        let mut clients: BTreeMap<_, Vec<refusals::Seen>> = BTreeMap::new();
+        let mut clients: BTreeMap<_, Vec<refusals::BrokerRefusals>> = BTreeMap::new();
         for (node, report) in cx.query_all(&query).await.reports {
             for series in report.refusals {
                 let client = &series.item.client;

@@ -51,7 +51,7 @@ pub(super) struct OwnView {
 }
 
 impl OwnView {
-    /// Of an instance that has changed its broker, the newest push counts.
+    /// If an instance has changed its broker, its newest push counts.
     pub(super) fn new(reports: Vec<(i32, Report)>) -> Self {
         let mut view = Self::default();
         for (node, report) in reports {

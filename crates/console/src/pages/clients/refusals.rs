@@ -33,11 +33,15 @@ const COMMITS_MIN: usize = 4;
 const SAME_REQUEST_MS: i64 = 5000;
 
 /// A series of refusals, and the broker that has recorded it.
-pub(super) type Seen = (i32, Series<Refused>);
+pub(super) type BrokerRefusals = (i32, Series<Refused>);
 
 /// One cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of the
 /// client's `events` tells more about it.
-pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Vec<Cause> {
+pub(super) fn causes(
+    refusals: &[BrokerRefusals],
+    events: &[events::BrokerEvent],
+    now: i64,
+) -> Vec<Cause> {
     let mut commits: BTreeMap<_, usize> = BTreeMap::new();
     for key in refusals.iter().filter_map(|(_, it)| recent_commit(it, now)) {
         *commits.entry(key).or_default() += 1;
@@ -62,7 +66,7 @@ pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Ve
 }
 
 /// When a quota last delayed the client, on any connection. The sum of the delays is not known, and is 0.
-pub(super) fn throttling(refusals: &[Seen]) -> Option<Throttling> {
+pub(super) fn throttling(refusals: &[BrokerRefusals]) -> Option<Throttling> {
     refusals.iter().find_map(|(_, series)| match series.item.error {
         Error::Throttled { api_key } => {
             Some(Throttling { last_ms: series.last_ms, request: api_name(api_key), total_ms: 0 })
@@ -72,7 +76,7 @@ pub(super) fn throttling(refusals: &[Seen]) -> Option<Throttling> {
 }
 
 /// Every error, also those that are no trouble.
-pub(super) fn table(cx: &Cx, refusals: Vec<Seen>) -> Markup {
+pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Markup {
     let rows = refusals.into_iter().map(|(node, series)| {
         let (request, error) = names(series.item.error);
         (request, error, node, series)
@@ -104,7 +108,7 @@ fn is_trouble(series: &Series<Refused>, now: i64) -> bool {
     }
 }
 
-/// What a refused commit has in common with its repeats. A client may commit so rarely that each refusal is a series of its own.
+/// Returns the key that a refused commit shares with its repeats. A client may commit so rarely that each refusal is its own series.
 fn recent_commit(series: &Series<Refused>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
     let it = &series.item;
     let is_commit = matches!(it.error.of_kafka(), Some((ApiKey::OffsetCommit, _)));
@@ -116,7 +120,7 @@ fn recent_commit(series: &Series<Refused>, now: i64) -> Option<(Error, &Resource
     ))
 }
 
-fn explains((_, event): &events::Seen, series: &Series<Refused>) -> bool {
+fn explains((_, event): &events::BrokerEvent, series: &Series<Refused>) -> bool {
     use ErrorCode as E;
     let Some((_, code)) = series.item.error.of_kafka() else {
         return false;
@@ -239,7 +243,7 @@ fn explanation(api_key: ApiKey, code: ErrorCode) -> Markup {
     }
 }
 
-/// Of the API and of the error.
+/// Returns the names of the API and of the error.
 fn names(error: Error) -> (String, String) {
     match (error, error.of_kafka()) {
         (_, Some((api_key, code))) => (format!("{api_key:?}"), format!("{code:?}")),
@@ -272,7 +276,7 @@ mod tests {
 
     const NOW: i64 = 1_000_000;
 
-    fn series(code: ErrorCode, severity: Severity, first_ms: i64, last_ms: i64) -> Seen {
+    fn series(code: ErrorCode, severity: Severity, first_ms: i64, last_ms: i64) -> BrokerRefusals {
         let item = Refused {
             client: Client {
                 id: "shop".to_owned(),

@@ -1,4 +1,4 @@
-//! What all brokers know of their clients, with the causes that follow from it. The list, a client's page and Overview all show these.
+//! All brokers' data on their clients, with the causes that follow from it. The list, a client's page and Overview all show these.
 
 use std::{
     cmp::Reverse,
@@ -19,7 +19,7 @@ use super::{
     refusals,
 };
 use crate::{
-    context::{Cx, Gathered},
+    context::{BrokerReports, Cx},
     pages::{
         access::require,
         events::{self, sentence::nodes},
@@ -44,7 +44,7 @@ pub(super) struct Survey {
     pub(super) missing: Vec<(i32, Refusal)>,
 }
 
-/// What the brokers know of one client id with one principal.
+/// The brokers' data on one client id with one principal.
 #[derive(Default)]
 pub(super) struct Client {
     pub(super) id: String,
@@ -53,9 +53,9 @@ pub(super) struct Client {
     /// With the id of each one's broker.
     pub(super) connections: Vec<(i32, Connection)>,
     /// Newest first.
-    pub(super) events: Vec<events::Seen>,
+    pub(super) events: Vec<events::BrokerEvent>,
     /// Newest first.
-    pub(super) refusals: Vec<refusals::Seen>,
+    pub(super) refusals: Vec<refusals::BrokerRefusals>,
     pub(super) own_view: OwnView,
     /// Worst first. Never empty.
     pub(super) causes: Vec<Cause>,
@@ -66,7 +66,7 @@ type Key = (String, String);
 
 /// The troubles that brokers cannot attribute to a client, because its id or its principal is missing.
 #[derive(Default)]
-struct Unattributed {
+struct UnattributedTroubles {
     /// Failed authentications, by client id.
     of_ids: BTreeMap<String, Markup>,
     /// The schema registry's refusals, by principal and host.
@@ -138,7 +138,7 @@ impl Survey {
         let clients =
             clients.into_iter().map(|((id, principal), client)| Client { id, principal, ..client });
         let mut clients: Vec<Client> = clients.collect();
-        let mut unattributed = Unattributed::default();
+        let mut unattributed = UnattributedTroubles::default();
         for client in &mut clients {
             client.diagnose(&facts, now);
             unattributed.add(client, now);
@@ -217,7 +217,7 @@ impl Client {
     }
 }
 
-impl Unattributed {
+impl UnattributedTroubles {
     fn add(&mut self, client: &Client, now: i64) {
         match (client.id.is_empty(), client.principal.is_empty()) {
             (false, true) => {
@@ -256,13 +256,13 @@ impl Unattributed {
 }
 
 /// All metrics of one client, or the summaries of all clients.
-async fn pushed(cx: &Cx, only: Option<&Key>) -> Gathered<ByClient> {
+async fn pushed(cx: &Cx, only: Option<&Key>) -> BrokerReports<ByClient> {
     let Some(key) = only else {
         return cx.query_all(&Summaries).await;
     };
     let (client_id, principal) = key.clone();
     let query = Telemetry { client_id, principal };
-    let Gathered { reports, missing } = cx.query_all(&query).await;
+    let BrokerReports { reports, missing } = cx.query_all(&query).await;
     let reports = reports.into_iter().map(|(node, report)| {
         let report = ByClient {
             unlisted: usize::from(report.instances.len() == INSTANCES_MAX),
@@ -270,5 +270,5 @@ async fn pushed(cx: &Cx, only: Option<&Key>) -> Gathered<ByClient> {
         };
         (node, report)
     });
-    Gathered { reports: reports.collect(), missing }
+    BrokerReports { reports: reports.collect(), missing }
 }

@@ -8,13 +8,13 @@ use cluster::ClusterImage;
 use network::clock;
 
 use super::{
-    Missing, inspect,
+    MissingReports, inspect,
     members::{self, Member},
     verdict::{Facts, Partition},
 };
 use crate::{
     context::Cx,
-    pages::transactions::Open,
+    pages::transactions::OpenTransactions,
     reports::{
         connections::Connection,
         groups::{Commit, Evidence, Next, Position},
@@ -26,11 +26,11 @@ use crate::{
 const PARTITIONS_MAX: usize = 50_000;
 
 pub(super) struct Examination {
-    pub(super) groups: Vec<Examined>,
-    open: Open,
+    pub(super) groups: Vec<GroupExamination>,
+    open: OpenTransactions,
 }
 
-pub(super) struct Examined {
+pub(super) struct GroupExamination {
     /// Its members and its commits have moved to the other fields.
     pub(super) evidence: Evidence,
     members: Vec<Member>,
@@ -44,7 +44,7 @@ impl Examination {
         cx: &Cx,
         evidence: Vec<Evidence>,
         connections: &[Connection],
-        missing: &mut Missing,
+        missing: &mut MissingReports,
     ) -> Self {
         let mut groups = examine(&cx.image(), evidence, connections);
         let mut positions = Vec::new();
@@ -58,7 +58,11 @@ impl Examination {
             is_held |= partition.is_at_transaction();
         }
         read_newest(cx, &mut groups, missing).await;
-        let open = if is_held { Open::gather(cx, None, missing).await } else { Open::default() };
+        let open = if is_held {
+            OpenTransactions::gather(cx, None, missing).await
+        } else {
+            OpenTransactions::default()
+        };
         Self { groups, open }
     }
 
@@ -66,7 +70,7 @@ impl Examination {
     pub(super) fn with_facts<R>(
         &self,
         cx: &Cx,
-        group: &Examined,
+        group: &GroupExamination,
         then: impl FnOnce(&Facts<'_>) -> R,
     ) -> R {
         let Evidence { detail, rebalances, skips, .. } = &group.evidence;
@@ -103,7 +107,7 @@ impl Examination {
     }
 }
 
-impl Examined {
+impl GroupExamination {
     /// Name the group in the form of a change.
     pub(super) fn params(&self) -> [(&str, &str); 2] {
         let is_streams = self.evidence.detail.kind == "streams";
@@ -113,7 +117,7 @@ impl Examined {
 }
 
 /// Sets [`Partition::newest_ms`].
-async fn read_newest(cx: &Cx, groups: &mut [Examined], missing: &mut Missing) {
+async fn read_newest(cx: &Cx, groups: &mut [GroupExamination], missing: &mut MissingReports) {
     // The last offset may be a transaction's marker.
     const FROM_END: [i64; 2] = [1, 2];
     let mut uncommitted = Vec::new();
@@ -142,7 +146,11 @@ async fn read_newest(cx: &Cx, groups: &mut [Examined], missing: &mut Missing) {
 }
 
 /// The partitions have no logs yet.
-fn examine(image: &ClusterImage, all: Vec<Evidence>, connections: &[Connection]) -> Vec<Examined> {
+fn examine(
+    image: &ClusterImage,
+    all: Vec<Evidence>,
+    connections: &[Connection],
+) -> Vec<GroupExamination> {
     let members = all.iter().flat_map(|it| &it.detail.members).cloned();
     let mut members = members::with_connections(members.collect(), connections).into_iter();
     let mut groups = Vec::new();
@@ -152,7 +160,7 @@ fn examine(image: &ClusterImage, all: Vec<Evidence>, connections: &[Connection])
         partition_count += partitions.len();
         let members = members.by_ref().take(evidence.detail.members.len()).collect();
         (evidence.detail.members, evidence.detail.commits) = Default::default();
-        groups.push(Examined { evidence, members, partitions });
+        groups.push(GroupExamination { evidence, members, partitions });
         if PARTITIONS_MAX <= partition_count {
             break;
         }

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use network::clock;
 
 use super::{
-    Missing,
+    MissingReports,
     examination::Examination,
     inspect, members, topic_links,
     verdict::{self, Partition},
@@ -42,7 +42,7 @@ const QUEUE_PARTITIONS_MAX: usize = 500;
 pub(in crate::pages) struct Listing {
     /// By id, until they are judged.
     pub(in crate::pages) rows: Vec<Row>,
-    pub(in crate::pages) missing: Missing,
+    pub(in crate::pages) missing: MissingReports,
     is_partial: bool,
 }
 
@@ -54,7 +54,7 @@ pub(in crate::pages) struct Row {
     verdicts: Option<Vec<Verdict>>,
     /// The records in the partitions that have no committed offset.
     pub(super) uncommitted: i64,
-    /// Of a queue.
+    /// The outcomes of the records, if the group is a queue.
     pub(in crate::pages) outcomes: Outcomes,
 }
 
@@ -203,7 +203,7 @@ impl Listing {
         self.headlines_of(list, |_| true)
     }
 
-    /// For the overview, which has the refusals among the findings on clients.
+    /// Returns the headlines for the overview, which has the refusals among the findings on clients.
     pub(in crate::pages) fn headlines_without_refusals(&self) -> Vec<Finding> {
         self.headlines_of("/groups", |it| it.label != GroupRefusals::LABEL)
     }

@@ -29,7 +29,7 @@ const RANGES_MAX: usize = 12;
 #[derive(Debug, Default)]
 pub(in crate::pages) struct Member {
     pub(super) facts: groups::Member,
-    /// Of its connections. `None` if there are none, or the user may not see them.
+    /// The principal of its connections. `None` if there are none, or the user may not see them.
     pub(super) principal: Option<String>,
     pub(super) is_throttled: bool,
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     pages::{
-        transactions::Open,
+        transactions::OpenTransactions,
         verdicts::{Verdict, worst},
         words::finding,
     },
@@ -55,7 +55,7 @@ pub(super) struct Facts<'a> {
     /// Newest first.
     pub(super) rebalances: &'a [Rebalance],
     pub(super) skips: &'a [Skip],
-    pub(super) open: &'a Open,
+    pub(super) open: &'a OpenTransactions,
     /// The button that moves the group past a record.
     pub(super) skip: &'a (dyn Fn(&Position) -> Markup + Sync),
 }

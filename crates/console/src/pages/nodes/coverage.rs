@@ -12,11 +12,11 @@ use crate::{
 
 /// By broker. One that never has samples, such as a broker of Apache Kafka, is left out.
 #[derive(Debug, Default)]
-pub(crate) struct Coverage(pub(crate) BTreeMap<i32, Known>);
+pub(crate) struct Coverage(pub(crate) BTreeMap<i32, NodeTimes>);
 
 /// In milliseconds since the epoch.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Known {
+pub(crate) struct NodeTimes {
     /// The time of the broker's first sample. `None` if it has reported none.
     pub(crate) since_ms: Option<i64>,
     /// It has had no traffic since.
@@ -30,7 +30,7 @@ impl Coverage {
         let image = cx.image();
         let fencings = reports.iter().flat_map(|(_, it)| &it.fenced_at);
         let fenced = fencings.filter(|(id, _)| image.brokers.get(id).is_some_and(|it| it.fenced));
-        let mut known = BTreeMap::<i32, Known>::new();
+        let mut known = BTreeMap::<i32, NodeTimes>::new();
         for (id, at) in fenced {
             known.entry(*id).or_default().fenced_ms = Some(*at);
         }
@@ -63,7 +63,7 @@ impl Coverage {
         sum
     }
 
-    /// As [`Coverage::sum`], but a log has a size also before its line begins.
+    /// Works like [`Coverage::sum`], but a log has a size also before its line begins.
     pub(crate) fn sum_of_sizes<'a>(
         &self,
         parts: impl Iterator<Item = (i32, Option<&'a Line>)>,
@@ -78,7 +78,7 @@ impl Coverage {
     }
 }
 
-impl Known {
+impl NodeTimes {
     fn lacks(self, line: Option<&Line>, time_ms: i64) -> bool {
         // A value is of the step before its time.
         let has_served = self.fenced_ms.is_none_or(|fenced| time_ms - STEP_MS < fenced);
@@ -98,8 +98,8 @@ mod tests {
             values: values.iter().map(|it| Some(*it).filter(|it| 0.0 <= *it)).collect(),
         };
         let [since_ms, fenced_ms] = [since, fenced].map(|step| step.map(|it| it * STEP_MS));
-        let first = Known { since_ms: Some(0), fenced_ms: None };
-        let coverage = Coverage([(1, first), (2, Known { since_ms, fenced_ms })].into());
+        let first = NodeTimes { since_ms: Some(0), fenced_ms: None };
+        let coverage = Coverage([(1, first), (2, NodeTimes { since_ms, fenced_ms })].into());
         let steady = line(6, &[1.0; 6]);
         let second = line(end, values);
         let sum =

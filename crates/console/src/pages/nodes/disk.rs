@@ -1,4 +1,4 @@
-//! What fills a disk: the time left, the topics by growth, and why retention or compaction frees nothing.
+//! The causes of a disk's growth: the time left, the topics by growth, and why retention or compaction frees nothing.
 
 use std::collections::HashSet;
 

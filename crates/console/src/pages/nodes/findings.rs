@@ -22,7 +22,7 @@ use crate::{
 const CERTIFICATE_NOTICE_MS: i64 = 7 * 86_400_000;
 const REGISTRY_AGE_MAX_MS: i64 = 60_000;
 
-/// For how long a failure is named although its node runs again.
+/// A failure is shown for this long, even if its node runs again.
 const FAILURE_SHOWN_MS: i64 = 3_600_000;
 
 /// The samples of five minutes.

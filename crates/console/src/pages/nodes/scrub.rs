@@ -1,4 +1,4 @@
-//! What a node's scrub has checked, found and repaired (pure).
+//! The results of a node's scrub: the data that it has checked, found damaged and repaired (pure).
 
 use client::scrub::Status;
 use maud::{Markup, html};

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use network::clock;
 use security::acl::Operation;
 
-use super::coverage::{Coverage, Known};
+use super::coverage::{Coverage, NodeTimes};
 use crate::{
     context::{Cx, TIMEOUT},
     pages::topics::health::Health,
@@ -38,7 +38,7 @@ pub(crate) struct Survey {
     pub(crate) now: i64,
     pub(crate) brokers: BTreeMap<i32, Broker>,
     pub(crate) quorum: Quorum,
-    /// Of the topics that the user may see.
+    /// The health of the topics that the user may see.
     pub(crate) health: Health,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Broker {
     pub(crate) status: Option<NodeStatus>,
     /// With the values that its earlier processes have left with other brokers.
     pub(crate) lines: Lines,
-    /// Of its last process that has stopped, or is fenced.
+    /// The last state of its last process that has stopped, or is fenced.
     pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
@@ -77,7 +77,7 @@ pub(crate) enum Quorum {
     },
 }
 
-/// As the active controller sees it.
+/// A voter, as the active controller sees it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Voter {
     pub(crate) id: i32,
@@ -147,7 +147,7 @@ impl Survey {
         }
     }
 
-    /// Of all brokers and voters.
+    /// Returns the ids of all brokers and voters.
     pub(crate) fn node_ids(&self) -> BTreeSet<i32> {
         let mut ids: BTreeSet<i32> = self.brokers.keys().copied().collect();
         match &self.quorum {
@@ -170,7 +170,7 @@ impl Survey {
             let since_ms = broker.lines.get(metric).map(Line::start_ms);
             // A fencing that no broker has seen happened before all samples.
             let fenced_ms = broker.is_fenced.then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
-            (*id, Known { since_ms, fenced_ms })
+            (*id, NodeTimes { since_ms, fenced_ms })
         });
         Coverage(known.collect()).sum(brokers.map(|(id, it)| (*id, it.lines.get(metric))))
     }

@@ -15,7 +15,7 @@ pub(super) struct Progress {
     pub(super) spans: BTreeMap<i32, Span>,
     /// The partitions whose offsets could not be had, in ascending order. Only a tail tries again.
     pub(super) omitted: Vec<i32>,
-    /// Of all spans at the start.
+    /// The number of offsets in all spans at the start.
     pub(super) offset_count: u64,
     pub(super) hit_count: u64,
     pub(super) first_hit: Option<Place>,

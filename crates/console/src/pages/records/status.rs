@@ -84,7 +84,7 @@ fn verdict(search: &Search) -> Finding {
     finding(Level::Good, sentence)
 }
 
-/// What the search has not looked at.
+/// Returns findings for the parts that the search has not looked at.
 fn gaps(search: &Search) -> Vec<Finding> {
     let (counts, mut by_reason) = (search.progress.counts, BTreeMap::<_, Vec<_>>::new());
     let mut reasons: BTreeMap<i32, &str> = (search.progress.omitted.iter())

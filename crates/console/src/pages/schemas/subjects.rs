@@ -61,7 +61,7 @@ pub(crate) async fn compatibility(cx: &Cx, subject: &str) -> Result<String, Fail
     Ok(level.unwrap_or_default().to_owned())
 }
 
-/// What a compatibility level demands of a new version.
+/// Describes what a compatibility level demands of a new version.
 pub(crate) fn meaning(level: &str) -> String {
     let (direction, others) = match level.strip_suffix("_TRANSITIVE") {
         Some(direction) => (direction, "all earlier versions"),
@@ -98,7 +98,7 @@ pub(crate) fn config_path(subject: &str) -> String {
     format!("/config/{}", encoded(subject))
 }
 
-/// For a segment of a path, where `+` is no space, and for a query.
+/// Encodes text for a segment of a path, where `+` is no space, and for a query.
 pub(super) fn encoded(text: &str) -> String {
     let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
     encoded.replace('+', "%20")

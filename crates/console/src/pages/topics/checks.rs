@@ -13,7 +13,7 @@ use crate::{
     context::Cx,
     pages::{
         events::sentence::nodes,
-        groups::Missing,
+        groups::MissingReports,
         nodes::disk,
         verdicts::{self, Verdict},
         words::finding,
@@ -36,11 +36,11 @@ pub(in crate::pages) struct Checks {
     /// The reports of brokers, by topic.
     topics: HashMap<String, Vec<(i32, TopicCheck)>>,
     /// The brokers that have not checked all of their topics.
-    pub(in crate::pages) missing: Missing,
+    pub(in crate::pages) missing: MissingReports,
 }
 
 impl Checks {
-    /// Of one topic, or of all.
+    /// Gathers the checks of one topic, or of all.
     pub(in crate::pages) async fn gather(cx: &Cx, topic: Option<&str>) -> Self {
         let query = Check { topic: topic.map(str::to_owned) };
         let gathered = cx.query_all(&query).await;

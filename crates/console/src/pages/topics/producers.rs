@@ -10,7 +10,7 @@ use security::acl::{Operation, ResourceType};
 
 use super::frame;
 use crate::{
-    context::{Cx, Gathered, TIMEOUT},
+    context::{BrokerReports, Cx, TIMEOUT},
     pages::words::count,
     reports::{
         Refusal,
@@ -65,8 +65,8 @@ fn may_read(cx: &Cx, topic: &str) -> bool {
 }
 
 /// Queries the leaders of the partitions from `first` on.
-async fn describe(cx: &Cx, topic: &Topic, first: i32) -> Gathered<Vec<Producer>> {
-    let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
+async fn describe(cx: &Cx, topic: &Topic, first: i32) -> BrokerReports<Vec<Producer>> {
+    let mut gathered = BrokerReports { reports: Vec::new(), missing: Vec::new() };
     if !may_read(cx, &topic.name) {
         let refusal = Refusal::Forbidden(format!("READ on the topic {}", topic.name));
         gathered.missing.push((cx.config().node_id, refusal));
@@ -133,7 +133,7 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
         .render()
 }
 
-fn clients(cx: &Cx, topic: &str, writers: &Gathered<Report>) -> Markup {
+fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<Report>) -> Markup {
     let mut rows = Vec::new();
     for (node, report) in &writers.reports {
         for connection in &report.connections {

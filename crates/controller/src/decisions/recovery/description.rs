@@ -18,7 +18,7 @@ pub const NAMED_REPLICA: i8 = 101;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// What the partition waits for, and why: the object of "waits for".
+    /// The thing that the partition waits for, and why: the object of "waits for".
     pub waits_for: String,
     pub replicas: Vec<Replica>,
 }

@@ -1,4 +1,4 @@
-//! What brokers report of their logs (pure). The controller keeps it in memory only, and every heartbeat repeats it.
+//! The brokers' reports of their logs (pure). The controller keeps them in memory only, and every heartbeat repeats them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,7 @@ pub type Key = (Uuid, i32);
 
 /// The log of a partition without a leader. Its end cannot change.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: ReplicaLogReport
 pub struct Report {
     /// The partition's leader epoch in the broker's metadata.
     pub leader_epoch: i32,
@@ -25,7 +26,7 @@ pub struct Report {
     pub log: Option<LogEnd>,
 }
 
-/// What one heartbeat reports.
+/// The logs that one heartbeat reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerReport {
     pub logs: BTreeMap<Key, Report>,

@@ -82,7 +82,7 @@ pub struct OpenTransaction {
 
 /// The outcome of a transaction that is open in a chosen copy.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Ending {
+pub struct TransactionEnding {
     pub index: i32,
     pub transaction: OpenTransaction,
     pub is_committed: bool,
@@ -90,6 +90,7 @@ pub struct Ending {
 
 /// One log directory's copies of a deleted topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
+// RENAME: DeletedCopiesReport
 pub struct Report {
     pub holder: Holder,
     pub deletion: Deletion,
@@ -134,7 +135,7 @@ pub struct Plan {
     /// The copies may be gone after this time.
     pub deadline: i64,
     #[serde(default)]
-    pub endings: Vec<Ending>,
+    pub endings: Vec<TransactionEnding>,
     /// The partitions with a [`Choice::loss`].
     #[serde(default)]
     pub partial: BTreeSet<i32>,

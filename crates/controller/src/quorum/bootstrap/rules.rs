@@ -1,4 +1,4 @@
-//! What a voter without a log may assume, from the status of all other voters (pure).
+//! The rules by which a voter without a log draws conclusions from the status of all other voters (pure).
 //!
 //! The voter may be new, or its disk may have been lost: no node can tell. Raft relies on a voter to remember its vote and its entries.
 //! So before it serves any request, it gets the term and the last log id of **every** other voter, and then

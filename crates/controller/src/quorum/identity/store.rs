@@ -99,12 +99,13 @@ impl IdentityStore {
         self.update(|store, known| store.choose_own(known, true, 0)).await
     }
 
-    /// For the new Raft log of a learner in `term`. An earlier leader may have registered another log, and told no other node.
+    /// Renews the identity for a learner's new Raft log in `term`. An earlier leader may have registered another log, and told no other
+    /// node.
     pub(crate) async fn renew_as_learner(self: &Arc<Self>, term: u64) -> Result<(), Error> {
         self.update(move |store, known| store.choose_own(known, false, generation_in(term))).await
     }
 
-    /// For a Raft log that was made from a log of Apache Kafka, on a node that had reached `term`.
+    /// Renews the identity for a Raft log that was made from a log of Apache Kafka, on a node that had reached `term`.
     pub(crate) async fn renew_after(self: &Arc<Self>, term: u64) -> Result<(), Error> {
         let least = generation_in(term.saturating_add(1));
         self.update(move |store, known| store.choose_own(known, true, least)).await

@@ -31,14 +31,14 @@ pub(super) struct Content {
     pub(super) lost: Option<LogId>,
     /// The index of the first entry.
     pub(super) first: u64,
-    entries: VecDeque<Stored>,
+    entries: VecDeque<StoredEntry>,
     /// The memberships among the entries.
     memberships: Vec<StoredMembership>,
 }
 
 /// An entry's position in the file, and its term.
 #[derive(Debug, Clone, Copy)]
-struct Stored {
+struct StoredEntry {
     place: Place,
     term: u64,
 }
@@ -54,7 +54,7 @@ impl Content {
                     return Err(damaged("entry sequence"));
                 }
                 let term = entry.log_id.leader_id.term;
-                self.entries.push_back(Stored { place, term });
+                self.entries.push_back(StoredEntry { place, term });
                 if let EntryPayload::Membership(membership) = entry.payload {
                     let stored = StoredMembership::new(Some(entry.log_id), membership);
                     self.memberships.push(stored);

@@ -17,7 +17,7 @@ use crate::{error::Error, metadata::Images, quorum::types::Position};
 /// A file beside the metadata folder, so that it survives if an operator replaces the folder. It has one line: `CLUSTER EPOCH END_OFFSET`.
 const NAME: &str = ".sordini_committed";
 
-pub(crate) struct Committed {
+pub(crate) struct CommittedMetadata {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     cluster_id: String,
@@ -25,16 +25,16 @@ pub(crate) struct Committed {
     images: OnceLock<Arc<Images>>,
 }
 
-impl Committed {
+impl CommittedMetadata {
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         log_dir: &Path,
         cluster_id: &str,
-    ) -> Result<Committed, Error> {
+    ) -> Result<CommittedMetadata, Error> {
         let path = log_dir.join(NAME);
         let text = String::from_utf8(read_file(&*disk, &path)?.unwrap_or_default());
         let saved = text.ok().and_then(|text| parse(&text, cluster_id));
-        Ok(Committed {
+        Ok(CommittedMetadata {
             disk,
             path,
             cluster_id: cluster_id.to_owned(),
@@ -57,7 +57,7 @@ impl Committed {
         })
     }
 
-    /// As [`Self::fetched`], but including what was saved before a restart.
+    /// Works like [`Self::fetched`], but including what was saved before a restart.
     pub(crate) fn position(&self) -> Position {
         let (saved, fetched) = (*lock(&self.saved), self.fetched());
         Position {
@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn what_was_fetched_is_known_after_a_restart_in_the_same_cluster() {
         let dir = tempfile::tempdir().unwrap();
-        let open = |cluster_id| Committed::open(disk::real(), dir.path(), cluster_id).unwrap();
+        let open =
+            |cluster_id| CommittedMetadata::open(disk::real(), dir.path(), cluster_id).unwrap();
         let mut image = ClusterImage::empty("a");
         image.epoch = 3;
         image.offset = 59;

@@ -10,7 +10,7 @@ use network::{clock::now, mutex::lock};
 use tracing::info;
 
 use super::{
-    committed::{Committed, covers},
+    committed::{CommittedMetadata, covers},
     quorum_state::{self, QuorumState},
 };
 use crate::{
@@ -21,14 +21,14 @@ use crate::{
         snapshot::SnapshotFile,
     },
     quorum::{
-        log::{Base, Opened, RaftLog, Start, owner},
+        log::{Base, OpenedLog, RaftLog, Start, owner},
         types::{LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id},
     },
 };
 
 const LOG: &str = "sordini_replication::quorum::inherited";
 
-pub(crate) struct Inherited {
+pub(crate) struct InheritedQuorum {
     node_id: NodeId,
     cluster_id: Arc<str>,
     log: Arc<MetadataLog>,
@@ -36,7 +36,7 @@ pub(crate) struct Inherited {
     membership: Membership,
     /// `None` once there is a Raft log.
     vote_state: Mutex<Option<VoteState>>,
-    committed: Committed,
+    committed: CommittedMetadata,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ pub(crate) struct Offer {
     pub(crate) base: Base,
 }
 
-impl Inherited {
+impl InheritedQuorum {
     /// `image` has the whole log, and `term` is the epoch in `quorum-state`.
     pub(crate) fn new(
         node_id: NodeId,
@@ -60,11 +60,11 @@ impl Inherited {
         image: &ClusterImage,
         membership: Membership,
         term: u64,
-        committed: Committed,
-    ) -> Inherited {
+        committed: CommittedMetadata,
+    ) -> InheritedQuorum {
         let position = position(image.epoch, image.offset + 1);
         let term = term.max(position.epoch);
-        Inherited {
+        InheritedQuorum {
             node_id,
             cluster_id: image.cluster_id.clone(),
             log,
@@ -74,8 +74,8 @@ impl Inherited {
         }
     }
 
-    /// What this node has seen committed. It neither votes for a log that lacks any of that, nor accepts one.
-    pub(crate) fn committed(&self) -> &Committed {
+    /// Returns the metadata that this node has seen committed. It neither votes for a log that lacks any of that, nor accepts one.
+    pub(crate) fn committed(&self) -> &CommittedMetadata {
         &self.committed
     }
 
@@ -171,7 +171,7 @@ impl Inherited {
         &self,
         base: &Base,
         snapshot_file: Option<&SnapshotFile>,
-    ) -> Result<Option<Opened>, Error> {
+    ) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
             return Ok(None);
@@ -188,7 +188,11 @@ impl Inherited {
     }
 
     /// Discards the log, to replicate that of the other voters. One of them has a Raft log that ends with `last`, at `position`.
-    pub(crate) fn replace(&self, last: LogId, position: Position) -> Result<Option<Opened>, Error> {
+    pub(crate) fn replace(
+        &self,
+        last: LogId,
+        position: Position,
+    ) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let own = vote_state.take_if(|it| it.position <= position);
         let start = Start::Rejoin(last, self.membership.clone());
@@ -196,12 +200,12 @@ impl Inherited {
     }
 
     /// Discards an observer's log, because the leader is adding this node.
-    pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<Opened>, Error> {
+    pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<OpenedLog>, Error> {
         let mut vote_state = lock(&self.vote_state);
         vote_state.take().map(|own| self.discard_log(own, Start::Learner(committed))).transpose()
     }
 
-    fn discard_log(&self, own: VoteState, start: Start) -> Result<Opened, Error> {
+    fn discard_log(&self, own: VoteState, start: Start) -> Result<OpenedLog, Error> {
         self.keep_copy()?;
         let vote = Some(Vote::new(own.term, self.node_id));
         // Create the Raft log first: without it, an empty metadata log would look like a node that has never voted or acknowledged.

@@ -36,8 +36,9 @@ pub(crate) const FILES_MAX: usize = 16;
 /// A retention that removes no snapshot.
 pub(crate) const HISTORY: History = History { bytes: u64::MAX, ms: -1 };
 
-/// What [`revert`] has done.
+/// The outcome of [`revert`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME: RevertOutcome released
 pub enum Reverted {
     /// The log was Apache Kafka's already.
     Unchanged,

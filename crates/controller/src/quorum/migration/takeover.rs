@@ -27,13 +27,13 @@ use uuid::Uuid;
 
 use super::{
     committed::covers,
-    inherited::{Inherited, Offer, position_of},
+    inherited::{InheritedQuorum, Offer, position_of},
 };
 use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        log::{Base, Opened},
+        log::{Base, OpenedLog},
         membership::voter_set::VoterSet,
         network::message::ReportedState,
         types::{LogId, NodeId, Position, Vote},
@@ -70,9 +70,9 @@ enum Step {
 /// Runs the takeover, and returns this node's Raft log. `directories` has the voters' directory ids, if the metadata log records them.
 pub(crate) async fn run(
     voters: &Voters,
-    inherited: Arc<Inherited>,
+    inherited: Arc<InheritedQuorum>,
     directories: BTreeMap<NodeId, Uuid>,
-) -> Result<Opened, Error> {
+) -> Result<OpenedLog, Error> {
     let (sender, mut states) = watch::channel(BTreeMap::new());
     let poll = |id| poll(voters.clone(), id, directories.get(&id).copied(), sender.clone());
     let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
@@ -202,10 +202,10 @@ fn next_step(
 /// Steps 1 to 3. `None` if a majority has not taken part to the end.
 async fn campaign(
     voters: &Voters,
-    inherited: &Arc<Inherited>,
+    inherited: &Arc<InheritedQuorum>,
     term: u64,
     position: Position,
-) -> Result<Option<Opened>, Error> {
+) -> Result<Option<OpenedLog>, Error> {
     let own = voters.node.id;
     if !run_blocking(inherited, move |it| it.vote(term, own, position)).await? {
         return Ok(None);
@@ -245,7 +245,7 @@ async fn campaign(
         async move { voters.client.send_snapshot(id, Vote::new(term, own), &snapshot).await.is_ok() }
     };
     let is_committed = has_majority(voters, accept).await;
-    let finish = move |it: &Inherited| {
+    let finish = move |it: &InheritedQuorum| {
         if is_committed {
             it.continue_after(&base, Some(&snapshot_file))
         } else {
@@ -277,8 +277,8 @@ where
 }
 
 async fn run_blocking<T: Send + 'static>(
-    inherited: &Arc<Inherited>,
-    work: impl FnOnce(&Inherited) -> Result<T, Error> + Send + 'static,
+    inherited: &Arc<InheritedQuorum>,
+    work: impl FnOnce(&InheritedQuorum) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     let inherited = inherited.clone();
     blocking(move || work(&inherited)).await

@@ -96,7 +96,7 @@ impl Client {
         }
     }
 
-    /// As [`Self::send`], but a refusal is an error of the kind `Other`.
+    /// Works like [`Self::send`], but a refusal is an error of the kind `Other`.
     pub(super) async fn call(
         &self,
         id: NodeId,

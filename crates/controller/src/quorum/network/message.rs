@@ -116,7 +116,7 @@ pub(crate) struct SnapshotChunk {
     /// The offset at which the metadata log continues after the snapshot.
     pub(crate) end_offset: i64,
     pub(crate) epoch: i32,
-    /// Of the whole file, in bytes.
+    /// The size of the whole file, in bytes.
     pub(crate) size: u64,
     pub(crate) position: u64,
     /// The last batches that the snapshot covers. Only the last chunk has any, and none has before version 4.
@@ -125,7 +125,7 @@ pub(crate) struct SnapshotChunk {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decoded {
+pub(super) enum DecodedResponse {
     Response(Response),
     /// The recipient does not support the request's version, but these.
     UnsupportedVersion(RangeInclusive<i16>),
@@ -480,13 +480,17 @@ impl Response {
     }
 }
 
-impl Decoded {
+impl DecodedResponse {
     /// Decodes the response to a request of this key and version.
-    pub(super) fn decode(key: i16, version: i16, mut body: Bytes) -> Result<Decoded, Malformed> {
+    pub(super) fn decode(
+        key: i16,
+        version: i16,
+        mut body: Bytes,
+    ) -> Result<DecodedResponse, Malformed> {
         let body = &mut body;
         let known = body.try_get_i16()?..=body.try_get_i16()?;
         if !known.contains(&version) {
-            return Ok(Decoded::UnsupportedVersion(known));
+            return Ok(DecodedResponse::UnsupportedVersion(known));
         }
         let sender = body.try_get_i32()?;
         let cluster_id = text(body)?;
@@ -500,7 +504,7 @@ impl Decoded {
         };
         end(body)?;
         let header = ResponseHeader { sender, cluster_id, identities };
-        Ok(Decoded::Response(Response { header, body: response }))
+        Ok(DecodedResponse::Response(Response { header, body: response }))
     }
 }
 

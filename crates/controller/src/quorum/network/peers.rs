@@ -16,7 +16,7 @@ use protocol::program::Program;
 use tokio::time::Instant;
 use tracing::info;
 
-use super::message::{Decoded, Request, Response, VERSIONS, common_version};
+use super::message::{DecodedResponse, Request, Response, VERSIONS, common_version};
 use crate::{
     metadata::Monitor,
     quorum::{
@@ -57,7 +57,7 @@ pub(crate) struct RemoteNode {
 struct RemoteState {
     /// The program at the address, and when it was seen.
     program: Option<(Software, Instant)>,
-    /// Of the Raft log that has responded last.
+    /// The identity of the Raft log that has responded last.
     identity: Option<Identity>,
     progress: Progress,
     reachability: Reachability,
@@ -89,7 +89,7 @@ pub(crate) struct PeerConnection {
     version: i16,
 }
 
-/// What a candidate or a leader knows of another node.
+/// The progress of another node, as a candidate or a leader knows it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// When the last request was sent whose response accepted this node as the leader.
@@ -315,11 +315,11 @@ impl PeerConnection {
             monitor.sent_request(body.len());
             let body = self.wire.call(key, self.version, &body).await?;
             monitor.received_response(body.len());
-            match Decoded::decode(key, self.version, body)
+            match DecodedResponse::decode(key, self.version, body)
                 .map_err(|err| invalid(err.to_string()))?
             {
-                Decoded::Response(response) => return Ok(response),
-                Decoded::UnsupportedVersion(theirs) => match common_version(&theirs) {
+                DecodedResponse::Response(response) => return Ok(response),
+                DecodedResponse::UnsupportedVersion(theirs) => match common_version(&theirs) {
                     Some(version) if !is_retry => self.version = version,
                     _ => {
                         return Err(invalid(format!(

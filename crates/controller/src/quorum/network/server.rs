@@ -39,7 +39,7 @@ pub(crate) struct Server {
 }
 
 /// An error is the reason for a refusal. Its subject "it" is this node, because the sender logs it.
-type Handled = Result<ResponseBody, String>;
+type HandlerResult = Result<ResponseBody, String>;
 
 impl Server {
     /// Takes a request without its size, and returns the response with its size.
@@ -170,7 +170,7 @@ impl Server {
         }
     }
 
-    async fn dispatch(&self, Request { header, body }: Request) -> Handled {
+    async fn dispatch(&self, Request { header, body }: Request) -> HandlerResult {
         use RequestBody::{AppendEntries, Describe, PreVote, Status};
         match (self.node.state(), body) {
             (NodeState::Stopped, _) => Err("it is stopping".to_owned()),
@@ -242,7 +242,7 @@ impl Server {
         member: &Member,
         sender: NodeId,
         request: RequestBody,
-    ) -> Handled {
+    ) -> HandlerResult {
         let election = &self.election;
         let own = member.term();
         if let Some(term) = request.term()
@@ -279,7 +279,7 @@ impl Server {
         member: &Member,
         sender: NodeId,
         mut request: AppendEntriesRequest<TypeConfig>,
-    ) -> Handled {
+    ) -> HandlerResult {
         request.leader_commit = validation::commit_within(&request);
         let vote = request.vote;
         self.accept_leader(member, sender, &vote)?;
@@ -320,7 +320,7 @@ impl Server {
         member: &Member,
         sender: NodeId,
         chunk: SnapshotChunk,
-    ) -> Handled {
+    ) -> HandlerResult {
         self.accept_leader(member, sender, &chunk.vote)?;
         let applied = member.last_applied();
         if chunk.vote < member.vote() {
@@ -349,7 +349,11 @@ impl Server {
 }
 
 /// Raft's requests are refused until this node has a Raft log.
-async fn dispatch_to_takeover(waiting: Waiting, sender: NodeId, request: RequestBody) -> Handled {
+async fn dispatch_to_takeover(
+    waiting: Waiting,
+    sender: NodeId,
+    request: RequestBody,
+) -> HandlerResult {
     let inherited = waiting.inherited;
     let (is_accepted, response) = match request {
         RequestBody::TakeoverVote { term, position } => {

@@ -20,8 +20,8 @@ use uuid::Uuid;
 
 use super::{
     message::{
-        Decoded, Description, ENTRIES_MAX, MemberLog, PreVoteRequest, ReportedState, Request,
-        RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk,
+        DecodedResponse, Description, ENTRIES_MAX, MemberLog, PreVoteRequest, ReportedState,
+        Request, RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk,
         VERSIONS, VoterStatus, common_version, sending_leader,
     },
     peers::Software,
@@ -56,8 +56,8 @@ fn every_message_survives_a_round_trip() {
     }
     for (key, body) in responses() {
         let response = response(body);
-        let decoded = Decoded::decode(key, *VERSIONS.end(), response.encode(NEWEST));
-        assert_eq!(decoded, Ok(Decoded::Response(response)));
+        let decoded = DecodedResponse::decode(key, *VERSIONS.end(), response.encode(NEWEST));
+        assert_eq!(decoded, Ok(DecodedResponse::Response(response)));
     }
 }
 
@@ -104,7 +104,7 @@ fn a_truncated_or_overlong_message_is_malformed() {
     for (key, body) in responses() {
         let body = response(body).encode(NEWEST);
         for size in 0..body.len() {
-            assert!(Decoded::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
+            assert!(DecodedResponse::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
         }
     }
 }

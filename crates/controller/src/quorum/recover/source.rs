@@ -36,7 +36,7 @@ pub struct Source {
     pub committed: i64,
     /// Whether `raft.journal` or `meta.properties` proves that the metadata belongs to this cluster.
     pub has_cluster_id: bool,
-    /// What was skipped, and why.
+    /// The data that was skipped, and why.
     pub damage: Vec<String>,
 }
 

@@ -238,7 +238,7 @@ impl Shares {
     fn even_out_along_chains(&mut self) {
         let mut order: Vec<usize> = (0..self.given.len()).collect();
         order.sort_by_key(|&index| std::cmp::Reverse(self.sizes[index]));
-        let mut settled = Settled::new();
+        let mut settled = SettledSizes::new();
         for start in order {
             while let Some(chain) = self.chain(start, &mut settled) {
                 settled.clear();
@@ -257,7 +257,7 @@ impl Shares {
     }
 
     /// The shortest chain from `start` to a member with at least two partitions fewer, as (topic, receiving member).
-    fn chain(&mut self, start: usize, settled: &mut Settled) -> Option<Vec<(Uuid, usize)>> {
+    fn chain(&mut self, start: usize, settled: &mut SettledSizes) -> Option<Vec<(Uuid, usize)>> {
         let most = self.sizes[start];
         let mut came_by: BTreeMap<usize, (Uuid, usize)> = BTreeMap::new();
         let mut seen_topics = BTreeSet::new();
@@ -296,9 +296,9 @@ impl Shares {
     }
 }
 
-/// For each topic, a size from which a search found no member with two partitions fewer. A search from a member of at
+/// Holds for each topic, a size from which a search found no member with two partitions fewer. A search from a member of at
 /// most that size can skip the topic until a partition moves.
-type Settled = BTreeMap<Uuid, usize>;
+type SettledSizes = BTreeMap<Uuid, usize>;
 
 /// The last partition of `topic` that `from` has goes to `to`.
 fn move_one(given: &mut [Partitions], topic: Uuid, from: usize, to: usize) {

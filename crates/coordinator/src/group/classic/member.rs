@@ -54,7 +54,7 @@ impl Member {
         member
     }
 
-    /// As a record has it, in a group that has chosen `protocol`.
+    /// Builds the member as a record has it, in a group that has chosen `protocol`.
     pub(super) fn loaded(metadata: &MemberMetadata, protocol: &str) -> Self {
         let mut member = Self {
             instance_id: None,
@@ -169,7 +169,7 @@ impl Member {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// As it is written down, with this assignment.
+    /// Returns the member's record, with this assignment.
     pub(super) fn record(&self, id: &str, protocol: &str, assignment: Bytes) -> MemberMetadata {
         MemberMetadata {
             member_id: id.to_owned(),

@@ -285,7 +285,7 @@ impl ClassicGroup {
         }
     }
 
-    /// For the log. `None` of a member that has only been given an id.
+    /// Returns the client id for the log, or `None` for a member that has only been given an id.
     pub(super) fn client_id(&self, member_id: &str) -> Option<&str> {
         let member = self.members.get(member_id)?;
         Some(member.client_id())

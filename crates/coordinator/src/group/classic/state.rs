@@ -28,7 +28,7 @@ pub(super) enum State {
 pub(super) const DEAD: &str = "Dead";
 
 impl State {
-    /// As Kafka's tools print it.
+    /// Returns the name, as Kafka's tools print it.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",

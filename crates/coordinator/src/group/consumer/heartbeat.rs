@@ -20,11 +20,11 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, Timer, config, epoch_record,
-    member::{self, AWAY, About, Current, Member, Owned, State, sorted},
+    member::{self, AWAY, About, Current, Member, OwnedPartitions, State, sorted},
     reconciliation::{Goal, UnknownState},
     refusal::{check_epoch, validate},
     regex,
-    subscription::Hashed,
+    subscription::TopicsHash,
     target_epoch_record, target_record,
 };
 use crate::{
@@ -48,7 +48,7 @@ pub(super) struct Speaker {
     pub(super) member: Member,
     /// The group did not know this member.
     pub(super) is_new: bool,
-    /// Whose place it takes: a static member's of the same instance id.
+    /// The static member with the same instance id that this member replaces.
     pub(super) replaces: Option<Arc<str>>,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Follow {
     /// There are expressions to resolve.
     resolve: bool,
     /// The hash of the group's subscribed topics, if it was computed.
-    hashed: Option<Arc<Hashed>>,
+    hashed: Option<Arc<TopicsHash>>,
 }
 
 impl GroupCoordinator {
@@ -447,15 +447,15 @@ pub(super) fn same_or_new(before: &Arc<str>, text: &str) -> Arc<str> {
     if **before == *text { Arc::clone(before) } else { Arc::from(text) }
 }
 
-fn same_partitions(a: &Owned, b: &Owned) -> bool {
-    let keys = |owned: &Owned| -> Vec<(Uuid, Vec<i32>)> {
+fn same_partitions(a: &OwnedPartitions, b: &OwnedPartitions) -> bool {
+    let keys = |owned: &OwnedPartitions| -> Vec<(Uuid, Vec<i32>)> {
         let topics = owned.iter();
         topics.map(|(topic, it)| (*topic, it.keys().copied().collect())).collect()
     };
     a == b || keys(a) == keys(b)
 }
 
-fn assignment(assigned: &Owned) -> Assignment {
+fn assignment(assigned: &OwnedPartitions) -> Assignment {
     let topics = assigned.iter().map(|(topic_id, partitions)| {
         TopicPartitions::default()
             .with_topic_id(*topic_id)

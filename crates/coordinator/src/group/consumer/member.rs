@@ -22,7 +22,7 @@ pub(in crate::group) const AWAY: i32 = -2;
 
 /// Partitions by topic, each with the epoch in which the member was given it. Invariant: no topic without
 /// partitions.
-pub(in crate::group) type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub(in crate::group) type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(in crate::group) struct Member {
@@ -43,7 +43,7 @@ pub(in crate::group) struct About {
     pub(in crate::group) topic_regex: Arc<str>,
     pub(in crate::group) rebalance_timeout_ms: i32,
     pub(in crate::group) assignor: Option<Arc<str>>,
-    /// Of a member that speaks the classic protocol.
+    /// The details of a member that speaks the classic protocol.
     pub(in crate::group) classic: Option<Box<Classic>>,
 }
 
@@ -60,9 +60,9 @@ pub(in crate::group) struct Current {
     pub(in crate::group) epoch: i32,
     pub(in crate::group) previous_epoch: i32,
     pub(in crate::group) state: State,
-    pub(in crate::group) assigned: Owned,
+    pub(in crate::group) assigned: OwnedPartitions,
     /// The partitions that it must revoke and has not yet reported as revoked.
-    pub(in crate::group) revoking: Owned,
+    pub(in crate::group) revoking: OwnedPartitions,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -74,12 +74,12 @@ pub(in crate::group) enum State {
     Unrevoked = 1,
     /// It waits for partitions that others have not given back yet.
     Unreleased = 2,
-    /// As a version of Kafka that is not known yet has written it.
+    /// A state that a later version of Kafka has written.
     Unknown = 127,
 }
 
 impl State {
-    /// As records have it.
+    /// Converts the code that records have.
     pub(in crate::group) fn of(code: i8) -> Self {
         match code {
             0 => Self::Stable,
@@ -182,7 +182,7 @@ impl About {
 
 impl Current {
     pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
-        let partitions = |owned: &Owned| {
+        let partitions = |owned: &OwnedPartitions| {
             let topics = owned.iter().map(|(topic_id, partitions)| AssignedPartitions {
                 topic_id: *topic_id,
                 partitions: partitions.keys().copied().collect(),
@@ -205,7 +205,7 @@ impl Current {
     pub(in crate::group) fn of_record(value: ConsumerGroupCurrentMemberAssignmentValue) -> Self {
         let epoch = value.member_epoch;
         let owned = |topics: Vec<AssignedPartitions>| {
-            let mut owned = Owned::new();
+            let mut owned = OwnedPartitions::new();
             for topic in topics {
                 // Kafka has written epochs since 4.3. A partition without one counts as assigned in the member's epoch.
                 let epochs = topic.assignment_epochs.unwrap_or_default();
@@ -228,7 +228,7 @@ impl Current {
     /// The state of a static member that has left temporarily. Its partitions are kept for its instance id without
     /// their assignment epochs, which a real broker forgets too.
     pub(in crate::group) fn away(&self) -> Self {
-        let mut current = Self { epoch: AWAY, revoking: Owned::new(), ..self.clone() };
+        let mut current = Self { epoch: AWAY, revoking: OwnedPartitions::new(), ..self.clone() };
         for epoch in current.assigned.values_mut().flat_map(BTreeMap::values_mut) {
             *epoch = 0;
         }
@@ -260,7 +260,7 @@ pub(in crate::group) fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Box<
 }
 
 /// Is every one of `partitions` among those owned?
-pub(in crate::group) fn owns_all(owned: &Owned, partitions: &Partitions) -> bool {
+pub(in crate::group) fn owns_all(owned: &OwnedPartitions, partitions: &Partitions) -> bool {
     partitions.iter().all(|(topic, indexes)| {
         let owned = owned.get(topic);
         let owns = |index: &i32| owned.is_some_and(|owned| owned.contains_key(index));

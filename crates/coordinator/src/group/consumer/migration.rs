@@ -22,7 +22,7 @@ use protocol::{
 
 use super::{
     ConsumerGroup, Timer, epoch_record,
-    member::{About, Classic, Current, Member, Owned, State, sorted},
+    member::{About, Classic, Current, Member, OwnedPartitions, State, sorted},
     target_epoch_record, target_record,
 };
 use crate::{
@@ -40,7 +40,7 @@ use crate::{
 /// The group that a member of the consumer protocol finds.
 #[derive(Default)]
 pub(super) struct Arrival {
-    /// As it is going to be, if it is not one of the consumer protocol yet.
+    /// The converted group, if it does not use the consumer protocol yet.
     pub(super) group: Option<ConsumerGroup>,
     /// The records that convert the group.
     pub(super) records: Vec<GroupRecord>,
@@ -164,8 +164,8 @@ fn upgrade(
             epoch,
             previous_epoch: epoch,
             state: State::Stable,
-            assigned: owned.collect::<Owned>(),
-            revoking: Owned::new(),
+            assigned: owned.collect::<OwnedPartitions>(),
+            revoking: OwnedPartitions::new(),
         };
         let member = Member { about: Arc::new(about), current: Arc::new(current) };
         targets.insert(Arc::clone(portrait.id), target);

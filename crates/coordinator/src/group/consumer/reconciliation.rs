@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::{
     super::assignor::Partitions,
-    member::{Current, Owned, State},
+    member::{Current, OwnedPartitions, State},
 };
 
 /// The target of a member's reconciliation.
@@ -79,8 +79,8 @@ impl Current {
             let target = goal.target.get(topic);
             target.filter(|_| goal.subscribed.contains(topic))
         };
-        let mut assigned = Owned::new();
-        let mut revoking = Owned::new();
+        let mut assigned = OwnedPartitions::new();
+        let mut revoking = OwnedPartitions::new();
         for (topic, partitions) in &self.assigned {
             let wanted = target(topic);
             for (&index, &since) in partitions {
@@ -118,7 +118,7 @@ impl Current {
             epoch: goal.epoch,
             state,
             assigned,
-            revoking: Owned::new(),
+            revoking: OwnedPartitions::new(),
         }
     }
 
@@ -146,7 +146,7 @@ impl Current {
 }
 
 /// Does the member report any of these partitions as still owned? If it reports nothing, it may own them.
-fn may_own(owned: Option<&Partitions>, revoking: &Owned) -> bool {
+fn may_own(owned: Option<&Partitions>, revoking: &OwnedPartitions) -> bool {
     let Some(owned) = owned else { return true };
     owned.iter().any(|(topic, indexes)| {
         let revoking = revoking.get(topic);

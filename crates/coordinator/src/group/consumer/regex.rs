@@ -31,7 +31,7 @@ const LENGTH_MAX: usize = i16::MAX as usize;
 
 /// The topics that an expression matched when it was resolved.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Resolved {
+pub(super) struct ResolvedRegex {
     /// In their order, each once.
     pub(super) topics: Arc<[Arc<str>]>,
     /// Offset of the newest metadata record that was known then.
@@ -113,7 +113,7 @@ fn build(pattern: &str) -> Result<Regex, String> {
     })
 }
 
-impl Resolved {
+impl ResolvedRegex {
     pub(super) fn new(pattern: &str, image: &ClusterImage, now: i64) -> Self {
         // It was checked when it came. A later version of this broker may be stricter: then it matches nothing.
         let regex = whole(pattern).ok();

@@ -14,7 +14,7 @@ use protocol::error::ErrorCode;
 use security::acl::access::Access;
 use tracing::warn;
 
-use super::{ConsumerGroup, Timer, epoch_record, regex::Resolved};
+use super::{ConsumerGroup, Timer, epoch_record, regex::ResolvedRegex};
 use crate::{
     Env, Then, Ticket,
     group::{Effects, Group, GroupCoordinator, Task, request::Response},
@@ -26,7 +26,7 @@ const LOG: &str = "sordini::coordinator::group::consumer::resolution";
 const REFRESH_MIN_MS: i64 = 10_000;
 const REFRESH_MAX_MS: i64 = 600_000;
 
-/// For so long a task is waited for (ms).
+/// The longest wait for a task, in milliseconds.
 const TASK_MS: i32 = 60_000;
 
 /// Members can bring as many expressions as they are: so many are resolved at a time, and then others have their turn
@@ -52,14 +52,14 @@ pub struct ResolveExpressions {
 #[derive(Debug)]
 pub struct Resolution {
     group_id: Arc<str>,
-    found: Vec<(Arc<str>, Resolved)>,
+    found: Vec<(Arc<str>, ResolvedRegex)>,
     round: Round,
 }
 
 /// The progress over a group's expressions once this task has finished.
 #[derive(Debug)]
 struct Round {
-    /// See [`super::Looked::pass`].
+    /// See [`super::MetadataRefresh::pass`].
     pass: Option<(i64, Arc<str>)>,
     /// All of them have been resolved in the metadata of this offset.
     completes: Option<i64>,
@@ -69,7 +69,7 @@ impl ResolveExpressions {
     /// Compiles and matches. Takes time.
     pub fn run(self) -> Resolution {
         let found = self.patterns.into_iter().map(|pattern| {
-            let mut resolved = Resolved::new(&pattern, &self.image, self.now);
+            let mut resolved = ResolvedRegex::new(&pattern, &self.image, self.now);
             if self.access.is_guarded() {
                 let topics = resolved.topics.iter();
                 let seen = topics.filter(|topic| self.access.sees_topic(topic));

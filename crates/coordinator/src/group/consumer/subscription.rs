@@ -9,12 +9,12 @@ use cluster::{ClusterImage, Topic};
 use twox_hash::XxHash3_64;
 use uuid::Uuid;
 
-use super::{ConsumerGroup, member::About, regex::Resolved};
+use super::{ConsumerGroup, member::About, regex::ResolvedRegex};
 
 /// Version of the layout of the hash input.
 const TOPIC_HASH_VERSION: u8 = 0;
 
-type Regexes = BTreeMap<Arc<str>, Resolved>;
+type Regexes = BTreeMap<Arc<str>, ResolvedRegex>;
 
 /// The topic names of this subscription, including those that its expression has been resolved to.
 fn names<'a>(about: &'a About, regexes: &'a Regexes) -> impl Iterator<Item = &'a Arc<str>> {
@@ -33,14 +33,14 @@ pub(super) struct Subscriptions {
 
 /// The hash of topics, as metadata of some offset has them.
 #[derive(Debug)]
-pub(super) struct Hashed {
+pub(super) struct TopicsHash {
     offset: i64,
     /// Their names, in order.
     topics: Vec<Arc<str>>,
     pub(super) hash: i64,
 }
 
-impl Hashed {
+impl TopicsHash {
     fn is_of(&self, topics: &BTreeSet<&Arc<str>>, image: &ClusterImage) -> bool {
         self.offset == image.offset && self.topics.iter().eq(topics.iter().copied())
     }
@@ -107,13 +107,13 @@ impl ConsumerGroup {
         &self,
         changed: &BTreeMap<&str, Option<&About>>,
         image: &ClusterImage,
-    ) -> Arc<Hashed> {
+    ) -> Arc<TopicsHash> {
         let read = self.read(changed, &self.regexes);
         let known = self.looked.hashed.as_ref();
         let known = known.filter(|known| known.is_of(&read, image));
         known.map_or_else(
             || {
-                Arc::new(Hashed {
+                Arc::new(TopicsHash {
                     offset: image.offset,
                     topics: read.iter().map(|name| Arc::clone(name)).collect(),
                     hash: hash(&read, image),
@@ -219,7 +219,7 @@ fn topic_hash(topic: &Topic, image: &ClusterImage) -> u64 {
     XxHash3_64::oneshot(&input)
 }
 
-/// As Java's characters, two bytes each, and their count.
+/// Appends the text as Java's characters, two bytes each, and their count.
 fn put_text(input: &mut Vec<u8>, text: &str) {
     let mut count = 0;
     for unit in text.encode_utf16() {

@@ -40,7 +40,7 @@ use uuid::Uuid;
 
 use super::{
     ConsumerGroup, ResolveExpressions,
-    member::{Owned, State},
+    member::{OwnedPartitions, State},
 };
 use crate::{
     Env, Machine, Origin, Outcome, Ticket,
@@ -302,7 +302,7 @@ impl World {
         topic.map_or("?".to_owned(), |topic| topic.name.to_string())
     }
 
-    fn show_owned(&self, owned: &Owned) -> String {
+    fn show_owned(&self, owned: &OwnedPartitions) -> String {
         let mut shown: Vec<String> = Vec::new();
         for (topic, partitions) in owned {
             let name = self.name(*topic);
@@ -1728,7 +1728,7 @@ struct Consumer {
     has_news: bool,
     /// It wants to read these from now on, and the broker does not know.
     to_say: bool,
-    /// Of [`SUBSCRIPTIONS`].
+    /// An index into [`SUBSCRIPTIONS`].
     subscription: usize,
     is_alive: bool,
     silent_since: i64,

@@ -40,7 +40,7 @@ const NO_EXPIRY: i64 = -1;
 const RECORD_BYTES_MIN: usize = 34;
 
 /// One offset to be committed, whichever request brought it.
-struct New<'a> {
+struct NewOffset<'a> {
     topic: &'a StrBytes,
     topic_id: Uuid,
     partition: i32,
@@ -50,7 +50,7 @@ struct New<'a> {
 }
 
 /// The part of a request that will be committed.
-struct Accepted<'a, 'env> {
+struct AcceptedOffsets<'a, 'env> {
     group_id: StrBytes,
     expire_timestamp: i64,
     records: Vec<GroupRecord>,
@@ -95,11 +95,11 @@ impl GroupCoordinator {
             retention_ms => env.now.saturating_add(retention_ms),
         };
         let mut accepted =
-            Accepted { group_id, expire_timestamp, records: Vec::new(), bytes: 0, env };
+            AcceptedOffsets { group_id, expire_timestamp, records: Vec::new(), bytes: 0, env };
         let topics = body.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.partition_index;
-                let new = New {
+                let new = NewOffset {
                     topic: &topic.name,
                     topic_id: topic.topic_id,
                     partition: index,
@@ -151,12 +151,17 @@ impl GroupCoordinator {
             return Effects::respond(ticket, Err(code));
         }
 
-        let mut accepted =
-            Accepted { group_id, expire_timestamp: NO_EXPIRY, records: Vec::new(), bytes: 0, env };
+        let mut accepted = AcceptedOffsets {
+            group_id,
+            expire_timestamp: NO_EXPIRY,
+            records: Vec::new(),
+            bytes: 0,
+            env,
+        };
         let topics = body.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.partition_index;
-                let new = New {
+                let new = NewOffset {
                     topic: &topic.name,
                     topic_id: topic.topic_id,
                     partition: index,
@@ -206,9 +211,9 @@ impl GroupCoordinator {
     }
 }
 
-impl Accepted<'_, '_> {
+impl AcceptedOffsets<'_, '_> {
     /// Returns the partition's error code: 0 if the offset will be committed.
-    fn add(&mut self, new: New<'_>) -> i16 {
+    fn add(&mut self, new: NewOffset<'_>) -> i16 {
         let metadata = new.metadata.unwrap_or_default();
         // Java counts a string in units of UTF-16, of which there are never more than bytes.
         let max = self.env.config.groups.offset_metadata_max_bytes;

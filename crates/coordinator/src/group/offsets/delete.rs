@@ -155,7 +155,7 @@ impl GroupCoordinator {
 
 /// Tombstones as they are collected for one append.
 pub(super) struct Tombstones {
-    /// Of offsets, and of groups.
+    /// The tombstones of offsets, and of groups.
     pub(super) records: Vec<GroupRecord>,
     pub(super) offset_count: usize,
     size: usize,

@@ -13,7 +13,7 @@ use protocol::records::group::GroupRecord;
 use super::{
     super::{Effects, Group, GroupCoordinator, RetentionBase, Timer},
     delete::Tombstones,
-    table::Committed,
+    table::CommittedOffset,
 };
 use crate::Env;
 
@@ -81,7 +81,7 @@ impl GroupCoordinator {
             let mut keys = BTreeSet::new();
             for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
                 let found = env.image.topic(topic).map(|topic| topic.id);
-                let is_gone = |it: &&Committed| found.is_none_or(|id| it.is_of_another(id));
+                let is_gone = |it: &&CommittedOffset| found.is_none_or(|id| it.is_of_another(id));
                 let partitions = partitions.iter().filter(is_gone);
                 keys.extend(partitions.map(|known| (topic, known.partition)));
             }
@@ -174,7 +174,7 @@ impl Expiry<'_> {
         left == 0 && !has_open_transactions
     }
 
-    fn has_expired(&self, committed: &Committed, base: RetentionBase) -> bool {
+    fn has_expired(&self, committed: &CommittedOffset, base: RetentionBase) -> bool {
         if let Some(at) = committed.expire_timestamp() {
             return at <= self.now;
         }

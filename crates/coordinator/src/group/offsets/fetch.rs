@@ -22,7 +22,7 @@ use super::{
         request::{FetchOffsets, Response},
     },
     Topics,
-    table::{self, Committed},
+    table::{self, CommittedOffset},
 };
 use crate::{Env, Ticket};
 
@@ -110,7 +110,7 @@ impl View<'_> {
         &self,
         topic: &str,
         index: i32,
-        committed: Option<&Committed>,
+        committed: Option<&CommittedOffset>,
     ) -> OffsetFetchResponsePartitions {
         let response = OffsetFetchResponsePartitions::default()
             .with_partition_index(index)

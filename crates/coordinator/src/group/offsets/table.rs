@@ -16,7 +16,7 @@ const NO_EXPIRY: i64 = -1;
 
 /// Up to where a group has read a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
     pub(crate) commit_timestamp: i64,
     /// The position of the record in the log. The later of two wins, in whichever order their transactions end.
@@ -36,7 +36,7 @@ struct Beside {
     expire_timestamp: i64,
 }
 
-impl Committed {
+impl CommittedOffset {
     pub(super) fn new(partition: i32, value: OffsetCommitValue, record_offset: i64) -> Self {
         let is_plain = value.metadata.is_empty() && value.expire_timestamp == NO_EXPIRY;
         let beside = (!is_plain).then(|| {
@@ -73,13 +73,13 @@ impl Committed {
 }
 
 /// A group's offsets. Invariant: a topic's are in the order of partitions, and there is one at least.
-pub(crate) type Topics = BTreeMap<Arc<str>, Vec<Committed>>;
+pub(crate) type Topics = BTreeMap<Arc<str>, Vec<CommittedOffset>>;
 
 /// Invariant: a group that is in here has an offset at least.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     groups: HashMap<Arc<str>, Topics>,
-    /// Of all groups' offsets.
+    /// The number of offsets of all groups.
     len: usize,
 }
 
@@ -105,11 +105,21 @@ impl Table {
         self.groups.is_empty()
     }
 
-    pub(super) fn get(&self, group_id: &str, topic: &str, partition: i32) -> Option<&Committed> {
+    pub(super) fn get(
+        &self,
+        group_id: &str,
+        topic: &str,
+        partition: i32,
+    ) -> Option<&CommittedOffset> {
         find(self.group(group_id)?.get(topic)?, partition)
     }
 
-    pub(super) fn put(&mut self, group_id: &Arc<str>, topic: &Arc<str>, committed: Committed) {
+    pub(super) fn put(
+        &mut self,
+        group_id: &Arc<str>,
+        topic: &Arc<str>,
+        committed: CommittedOffset,
+    ) {
         // Nearly every commit is of a group and a topic that are known already.
         let topics = match self.groups.get_mut(group_id) {
             Some(topics) => topics,
@@ -150,7 +160,7 @@ impl Table {
 }
 
 /// The offset of a partition, if one is committed.
-pub(super) fn find(partitions: &[Committed], partition: i32) -> Option<&Committed> {
+pub(super) fn find(partitions: &[CommittedOffset], partition: i32) -> Option<&CommittedOffset> {
     let place = partitions.binary_search_by_key(&partition, |known| known.partition).ok()?;
     Some(&partitions[place])
 }
@@ -197,7 +207,7 @@ mod tests {
 
     #[test]
     fn an_offset_with_nothing_beside_it_takes_56_bytes() {
-        assert_eq!(size_of::<Committed>(), 56);
+        assert_eq!(size_of::<CommittedOffset>(), 56);
     }
 
     #[test]
@@ -207,7 +217,7 @@ mod tests {
         let topic = Arc::from("t");
         for partition in [2, 0, 1, 2] {
             let value = OffsetCommitValue::default();
-            table.put(&group, &topic, Committed::new(partition, value, 0));
+            table.put(&group, &topic, CommittedOffset::new(partition, value, 0));
         }
         let partitions = &table.group("g").expect("a group")["t"];
         assert_eq!(table.len(), 3);

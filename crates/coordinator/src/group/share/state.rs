@@ -27,7 +27,7 @@ pub struct InitializeStates {
 
 /// The share coordinator has these states now.
 #[derive(Debug, Clone)]
-pub struct Initialized {
+pub struct InitializedPartitions {
     pub group_id: Arc<str>,
     pub partitions: BTreeMap<Uuid, BTreeSet<i32>>,
 }
@@ -40,7 +40,7 @@ pub struct StatesOf(pub Arc<str>);
 pub struct KnownStates {
     /// The group exists. If it does not, the other fields are those of a new group.
     pub exists: bool,
-    /// Of the group.
+    /// The epoch of the group.
     pub epoch: i32,
     pub is_empty: bool,
     pub initialized: BTreeMap<Uuid, BTreeSet<i32>>,
@@ -56,7 +56,7 @@ pub struct StatesChanged {
 
 /// A share group is about to be deleted: its states go first.
 #[derive(Debug, Clone)]
-pub struct Deleting(pub Arc<str>);
+pub struct ShareGroupDeletion(pub Arc<str>);
 
 impl ShareGroup {
     /// Notes partitions that members read and of which there is no state yet.
@@ -142,7 +142,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn share_initialized(
         &mut self,
         ticket: Ticket,
-        initialized: &Initialized,
+        initialized: &InitializedPartitions,
         env: &Env<'_>,
     ) -> Effects {
         let group_id = &initialized.group_id;

@@ -21,7 +21,7 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use super::{Initialized, ShareGroup};
+use super::{InitializedPartitions, ShareGroup};
 use crate::{
     Env, Machine, Origin, Ticket,
     group::{
@@ -95,8 +95,10 @@ impl World {
             }
             let partitions = states.topics.into_iter();
             let partitions = partitions.map(|(topic, indexes, _)| (topic, indexes));
-            let initialized =
-                Initialized { group_id: states.group_id, partitions: partitions.collect() };
+            let initialized = InitializedPartitions {
+                group_id: states.group_id,
+                partitions: partitions.collect(),
+            };
             assert!(self.call(Request::ShareInitialized(initialized)).is_ok());
         }
         effects.responses.into_iter().map(|(_, response)| response).next()
@@ -346,11 +348,11 @@ fn a_request_is_retried_if_the_share_coordinator_does_not_respond() {
 
 #[test]
 fn a_group_is_deleted_after_its_states() {
-    use super::Deleting;
+    use super::ShareGroupDeletion;
     let mut world = World::new();
     world.topic("t", 1);
     world.say("a 0 t");
-    let deleting = || Request::ShareDeleting(Deleting(Arc::from("g")));
+    let deleting = || Request::ShareDeleting(ShareGroupDeletion(Arc::from("g")));
     assert_eq!(world.call(deleting()), Err(ErrorCode::NonEmptyGroup));
     world.say("a -1");
     for attempt in ["first", "after the share coordinator has failed"] {
@@ -370,8 +372,10 @@ fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
     world.is_deaf = true;
     world.say("a 0 t");
     let group_id: Arc<str> = Arc::from("g");
-    let partly =
-        Initialized { group_id: Arc::clone(&group_id), partitions: [(id("t"), [0].into())].into() };
+    let partly = InitializedPartitions {
+        group_id: Arc::clone(&group_id),
+        partitions: [(id("t"), [0].into())].into(),
+    };
     assert!(world.call(Request::ShareInitialized(partly)).is_ok());
     let again = world.with(|machine, env| machine.initialize_again(&group_id, env));
     let [Task::Initialize(states)] = &again.tasks[..] else {

@@ -61,7 +61,7 @@ pub(super) struct Speaker {
     before: Member,
     /// The group did not know this member.
     is_new: bool,
-    /// Whose place it takes: a static member's of the same instance id.
+    /// The static member with the same instance id that this member replaces.
     pub(super) replaces: Option<Arc<str>>,
 }
 
@@ -577,7 +577,7 @@ impl StreamsGroup {
     }
 }
 
-/// As the group's record has them.
+/// Returns the configs as the group's record has them.
 fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
     let mut configs = vec![(STANDBY_REPLICAS, config.num_standby_replicas.to_string())];
     let tags = &config.rack_aware_assignment_tags;

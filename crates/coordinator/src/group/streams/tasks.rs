@@ -146,7 +146,7 @@ pub(super) fn ids(tasks: &Tasks) -> Vec<TaskIds> {
     ids.collect()
 }
 
-/// As records have them that say nothing of epochs.
+/// Returns the tasks in the form of the records that have no epochs.
 pub(super) fn records(tasks: &Tasks) -> Vec<group::TaskIds> {
     let ids = tasks.iter().map(|(id, partitions)| group::TaskIds {
         subtopology_id: id.to_string(),

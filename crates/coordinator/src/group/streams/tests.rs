@@ -448,7 +448,7 @@ fn a_member_that_lost_a_response_gets_its_tasks_again() {
     assert_eq!(shown(&world.heartbeat(request)), "3 [2 3]");
 }
 
-/// As Apache Kafka 4.4.0 responds. The members have not started their tasks yet, and report none.
+/// Apache Kafka 4.4.0 responds in the same way. The members have not started their tasks yet, and report none.
 #[test]
 fn the_next_tasks_after_more_standby_replicas_were_configured_have_them() {
     let settings = |standbys| {

@@ -40,9 +40,9 @@ pub(super) enum Status {
 /// A topology and the topics of one moment.
 #[derive(Debug)]
 pub(super) struct Layout {
-    /// Of the metadata.
+    /// The offset of the metadata.
     offset: i64,
-    /// Of all topics that the application uses: another hash means another assignment.
+    /// The hash of all topics that the application uses: another hash means another assignment.
     pub(super) hash: i64,
     /// Empty while there is a problem.
     pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,

@@ -19,7 +19,7 @@ use crate::{
     source::Invalid,
 };
 
-type Checked<T = ()> = Result<T, Invalid>;
+type CheckResult<T = ()> = Result<T, Invalid>;
 
 /// The bytes of a name or a value that one step compares.
 const BYTES_PER_STEP: usize = 32;
@@ -64,7 +64,7 @@ enum Side {
     Upper,
 }
 
-/// What an object or an array allows for a member that it does not declare.
+/// The content that an object or an array allows for a member that it does not declare.
 #[derive(Clone, Copy)]
 enum Content<'a> {
     Open,
@@ -81,7 +81,10 @@ pub(super) struct Rules<'c, 'a> {
 }
 
 impl<'c, 'a> Rules<'c, 'a> {
-    pub(super) fn apply(comparison: &'c mut Comparison<'a>, pair: PairId) -> Checked<Vec<Fault>> {
+    pub(super) fn apply(
+        comparison: &'c mut Comparison<'a>,
+        pair: PairId,
+    ) -> CheckResult<Vec<Fault>> {
         let writer = comparison.pairs[pair].writer;
         let reader = comparison.pairs[pair].reader;
         let mut rules = Rules {
@@ -95,7 +98,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(rules.faults)
     }
 
-    fn terms(&mut self, writer: Term<'a>, reader: Term<'a>) -> Checked {
+    fn terms(&mut self, writer: Term<'a>, reader: Term<'a>) -> CheckResult {
         self.comparison.spend(writer.width() + reader.width())?;
         let compatible = match (writer.shape(), reader.shape()) {
             (Shape::Never, _) | (_, Shape::Any) => true,
@@ -134,7 +137,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         &mut self,
         (writer, written): (Combinator, &[Term<'a>]),
         (reader, read): (Combinator, &[Term<'a>]),
-    ) -> Checked {
+    ) -> CheckResult {
         let comparable = match (writer, reader) {
             (_, Combinator::Any) => true,
             _ if writer == reader => true,
@@ -165,7 +168,7 @@ impl<'c, 'a> Rules<'c, 'a> {
 
     /// Gives each branch of the shorter list a compatible partner of its own, by augmenting paths.
     /// Returns the first branch for which there is none.
-    fn unmatched(&mut self, written: &[Term<'a>], read: &[Term<'a>]) -> Checked<Option<usize>> {
+    fn unmatched(&mut self, written: &[Term<'a>], read: &[Term<'a>]) -> CheckResult<Option<usize>> {
         let shorter = written.len().min(read.len());
         let longer = written.len().max(read.len());
         let pair = |branch: usize, partner: usize| {
@@ -207,7 +210,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(None)
     }
 
-    fn keyword(&mut self, keyword: &'static str) -> Checked {
+    fn keyword(&mut self, keyword: &'static str) -> CheckResult {
         if let ("not", Some(w), Some(r)) =
             (keyword, self.writer.child("not"), self.reader.child("not"))
         {
@@ -228,7 +231,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn constraints(&mut self, kind: Type) -> Checked {
+    fn constraints(&mut self, kind: Type) -> CheckResult {
         for (_, keyword, side, added, tightened) in BOUNDS.iter().filter(|row| row.0 == kind) {
             match (self.numbers(keyword)?, side) {
                 ((None, Some(_)), _) => self.fault(&[keyword], added, ADDED)?,
@@ -259,7 +262,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn multiple_of(&mut self) -> Checked {
+    fn multiple_of(&mut self) -> CheckResult {
         let (kind, change) = match self.numbers("multipleOf")? {
             (_, None) => return Ok(()),
             (None, Some(_)) => ("MULTIPLE_OF_ADDED", ADDED),
@@ -270,7 +273,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         self.fault(&["multipleOf"], kind, change)
     }
 
-    fn pattern(&mut self) -> Checked {
+    fn pattern(&mut self) -> CheckResult {
         match self.scalars("pattern")? {
             (None, Some(_)) => self.fault(&["pattern"], "PATTERN_ADDED", ADDED),
             (Some(w), Some(r)) if w != r => self.fault(&["pattern"], "PATTERN_CHANGED", CHANGED),
@@ -278,7 +281,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn items(&mut self) -> Checked {
+    fn items(&mut self) -> CheckResult {
         let unique = Some(&Json::Bool(true));
         let (written, read) = self.scalars("uniqueItems")?;
         if written != unique && read == unique {
@@ -293,7 +296,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn tuple(&mut self) -> Checked {
+    fn tuple(&mut self) -> CheckResult {
         let writer = self.writer;
         let reader = self.reader;
         let length = |schema: Subschema<'a>| schema.list("prefixItems").len();
@@ -318,7 +321,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(())
     }
 
-    fn properties(&mut self) -> Checked {
+    fn properties(&mut self) -> CheckResult {
         let writer = self.writer;
         let reader = self.reader;
         let written = writer.map("properties");
@@ -346,7 +349,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(())
     }
 
-    fn added_property(&mut self, name: &str, property: Subschema<'a>) -> Checked {
+    fn added_property(&mut self, name: &str, property: Subschema<'a>) -> CheckResult {
         let path = ["properties", name];
         let required = self.reader.set("required").contains(name);
         let content = self.content(self.writer, name)?;
@@ -367,7 +370,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         self.fault(&path, kind, change)
     }
 
-    fn removed_property(&mut self, name: &str, property: Subschema<'a>) -> Checked {
+    fn removed_property(&mut self, name: &str, property: Subschema<'a>) -> CheckResult {
         let path = ["properties", name];
         match self.content(self.reader, name)? {
             Content::Partial(read) => self.nested(&path, property, read),
@@ -378,7 +381,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         }
     }
 
-    fn content(&mut self, object: Subschema<'a>, name: &str) -> Checked<Content<'a>> {
+    fn content(&mut self, object: Subschema<'a>, name: &str) -> CheckResult<Content<'a>> {
         let patterns = object.map("patternProperties");
         for (pattern, id) in patterns {
             if self.comparison.matches(pattern, name)? {
@@ -392,7 +395,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         })
     }
 
-    fn dependencies(&mut self) -> Checked {
+    fn dependencies(&mut self) -> CheckResult {
         let writer = self.writer;
         let reader = self.reader;
         let lists = |schema: Subschema<'a>| match schema.operand("dependentRequired") {
@@ -423,7 +426,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(())
     }
 
-    fn scalars(&mut self, keyword: &str) -> Checked<(Option<&'a Json>, Option<&'a Json>)> {
+    fn scalars(&mut self, keyword: &str) -> CheckResult<(Option<&'a Json>, Option<&'a Json>)> {
         let written = self.writer.scalar(keyword);
         let read = self.reader.scalar(keyword);
         for scalar in [written, read] {
@@ -434,12 +437,16 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok((written, read))
     }
 
-    fn numbers(&mut self, keyword: &str) -> Checked<(Option<f64>, Option<f64>)> {
+    fn numbers(&mut self, keyword: &str) -> CheckResult<(Option<f64>, Option<f64>)> {
         let (written, read) = self.scalars(keyword)?;
         Ok((written.and_then(Json::as_f64), read.and_then(Json::as_f64)))
     }
 
-    fn is_subset(&mut self, part: &BTreeSet<String>, whole: &BTreeSet<String>) -> Checked<bool> {
+    fn is_subset(
+        &mut self,
+        part: &BTreeSet<String>,
+        whole: &BTreeSet<String>,
+    ) -> CheckResult<bool> {
         for text in part {
             self.spend_on(text)?;
             if !whole.contains(text) {
@@ -449,7 +456,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(true)
     }
 
-    fn any_fits(&mut self, pairs: impl Iterator<Item = (Term<'a>, Term<'a>)>) -> Checked<bool> {
+    fn any_fits(&mut self, pairs: impl Iterator<Item = (Term<'a>, Term<'a>)>) -> CheckResult<bool> {
         for (writer, reader) in pairs {
             if self.fits(writer, reader)? {
                 return Ok(true);
@@ -458,13 +465,13 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(false)
     }
 
-    fn fits(&mut self, writer: Term<'a>, reader: Term<'a>) -> Checked<bool> {
+    fn fits(&mut self, writer: Term<'a>, reader: Term<'a>) -> CheckResult<bool> {
         let pair = self.comparison.pair(writer, reader)?;
         Ok(self.comparison.holds(pair, self.pair))
     }
 
     /// Makes the faults of another pair faults of this one.
-    fn nested<T: Into<Term<'a>>>(&mut self, path: &[&str], writer: T, reader: T) -> Checked {
+    fn nested<T: Into<Term<'a>>>(&mut self, path: &[&str], writer: T, reader: T) -> CheckResult {
         let pair = self.comparison.pair(writer.into(), reader.into())?;
         if self.comparison.holds(pair, self.pair) {
             return Ok(());
@@ -472,11 +479,11 @@ impl<'c, 'a> Rules<'c, 'a> {
         self.push(path, Cause::Nested(pair))
     }
 
-    fn fault(&mut self, path: &[&str], kind: &'static str, change: &'static str) -> Checked {
+    fn fault(&mut self, path: &[&str], kind: &'static str, change: &'static str) -> CheckResult {
         self.push(path, Cause::Change(kind, change))
     }
 
-    fn push(&mut self, segments: &[&str], cause: Cause) -> Checked {
+    fn push(&mut self, segments: &[&str], cause: Cause) -> CheckResult {
         let path: String = segments.iter().flat_map(|it| ["/", it]).collect();
         // A fault stays in memory, which the steps bound too.
         self.comparison.spend(4 + path.len() / 8)?;
@@ -484,7 +491,7 @@ impl<'c, 'a> Rules<'c, 'a> {
         Ok(())
     }
 
-    fn spend_on(&mut self, text: &str) -> Checked {
+    fn spend_on(&mut self, text: &str) -> CheckResult {
         self.comparison.spend(1 + text.len() / BYTES_PER_STEP)
     }
 

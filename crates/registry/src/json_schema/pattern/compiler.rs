@@ -4,9 +4,9 @@ use get_size2::GetSize;
 
 use super::{
     Pattern, Refusal,
-    parser::{Assertion, Enclosure, Node, Parsed},
+    parser::{Assertion, Enclosure, Node, ParsedPattern},
 };
-use crate::json_schema::steps::{Exhausted, Steps};
+use crate::json_schema::steps::{Steps, StepsExhausted};
 
 /// An instruction goes on with the next one, unless it names another by its index.
 #[derive(Debug, Clone, Copy, GetSize)]
@@ -47,7 +47,7 @@ struct Compiler<'a> {
     steps: &'a mut Steps,
 }
 
-pub(super) fn compile(parsed: Parsed, steps: &mut Steps) -> Result<Pattern, Refusal> {
+pub(super) fn compile(parsed: ParsedPattern, steps: &mut Steps) -> Result<Pattern, Refusal> {
     // A pattern may refer to any of the first nine groups, also if it has fewer.
     let group_count = parsed.group_count.max(9);
     let pattern = Pattern {
@@ -64,7 +64,7 @@ pub(super) fn compile(parsed: Parsed, steps: &mut Steps) -> Result<Pattern, Refu
 }
 
 impl Compiler<'_> {
-    fn node(&mut self, node: &Node) -> Result<(), Exhausted> {
+    fn node(&mut self, node: &Node) -> Result<(), StepsExhausted> {
         self.steps.spend(1)?;
         match node {
             &Node::Class(class) => self.push(Instruction::Run { class, min: 1, max: 1 }),
@@ -95,7 +95,7 @@ impl Compiler<'_> {
         }
     }
 
-    fn alternatives(&mut self, nodes: &[Node]) -> Result<(), Exhausted> {
+    fn alternatives(&mut self, nodes: &[Node]) -> Result<(), StepsExhausted> {
         let mut jumps = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
             let split = (index + 1 < nodes.len()).then(|| self.reserve()).transpose()?;
@@ -117,7 +117,7 @@ impl Compiler<'_> {
         min: u32,
         max: u32,
         is_greedy: bool,
-    ) -> Result<(), Exhausted> {
+    ) -> Result<(), StepsExhausted> {
         (0..min).try_for_each(|_| self.node(node))?;
         let mut splits = Vec::new();
         if max == u32::MAX {
@@ -140,7 +140,7 @@ impl Compiler<'_> {
     }
 
     /// The body of a loop that begins at `start`.
-    fn rounds(&mut self, node: &Node, start: usize) -> Result<(), Exhausted> {
+    fn rounds(&mut self, node: &Node, start: usize) -> Result<(), StepsExhausted> {
         if may_be_empty(node) {
             let slot = self.pattern.slot_count;
             self.pattern.slot_count += 1;
@@ -155,12 +155,12 @@ impl Compiler<'_> {
     }
 
     /// Returns the index of an instruction that is filled in when its target is known.
-    fn reserve(&mut self) -> Result<usize, Exhausted> {
+    fn reserve(&mut self) -> Result<usize, StepsExhausted> {
         self.push(Instruction::Match)?;
         Ok(self.end() - 1)
     }
 
-    fn push(&mut self, instruction: Instruction) -> Result<(), Exhausted> {
+    fn push(&mut self, instruction: Instruction) -> Result<(), StepsExhausted> {
         self.pattern.program.push(instruction);
         self.steps.spend(1)
     }

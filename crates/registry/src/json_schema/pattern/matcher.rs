@@ -8,7 +8,7 @@ use super::{
     compiler::Instruction,
     parser::{Assertion, Enclosure},
 };
-use crate::json_schema::steps::{Exhausted, Steps};
+use crate::json_schema::steps::{Steps, StepsExhausted};
 
 pub(super) const LINE_BREAKS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
 
@@ -62,7 +62,7 @@ pub(super) fn is_match(
     pattern: &Pattern,
     text: &str,
     steps: &mut Steps,
-) -> Result<bool, Exhausted> {
+) -> Result<bool, StepsExhausted> {
     steps.spend(pattern.slot_count / 8 + text.len() / 16)?;
     let can_remember =
         !pattern.has_backreferences && pattern.program.len() * (text.len() + 1) <= TRIED_MAX;
@@ -93,7 +93,7 @@ impl Matcher<'_> {
         mut index: usize,
         mut at: usize,
         goal: Goal,
-    ) -> Result<Option<usize>, Exhausted> {
+    ) -> Result<Option<usize>, StepsExhausted> {
         let base = self.stack.len();
         loop {
             self.steps.spend(1)?;
@@ -165,7 +165,7 @@ impl Matcher<'_> {
         class: usize,
         (min, max): (u32, u32),
         goal: Goal,
-    ) -> Result<Option<usize>, Exhausted> {
+    ) -> Result<Option<usize>, StepsExhausted> {
         let class = &self.pattern.classes[class];
         for _ in 0..min {
             let Some(next) = class.take(self.text, at) else {
@@ -198,7 +198,7 @@ impl Matcher<'_> {
         slot: usize,
         ignores_case: bool,
         at: usize,
-    ) -> Result<Option<usize>, Exhausted> {
+    ) -> Result<Option<usize>, StepsExhausted> {
         let Some(group) = self.text.get(self.slots[slot]..self.slots[slot + 1]) else {
             return Ok(None);
         };
@@ -215,7 +215,7 @@ impl Matcher<'_> {
         at: usize,
         enclosure: Enclosure,
         size_max: usize,
-    ) -> Result<Option<usize>, Exhausted> {
+    ) -> Result<Option<usize>, StepsExhausted> {
         let (is_found, is_negated) = match enclosure {
             Enclosure::Atomic => return self.run(index, at, Goal::Group),
             Enclosure::Ahead { is_negated } => {
@@ -258,7 +258,7 @@ impl Matcher<'_> {
 
     /// Records a choice. Returns false if the match is known to have tried it before.
     #[inline(always)]
-    fn is_new(&mut self, index: usize, at: usize, goal: Goal) -> Result<bool, Exhausted> {
+    fn is_new(&mut self, index: usize, at: usize, goal: Goal) -> Result<bool, StepsExhausted> {
         if self.costly_below <= self.steps.0 || goal != Goal::Pattern {
             return Ok(true);
         }
@@ -274,14 +274,19 @@ impl Matcher<'_> {
         Ok(std::mem::replace(word, *word | bit) & bit == 0)
     }
 
-    fn retry_later(&mut self, index: usize, first: usize, last: usize) -> Result<(), Exhausted> {
-        let next = u32::try_from(index).map_err(|_| Exhausted)?;
+    fn retry_later(
+        &mut self,
+        index: usize,
+        first: usize,
+        last: usize,
+    ) -> Result<(), StepsExhausted> {
+        let next = u32::try_from(index).map_err(|_| StepsExhausted)?;
         self.push(Frame::Retry { next, first, last })
     }
 
-    fn push(&mut self, frame: Frame) -> Result<(), Exhausted> {
+    fn push(&mut self, frame: Frame) -> Result<(), StepsExhausted> {
         if self.stack.len() == FRAMES_MAX {
-            return Err(Exhausted);
+            return Err(StepsExhausted);
         }
         self.stack.push(frame);
         Ok(())

@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 32;
 /// The steps that it takes to look up a named set.
 const LOOKUP_STEPS: usize = 8;
 
-pub(super) struct Parsed {
+pub(super) struct ParsedPattern {
     pub(super) root: Node,
     pub(super) classes: Vec<Class>,
     pub(super) group_count: usize,
@@ -27,7 +27,7 @@ pub(super) struct Parsed {
 }
 
 pub(super) enum Node {
-    /// An index into [`Parsed::classes`].
+    /// An index into [`ParsedPattern::classes`].
     Class(usize),
     Assertion(Assertion),
     Sequence(Vec<Node>),
@@ -87,7 +87,7 @@ enum Dialect {
     Ecma,
 }
 
-/// What an escape or a member of a class stands for.
+/// The item that an escape or a member of a class stands for.
 enum Item {
     /// It may be a surrogate.
     Code(u32),
@@ -105,14 +105,14 @@ struct Parser<'a, 's> {
     has_backreferences: bool,
 }
 
-pub(super) fn parse(text: &str, steps: &mut Steps) -> Result<Parsed, Refusal> {
+pub(super) fn parse(text: &str, steps: &mut Steps) -> Result<ParsedPattern, Refusal> {
     steps.spend(text.len())?;
     let text = unquoted(text);
     let java = parse_as(Dialect::Java, &text, steps);
     java.or_else(|refusal| parse_as(Dialect::Ecma, &text, steps).or(Err(refusal)))
 }
 
-fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<Parsed, Refusal> {
+fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<ParsedPattern, Refusal> {
     let mut parser = Parser {
         rest: text,
         dialect,
@@ -127,7 +127,7 @@ fn parse_as(dialect: Dialect, text: &str, steps: &mut Steps) -> Result<Parsed, R
     if !parser.rest.is_empty() {
         return Err(Refusal("closes a group that is not open"));
     }
-    Ok(Parsed {
+    Ok(ParsedPattern {
         root,
         classes: parser.classes,
         group_count: parser.group_count,

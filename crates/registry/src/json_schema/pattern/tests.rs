@@ -1,12 +1,12 @@
 use proptest::prelude::*;
 
-use super::{Exhausted, Pattern, Steps};
+use super::{Pattern, Steps, StepsExhausted};
 
 fn compile(pattern: &str) -> Result<Pattern, String> {
     Pattern::compile(pattern, &mut Steps(500_000)).map_err(|reason| reason.to_string())
 }
 
-fn is_match(pattern: &str, text: &str) -> Result<bool, Exhausted> {
+fn is_match(pattern: &str, text: &str) -> Result<bool, StepsExhausted> {
     let steps = &mut Steps(100_000 + 200 * text.len());
     compile(pattern).unwrap().is_match(text, steps)
 }
@@ -101,7 +101,7 @@ fn backtracking_is_linear_without_look_arounds_and_back_references() {
         assert_eq!(is_match(pattern, &text), Ok(false), "{pattern}");
     }
     for pattern in [r"^(a|a?)+\1b", "(?=(a+)+b)", "(?<=b.*)", "a*+b"] {
-        assert_eq!(is_match(pattern, &text), Err(Exhausted), "{pattern}");
+        assert_eq!(is_match(pattern, &text), Err(StepsExhausted), "{pattern}");
     }
 }
 

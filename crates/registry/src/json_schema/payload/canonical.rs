@@ -11,7 +11,7 @@ use crate::{
     },
     json_schema::{
         decimal,
-        steps::{Exhausted, Steps},
+        steps::{Steps, StepsExhausted},
     },
 };
 
@@ -98,7 +98,7 @@ impl fmt::Display for Number {
 }
 
 /// A text that equal values share, and no others.
-pub(super) fn text(value: Value<'_>, steps: &mut Steps) -> Result<String, Exhausted> {
+pub(super) fn text(value: Value<'_>, steps: &mut Steps) -> Result<String, StepsExhausted> {
     let mut text = String::new();
     write(&mut text, value, steps)?;
     Ok(text)
@@ -108,7 +108,7 @@ pub(super) fn text(value: Value<'_>, steps: &mut Steps) -> Result<String, Exhaus
 pub(super) fn members<'a>(
     members: Members<'a>,
     steps: &mut Steps,
-) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, Exhausted> {
+) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, StepsExhausted> {
     steps.spend(VALUE_STEPS * members.len())?;
     let paid = members.map(|member| steps.spend_on(&member.0).map(|()| member));
     let mut members = paid.collect::<Result<Vec<_>, _>>()?;
@@ -118,7 +118,7 @@ pub(super) fn members<'a>(
     Ok(members)
 }
 
-fn write(out: &mut String, value: Value<'_>, steps: &mut Steps) -> Result<(), Exhausted> {
+fn write(out: &mut String, value: Value<'_>, steps: &mut Steps) -> Result<(), StepsExhausted> {
     steps.spend(VALUE_STEPS)?;
     match value.view() {
         View::Null | View::Bool(_) => *out += &value.to_string(),

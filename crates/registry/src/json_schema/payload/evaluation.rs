@@ -22,7 +22,7 @@ use crate::{
     },
     json_schema::{
         graph::{Id, Type},
-        steps::{Exhausted, Steps},
+        steps::{Steps, StepsExhausted},
     },
 };
 
@@ -435,7 +435,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The characters, the items or the distinct members.
-    fn count(&mut self, view: View<'a>) -> Result<usize, Exhausted> {
+    fn count(&mut self, view: View<'a>) -> Result<usize, StepsExhausted> {
         Ok(match view {
             View::String(text) => {
                 let text = text.decoded();
@@ -448,7 +448,7 @@ impl<'a> Evaluation<'a> {
         })
     }
 
-    fn has(&mut self, members: Members<'a>, wanted: &str) -> Result<bool, Exhausted> {
+    fn has(&mut self, members: Members<'a>, wanted: &str) -> Result<bool, StepsExhausted> {
         for (name, _) in members {
             self.steps.spend_on(&name)?;
             if name == wanted {
@@ -458,7 +458,7 @@ impl<'a> Evaluation<'a> {
         Ok(false)
     }
 
-    fn is_one_of(&mut self, values: &Values, value: Value<'a>) -> Result<bool, Exhausted> {
+    fn is_one_of(&mut self, values: &Values, value: Value<'a>) -> Result<bool, StepsExhausted> {
         if let View::String(text) = value.view() {
             let text = text.decoded();
             self.steps.spend_on(&text)?;
@@ -469,7 +469,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// It keeps a hash of each item, because their texts would take many times the payload's bytes.
-    fn are_unique(&mut self, items: Items<'a>) -> Result<bool, Exhausted> {
+    fn are_unique(&mut self, items: Items<'a>) -> Result<bool, StepsExhausted> {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let mut text = |item| canonical::text(item, &mut self.steps);
         let hashed = items.map(|item| Ok((hasher.hash_one(text(item)?), item)));
@@ -486,7 +486,7 @@ impl<'a> Evaluation<'a> {
     }
 
     #[inline(always)]
-    fn number(&mut self, text: &str) -> Result<Number, Exhausted> {
+    fn number(&mut self, text: &str) -> Result<Number, StepsExhausted> {
         self.steps.spend(text.len())?;
         Ok(Number::parse(text))
     }
@@ -542,8 +542,8 @@ impl Marks {
     }
 }
 
-impl From<Exhausted> for Stop<'_> {
-    fn from(_: Exhausted) -> Self {
+impl From<StepsExhausted> for Stop<'_> {
+    fn from(_: StepsExhausted) -> Self {
         Stop::Exhausted
     }
 }

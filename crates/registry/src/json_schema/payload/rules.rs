@@ -31,13 +31,13 @@ const PATTERN_STEPS_MAX: usize = 500_000;
 #[derive(Debug, GetSize)]
 pub(super) struct Rules {
     /// By id.
-    pub(super) subschemas: Vec<Compiled>,
+    pub(super) subschemas: Vec<CompiledSubschema>,
     pub(super) patterns: Vec<Pattern>,
 }
 
 /// A subschema. Most have a `type` and nothing else.
 #[derive(Debug, GetSize)]
-pub(super) struct Compiled {
+pub(super) struct CompiledSubschema {
     pub(super) types: Types,
     /// A [`Rule::Unevaluated`] is followed by no other kind.
     pub(super) rules: Vec<Rule>,
@@ -60,7 +60,7 @@ pub(super) enum Rule {
         is_exclusive: bool,
     },
     MultipleOf(Box<Number>),
-    /// Of the characters, the items or the members, by the type.
+    /// The minimum number of the characters, the items or the members, by the type.
     MinCount(Type, usize),
     MaxCount(Type, usize),
     Format(Format),
@@ -89,7 +89,7 @@ pub(super) enum Rule {
         then: Option<Id>,
         otherwise: Option<Id>,
     },
-    /// For the items or the members, by the type.
+    /// The subschema for the items or the members, by the type.
     Unevaluated(Type, Id),
 }
 
@@ -97,7 +97,7 @@ pub(super) enum Rule {
 #[derive(Debug, GetSize)]
 pub(super) struct Values {
     pub(super) strings: Table<()>,
-    /// As [`canonical::text`] has them.
+    /// The other values, as [`canonical::text`] has them.
     pub(super) others: Table<()>,
 }
 
@@ -140,7 +140,7 @@ impl Rules {
         let subschemas = ids.map(|id| graph.root().at(id)).map(|schema| {
             let types = Types::of(schema);
             let rules = compiler.rules(schema)?;
-            Ok(Compiled { types, rules })
+            Ok(CompiledSubschema { types, rules })
         });
         Ok(Rules {
             subschemas: subschemas.collect::<Result<_, Invalid>>()?,

@@ -11,8 +11,8 @@ use crate::protobuf::lexer::Lexer;
 use crate::protobuf::options::{self, Target};
 use crate::protobuf::syntax::{
     Argument, Block, Constant, Enum, Field, File, ImportKind, Label, Message, Method, NESTING_MAX,
-    Reserved, Scalar, Service, Setting, Syntax, Type, Value, Visibility, camel_case, is_identifier,
-    scalar_name,
+    Reservation, Scalar, Service, Setting, Syntax, Type, Value, Visibility, camel_case,
+    is_identifier, scalar_name,
 };
 use crate::protobuf::types::Types;
 use crate::source::Invalid;
@@ -227,10 +227,10 @@ fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<Value, Inva
 }
 
 /// `excess` is how far a range's `end` lies beyond its last number.
-fn reserved(ranges: &[RangeProto], excess: i32, names: Vec<String>) -> Vec<Vec<Reserved>> {
+fn reserved(ranges: &[RangeProto], excess: i32, names: Vec<String>) -> Vec<Vec<Reservation>> {
     let ranges =
-        ranges.iter().map(|it| Reserved::Range(it.start(), it.end().saturating_sub(excess)));
-    ranges.chain(names.into_iter().map(Reserved::Name)).map(|it| vec![it]).collect()
+        ranges.iter().map(|it| Reservation::Range(it.start(), it.end().saturating_sub(excess)));
+    ranges.chain(names.into_iter().map(Reservation::Name)).map(|it| vec![it]).collect()
 }
 
 fn identifier(name: String) -> Result<String, Invalid> {

@@ -10,7 +10,7 @@ use crate::protobuf::features::Features;
 use crate::protobuf::options::{self, Target};
 use crate::protobuf::print::escaped;
 use crate::protobuf::syntax::{
-    Enum, Field, File, ImportKind, Label, Message, Reserved, Scalar, Service, Setting, Syntax,
+    Enum, Field, File, ImportKind, Label, Message, Reservation, Scalar, Service, Setting, Syntax,
     Value,
 };
 use crate::protobuf::types::{Id, Kind, Presence, Types};
@@ -25,7 +25,7 @@ pub(in crate::protobuf) fn encode(
     Encoder::new(file, types).file(path, file)
 }
 
-/// For `prost-reflect`, which knows no editions: such a file becomes proto2 with the same encoding. Also returns the indexes of the
+/// Encodes for `prost-reflect`, which knows no editions: such a file becomes proto2 with the same encoding. Also returns the indexes of the
 /// files whose types it uses.
 pub(in crate::protobuf) fn encode_without_edition(
     path: &str,
@@ -232,20 +232,20 @@ impl<'a> Encoder<'a> {
 }
 
 /// `excess` is how far a range's `end` lies beyond its last number.
-fn ranges(statements: &[Vec<Reserved>], excess: i32) -> Vec<RangeProto> {
-    let range = |item: &Reserved| match *item {
-        Reserved::Range(first, last) => {
+fn ranges(statements: &[Vec<Reservation>], excess: i32) -> Vec<RangeProto> {
+    let range = |item: &Reservation| match *item {
+        Reservation::Range(first, last) => {
             Some(RangeProto { start: Some(first), end: Some(last.saturating_add(excess)) })
         }
-        Reserved::Name(_) => None,
+        Reservation::Name(_) => None,
     };
     statements.iter().flatten().filter_map(range).collect()
 }
 
-fn names(statements: &[Vec<Reserved>]) -> Vec<String> {
-    let name = |item: &Reserved| match item {
-        Reserved::Name(name) => Some(name.clone()),
-        Reserved::Range(..) => None,
+fn names(statements: &[Vec<Reservation>]) -> Vec<String> {
+    let name = |item: &Reservation| match item {
+        Reservation::Name(name) => Some(name.clone()),
+        Reservation::Range(..) => None,
     };
     statements.iter().flatten().filter_map(name).collect()
 }

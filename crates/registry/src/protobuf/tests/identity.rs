@@ -1,4 +1,4 @@
-//! What is accepted, how it is printed, and which spellings are one schema.
+//! Tests of what is accepted, how it is printed, and which spellings are one schema.
 
 use super::*;
 

@@ -9,7 +9,7 @@ use crate::acl::{CLUSTER_NAME, Parts, WILDCARD_PRINCIPAL, filter::Filter};
 
 const ALICE: &str = "User:alice";
 
-/// What the rules say, word by word, without any index.
+/// Applies the rules literally, without any index.
 fn model(
     acls: &BTreeMap<u128, Acl>,
     authorizer: &Authorizer,
@@ -281,7 +281,7 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
     assert!(!acls.iter().any(|acl| of_bob.finds(acl)));
 }
 
-/// What a question and a change cost with 100,000 entries. Prints, since only a quiet machine can judge:
+/// Measures a query and a change with 100,000 entries. It only prints, since only a quiet machine can judge:
 /// `cargo test -p sordini-security --release -- --ignored --nocapture hundred`.
 #[test]
 #[ignore = "measures"]

@@ -44,7 +44,7 @@ impl From<Status> for Error {
 }
 
 impl Context {
-    /// For a client that is to log in at the owner of these keys.
+    /// Creates the context that authenticates a client to the owner of these keys.
     pub(super) fn accept(keys: &Keys) -> Result<Self, Error> {
         let keytab = keys.keytab.as_deref().map(|path| ("keytab", path));
         let store: Vec<_> = keytab.into_iter().collect();

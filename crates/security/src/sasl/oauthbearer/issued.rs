@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
-use super::{Read, object};
+use super::{ClaimsReader, object};
 use crate::sasl::{Secret, jaas};
 
 /// A token is renewed after this share of its life, as by default in Kafka.
@@ -106,7 +106,8 @@ impl Token {
         let text = text.trim();
         let is_one_word = text.chars().all(|c| c.is_ascii_graphic());
         let claims = text.split('.').nth(1).filter(|_| is_one_word).and_then(object);
-        let claims = Read { claims: &claims.ok_or("the token is no JWT")?, now_ms, skew_ms: 0 };
+        let claims =
+            ClaimsReader { claims: &claims.ok_or("the token is no JWT")?, now_ms, skew_ms: 0 };
         let expires_at = claims.expires_at().map_err(|invalid| invalid.reason)?;
         let life_ms = expires_at.saturating_sub(now_ms);
         Ok(Self {

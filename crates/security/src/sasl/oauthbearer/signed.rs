@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use serde_json::{Map, Value};
 
-use super::{BASE64, Claims, Invalid, Keys, Read, jwk::Algorithm, object};
+use super::{BASE64, Claims, ClaimsReader, Invalid, Keys, jwk::Algorithm, object};
 
 /// How many keys are tried for one token. Each costs the verification of a signature.
 const CANDIDATES_MAX: usize = 8;
 
-/// What a token must say, besides being signed with one of the keys.
+/// The claims that a token must have, besides being signed with one of the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME: SignedValidator released
 pub struct Signed {
     /// `None`: whatever it says.
     pub audience: Option<Vec<String>>,
@@ -67,7 +68,7 @@ impl Signed {
     }
 
     fn check(&self, claims: &Map<String, Value>, now_ms: i64) -> Result<Claims, Invalid> {
-        let read = Read { claims, now_ms, skew_ms: self.skew_ms };
+        let read = ClaimsReader { claims, now_ms, skew_ms: self.skew_ms };
         read.check_issued(true)?;
         if read.time("nbf")?.is_some_and(|from| now_ms.saturating_add(self.skew_ms) < from) {
             return Err(Invalid::new("the token is not valid yet"));

@@ -6,7 +6,7 @@ use aws_lc_rs::{
 };
 use x509_cert::der::{Decode, SliceReader, asn1::AnyRef};
 
-use super::{Entry, Flaw, Opened};
+use super::{Entry, Flaw, OpenedStore};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 
@@ -21,7 +21,7 @@ pub(super) fn read(
     bytes: &[u8],
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Opened, Flaw> {
+) -> Result<OpenedStore, Flaw> {
     let end = bytes.len().checked_sub(DIGEST).ok_or_else(damaged)?;
     let (content, digest) = bytes.split_at(end);
     if let Some(password) = password {
@@ -32,7 +32,7 @@ pub(super) fn read(
     input.take(4)?;
     let version = input.number()?;
     let count = input.number()?;
-    let mut opened = Opened::default();
+    let mut opened = OpenedStore::default();
     // A count is only a claim.
     for _ in 0..count {
         let kind = input.number()?;

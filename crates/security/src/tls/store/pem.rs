@@ -8,7 +8,7 @@ use rustls::pki_types::{
 };
 use x509_cert::der::{Decode, Tag, TagNumber, Tagged, asn1::AnyRef};
 
-use super::{Flaw, Trusted, sealed};
+use super::{Flaw, TrustedCertificate, sealed};
 use crate::tls::certificate::Purpose;
 
 struct Section<'a> {
@@ -54,7 +54,7 @@ pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, F
 }
 
 /// The certificates in a text, with what openssl has noted about them. There is at least one.
-pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
+pub(super) fn trusted(text: &str) -> Result<Vec<TrustedCertificate>, Flaw> {
     let text = without_comments(text);
     let mut certificates = Vec::new();
     for section in sections(&text)? {
@@ -85,10 +85,10 @@ pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
 
 /// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its plain list has the only trusted purposes, and
 /// its field 0 the rejected ones.
-fn with_rejections(der: &[u8]) -> Option<Trusted> {
+fn with_rejections(der: &[u8]) -> Option<TrustedCertificate> {
     const REJECTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
     let (_, appended) = AnyRef::from_der_partial(der).ok()?;
-    let mut trusted = Trusted::from(der[..der.len() - appended.len()].to_vec());
+    let mut trusted = TrustedCertificate::from(der[..der.len() - appended.len()].to_vec());
     if !appended.is_empty() {
         let fields = Vec::<AnyRef<'_>>::from_der(appended).ok()?;
         for field in fields {

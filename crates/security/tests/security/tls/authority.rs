@@ -48,7 +48,7 @@ pub(super) struct Holder {
     serial: String,
 }
 
-/// What a certificate has. The default is a plain one with a new EC key.
+/// The content of a certificate. The default is a plain one with a new EC key.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Spec<'a> {
     /// Lines of openssl's configuration.

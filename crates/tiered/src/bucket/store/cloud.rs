@@ -97,7 +97,7 @@ impl Cloud {
         Box::pin(sent.try_flatten().map_err(self.explainer.explain()))
     }
 
-    /// As [`Self::request`], for an object that may be missing.
+    /// Works like [`Self::request`], for an object that may be missing.
     ///
     /// A 404 without a body comes from a gateway that has lost its route, but also from some stores. A listing tells which it is.
     async fn request_existing<T, F>(
@@ -136,7 +136,7 @@ impl Cloud {
 
 fn uncached() -> GetOptions {
     let mut options = GetOptions::new();
-    options.extensions.insert(http::Uncached);
+    options.extensions.insert(http::BypassCache);
     options
 }
 
@@ -377,7 +377,7 @@ impl Explainer {
         ))
     }
 
-    /// Of an XML body, only the code and the message: the rest may repeat the request's headers.
+    /// Keeps only the code and the message of an XML body: the rest may repeat the request's headers.
     fn cause(&self, err: &object_store::Error) -> String {
         let cause = innermost(err);
         let cause = cause.strip_prefix(STATUS).unwrap_or(&cause);

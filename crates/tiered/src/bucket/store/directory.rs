@@ -113,7 +113,7 @@ impl Directory {
         })
     }
 
-    /// As [`Self::run`], for writing `size` bytes. The kernel does not show how far an fsync has come.
+    /// Works like [`Self::run`], for writing `size` bytes. The kernel does not show how far an fsync has come.
     fn write<T: Send + 'static>(
         &self,
         size: usize,

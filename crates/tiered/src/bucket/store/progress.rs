@@ -67,7 +67,7 @@ impl Progress {
     }
 }
 
-/// As [`Progress::watch`], with a progress of its own that `work` finds by [`Progress::current`].
+/// Works like [`Progress::watch`], with a progress of its own that `work` finds by [`Progress::current`].
 pub(super) async fn limit<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
     let progress = Progress::new();
     progress.watch(timeout, CURRENT.scope(progress.clone(), work)).await

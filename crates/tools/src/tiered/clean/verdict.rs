@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, fmt};
 
 use storage::properties::encode_uuid;
 use tiered::{
-    bucket::Listed,
+    bucket::ListedSegment,
     segment::{PartitionId, Segment},
 };
 use uuid::Uuid;
 
-use super::{Evidence, Named};
+use super::{Evidence, PossibleLastCopy};
 use crate::tiered::{
     histories::{self, Histories},
     offsets,
@@ -19,7 +19,7 @@ use crate::tiered::{
 /// A segment that no log may use.
 pub(super) enum Candidate<'a> {
     /// Objects without metadata, with the metadata in their manifest if they are whole.
-    Objects(&'a Listed, Option<Segment>),
+    Objects(&'a ListedSegment, Option<Segment>),
     /// A segment in the metadata that is of another history, or whose topic is unknown or not tiered.
     Recorded(Segment),
 }
@@ -27,7 +27,7 @@ pub(super) enum Candidate<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Delete(&'static str),
-    /// What stays, and why. The segments of one topic or history have the same text.
+    /// The objects stay, for this reason. The segments of one topic or history have the same text.
     Keep(String),
     /// The segment is not named, has found its owner since the first survey, or is gone.
     Ignore,
@@ -36,13 +36,17 @@ pub(super) enum Verdict {
 pub(super) struct Judge<'a> {
     survey: &'a Survey,
     evidence: &'a Evidence,
-    /// Of [`Evidence::whole`], as far as they are still in use.
+    /// The copies of [`Evidence::whole`], as far as they are still in use.
     copies: Copies<'a>,
-    named: &'a Named,
+    named: &'a PossibleLastCopy,
 }
 
 impl<'a> Judge<'a> {
-    pub(super) fn new(survey: &'a Survey, evidence: &'a Evidence, named: &'a Named) -> Self {
+    pub(super) fn new(
+        survey: &'a Survey,
+        evidence: &'a Evidence,
+        named: &'a PossibleLastCopy,
+    ) -> Self {
         let in_use = survey.segments_in_use().into_iter();
         Self {
             survey,

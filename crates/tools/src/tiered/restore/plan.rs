@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use futures_util::TryStreamExt;
 use storage::properties::encode_uuid;
 use tiered::{
-    bucket::{self, Bucket, IndexFiles, Listed},
+    bucket::{self, Bucket, IndexFiles, ListedSegment},
     history::History,
     restoring::{self, Indexer, Link, OpenTransaction},
     segment::Segment,
@@ -26,7 +26,7 @@ pub(super) struct Plan<'a> {
     /// By partition. None is empty.
     pub(super) chains: BTreeMap<i32, Vec<Link>>,
     /// By id, the segments in the chains that are read without their indexes and manifest.
-    pub(super) salvaged: HashMap<Uuid, (&'a Listed, IndexFiles)>,
+    pub(super) salvaged: HashMap<Uuid, (&'a ListedSegment, IndexFiles)>,
     /// Includes the partitions that have only damaged segments.
     highest_partition: i32,
     /// Each with its partition.
@@ -42,8 +42,8 @@ enum Remark {
     History { text: String, is_problem: bool },
 }
 
-/// What a listed segment has turned out to be.
-enum Found {
+/// The condition in which a listed segment was found.
+enum SegmentCondition {
     Whole(Segment),
     /// Its batches are whole. The text says what else is wrong.
     Salvaged(Segment, String),
@@ -54,13 +54,13 @@ impl<'a> Plan<'a> {
     /// `listed` are the segments of one topic.
     pub(super) async fn read(
         bucket: &Bucket,
-        listed: &'a [Listed],
+        listed: &'a [ListedSegment],
         options: &Options,
         progress: &mut Progress<'_>,
     ) -> Result<Self, Failure> {
         let starts: BTreeSet<(i32, i64)> =
             listed.iter().map(|it| (it.partition().index, it.start_offset())).collect();
-        let examine = async |it: &'a Listed| {
+        let examine = async |it: &'a ListedSegment| {
             Ok((it, examine(bucket, it, &starts, options.read_records).await?))
         };
         let found = progress.each("Checking", listed, examine).await?;
@@ -91,17 +91,18 @@ impl<'a> Plan<'a> {
         &mut self,
         bucket: &Bucket,
         index: i32,
-        found: &[(&'a Listed, Found)],
+        found: &[(&'a ListedSegment, SegmentCondition)],
         ids: &mut Vec<Uuid>,
     ) -> Result<(), bucket::Error> {
         self.highest_partition = self.highest_partition.max(index);
         let mut segments = Vec::new();
         let mut salvaged = HashMap::new();
         for (listed, found) in found {
-            if let Found::Whole(segment) | Found::Salvaged(segment, _) = found {
+            if let SegmentCondition::Whole(segment) | SegmentCondition::Salvaged(segment, _) = found
+            {
                 segments.push(segment.clone());
             }
-            if let Found::Salvaged(_, why) = found {
+            if let SegmentCondition::Salvaged(_, why) = found {
                 salvaged.insert(listed.id(), (*listed, why));
             }
         }
@@ -132,7 +133,7 @@ impl<'a> Plan<'a> {
             end = link.next_offset;
         }
         for (listed, found) in found {
-            if let Found::Damaged(why) = found
+            if let SegmentCondition::Damaged(why) = found
                 && !is_replaced(listed, &chain)
             {
                 self.remarks.push((index, Remark::Skipped(why.clone())));
@@ -234,10 +235,10 @@ impl<'a> Plan<'a> {
 /// `starts` are the partitions and start offsets of all listed segments.
 async fn examine(
     bucket: &Bucket,
-    listed: &Listed,
+    listed: &ListedSegment,
     starts: &BTreeSet<(i32, i64)>,
     reads_records: bool,
-) -> Result<Found, bucket::Error> {
+) -> Result<SegmentCondition, bucket::Error> {
     let may_end_early = |it: &Segment| {
         let index = it.partition.index;
         starts.range((index, it.start_offset + 1)..).next() == Some(&(index, it.next_offset()))
@@ -247,17 +248,17 @@ async fn examine(
         examined = or_damage(bucket.check_contents(segment).await)?.and(examined);
     }
     Ok(match examined {
-        Ok(segment) => Found::Whole(segment),
+        Ok(segment) => SegmentCondition::Whole(segment),
         Err(why) => match or_damage(bucket.describe_by_batches(listed).await)? {
-            Ok(segment) => Found::Salvaged(segment, why),
-            Err(_) => Found::Damaged(why),
+            Ok(segment) => SegmentCondition::Salvaged(segment, why),
+            Err(_) => SegmentCondition::Damaged(why),
         },
     })
 }
 
 async fn make_indexes(
     bucket: &Bucket,
-    listed: &Listed,
+    listed: &ListedSegment,
     link: &Link,
     mut indexer: Indexer,
 ) -> Result<(IndexFiles, Vec<OpenTransaction>), bucket::Error> {
@@ -282,7 +283,7 @@ async fn open_transactions(
 }
 
 /// Whether the chain has all records of a damaged segment, or shows the others as a gap. The end of such a segment is not known.
-fn is_replaced(damaged: &Listed, chain: &[Link]) -> bool {
+fn is_replaced(damaged: &ListedSegment, chain: &[Link]) -> bool {
     let start = damaged.start_offset();
     let begun = chain.partition_point(|it| it.source.start_offset <= start);
     let Some(link) = chain[..begun].last().filter(|it| start < it.next_offset) else {

@@ -1,7 +1,7 @@
 //! The choice of the old topic that a restore copies.
 
 use storage::properties::encode_uuid;
-use tiered::bucket::Listed;
+use tiered::bucket::ListedSegment;
 use uuid::Uuid;
 
 use super::{Options, exists};
@@ -9,10 +9,10 @@ use crate::{Failure, tiered::counted};
 
 /// The segments of the one topic id that the options mean. `existing` is the id of the cluster's topic with the new name.
 pub(super) fn of_one_topic(
-    mut listed: Vec<Listed>,
+    mut listed: Vec<ListedSegment>,
     options: &Options,
     existing: Option<Uuid>,
-) -> Result<Vec<Listed>, Failure> {
+) -> Result<Vec<ListedSegment>, Failure> {
     let name = &options.topic;
     listed.retain(|it| options.topic_id.is_none_or(|id| id == it.partition().topic_id));
     if listed.is_empty() {

@@ -21,7 +21,7 @@ struct Scene {
     leader: i32,
     is_unassigned: bool,
     rebalances: Vec<Rebalance>,
-    open: Open,
+    open: OpenTransactions,
     restart: Option<Restart>,
     skips: Vec<Skip>,
     others: Vec<Partition>,
@@ -51,7 +51,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         leader: 1,
         is_unassigned: false,
         rebalances: Vec::new(),
-        open: Open::default(),
+        open: OpenTransactions::default(),
         restart: None,
         skips: Vec::new(),
         others: Vec::new(),
@@ -177,7 +177,7 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
                 start_ms: NOW - ms,
                 ..Transaction::default()
             };
-            it.open = Open::new(vec![transaction], vec![hold]);
+            it.open = OpenTransactions::new(vec![transaction], vec![hold]);
         })
     };
     let text = open_for(40_000);

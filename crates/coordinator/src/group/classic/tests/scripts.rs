@@ -25,14 +25,14 @@ use crate::{
 
 /// A client as the scripts have it.
 #[derive(Debug, Default)]
-struct Known {
+struct ScriptClient {
     member_id: String,
     generation: i32,
 }
 
 struct Script {
     bench: Bench,
-    clients: BTreeMap<String, Known>,
+    clients: BTreeMap<String, ScriptClient>,
     /// The client that waits on each ticket.
     waiting: BTreeMap<u64, String>,
     written: usize,

@@ -223,7 +223,7 @@ fn a_deleted_offset_does_not_come_back_with_a_transaction() {
     );
 }
 
-/// As seen at a real broker with the same two settings.
+/// This was observed on a real broker with the same two settings.
 #[test]
 fn offsets_of_a_simple_group_go_by_the_time_of_each_commit() {
     check_with(

@@ -31,7 +31,7 @@ const SUCCESS_BYTES_MAX: usize = 16 << 20;
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
 tokio::task_local! {
-    /// Of the last response. The library returns nothing of the response to a part.
+    /// The checksum of the last response. The library returns nothing of the response to a part.
     static REPORTED: Cell<Option<Checksum>>;
 }
 
@@ -40,10 +40,10 @@ pub(super) struct Connector(pub(super) Arc<Sender>);
 
 /// The extension of a request that a caching proxy must pass on.
 #[derive(Clone)]
-pub(super) struct Uncached;
+pub(super) struct BypassCache;
 
 #[derive(Debug)]
-struct Limited {
+struct LimitedClient {
     client: HttpClient,
     sender: Arc<Sender>,
 }
@@ -60,11 +60,11 @@ impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let client = ReqwestConnector::default().connect(options)?;
         let sender = Arc::clone(&self.0);
-        Ok(HttpClient::new(Limited { client, sender }))
+        Ok(HttpClient::new(LimitedClient { client, sender }))
     }
 }
 
-impl HttpService for Limited {
+impl HttpService for LimitedClient {
     // The signature that `async_trait` makes of an `async fn`.
     fn call<'a, 'b>(
         &'a self,
@@ -78,7 +78,7 @@ impl HttpService for Limited {
             let is_range = request.headers().contains_key("range");
             let query = request.uri().query().unwrap_or_default();
             let is_completion = request.method() == Method::POST && query.contains("uploadId=");
-            if request.extensions().get::<Uncached>().is_some() {
+            if request.extensions().get::<BypassCache>().is_some() {
                 // No store needs this header in the signature.
                 request.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             }

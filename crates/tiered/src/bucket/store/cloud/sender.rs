@@ -43,7 +43,7 @@ pub(super) struct Sender {
 
 /// How much of a body the connection has taken, and when it took the last piece.
 #[derive(Clone, Copy)]
-struct Taken {
+struct UploadProgress {
     size: u64,
     at: Instant,
 }
@@ -65,7 +65,7 @@ impl Sender {
         }
         let start = Instant::now();
         let call = Progress::current();
-        let taken = Arc::new(Mutex::new(Taken { size: 0, at: start }));
+        let taken = Arc::new(Mutex::new(UploadProgress { size: 0, at: start }));
         let pieces = stream::iter(pieces).map({
             let taken = Arc::clone(&taken);
             let call = call.clone();
@@ -101,10 +101,10 @@ impl Sender {
         Ok(converted)
     }
 
-    async fn until_stalled(&self, taken: &Mutex<Taken>) {
+    async fn until_stalled(&self, taken: &Mutex<UploadProgress>) {
         let timeout = self.options.attempt_timeout;
         loop {
-            let Taken { size, at } = *lock(taken);
+            let UploadProgress { size, at } = *lock(taken);
             let mut deadline = at + timeout;
             // If a whole part has passed since, the link is not what holds this request up.
             if *lock(&self.overtaker) <= at {
