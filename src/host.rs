@@ -9,7 +9,7 @@ mod link;
 mod producer_ids;
 pub(crate) mod replay;
 pub(crate) mod router;
-mod stopping;
+mod stop_signal;
 mod topics;
 
 use std::{
@@ -36,7 +36,7 @@ use security::{
 };
 use tokio::sync::watch;
 
-pub use self::stopping::Failure;
+pub use self::stop_signal::Failure;
 pub(crate) use self::{
     contact::Contact,
     disk_reads::DiskReads,

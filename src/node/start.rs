@@ -5,10 +5,10 @@
 //!
 //! Only the discovery by ZooKeeper comes before that, because it chooses a port.
 
-mod binding;
 mod error;
 mod formatting;
 mod metadata_dir;
+mod ports;
 mod quorum;
 mod tasks;
 
@@ -50,7 +50,7 @@ use uuid::Uuid;
 pub use self::error::StartError;
 pub(super) use self::metadata_dir::has_metadata;
 use self::{
-    binding::{
+    ports::{
         HttpPort, bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics,
     },
     tasks::{fail_with_controller, fail_with_metadata, send_heartbeats, watch_sessions},

@@ -6,9 +6,9 @@
 //! |---|---|
 //! | has metadata | starts at once |
 //! | has none | [`discovery`] decides whether it joins a cluster, begins one, or waits |
-//! | runs | [`announcing`] keeps its entry in the list, and tells its controller where the others are |
+//! | runs | [`announcer`] keeps its entry in the list, and tells its controller where the others are |
 
-mod announcing;
+mod announcer;
 mod brokers;
 mod discovery;
 mod membership;
@@ -144,7 +144,7 @@ impl Member {
             ..self.entry.clone()
         };
         let announcing =
-            announcing::run(self.zookeeper.clone(), self.node_id, entry, voters, health);
+            announcer::run(self.zookeeper.clone(), self.node_id, entry, voters, health);
         Ok(task::spawn(async move {
             tokio::select! {
                 never = announcing => match never {},

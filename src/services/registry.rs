@@ -15,11 +15,11 @@
 //! The registry does not use the coordinators' runtime, because every broker has its state and a decision can take long. Decisions run
 //! on blocking threads.
 
-mod forwarding;
+mod forwarder;
 mod readable;
-mod reading;
+mod replay;
 mod turns;
-mod writing;
+mod writer;
 
 use std::{
     net::IpAddr,

@@ -17,12 +17,12 @@
 pub(crate) mod acknowledgement;
 mod batches;
 mod dead_letters;
+mod delivery;
 pub(crate) mod lag;
 #[cfg(test)]
 mod model;
 pub(crate) mod partition;
 pub(crate) mod persister;
-mod reading;
 pub(crate) mod session;
 pub(crate) mod stats;
 
@@ -54,7 +54,7 @@ use tracing::{debug, error, warn};
 
 pub(crate) use self::{
     batches::Content,
-    reading::{Delivery, Limits},
+    delivery::{Delivery, Limits},
 };
 use self::{
     partition::{AcknowledgeType, Range, Refusal, Rules, SharePartition, StoredRange, Write},

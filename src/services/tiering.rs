@@ -10,8 +10,8 @@
 //! - A record is committed before the step that it announces.
 //! - A log is copied as far as an unbroken chain of its own remote segments reaches from the local start offset. That offset is
 //!   computed from the index each time, and is not stored. Local retention deletes nothing above it, and only what has the same batches as its copy.
-//! - A log that may have lost records is compared with the bucket before it takes a write (`resuming`).
-//! - An object is deleted only for a recorded reason: its topic was deleted or its tiering turned off (`sweeping`), retention or
+//! - A log that may have lost records is compared with the bucket before it takes a write (`resumption`).
+//! - An object is deleted only for a recorded reason: its topic was deleted or its tiering turned off (`sweep`), retention or
 //!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). What is merely unknown stays, because
 //!   the metadata may be an old copy.
 //! - The log start offset is on disk before a remote segment is deleted. Otherwise a leader raises it only on evidence: the record of a
@@ -19,8 +19,6 @@
 //! - A fetcher passes OFFSET_MOVED_TO_TIERED_STORAGE to another task. A ListOffsets by time delays the later requests of its
 //!   connection.
 
-mod copying;
-mod deleting;
 mod follower;
 mod index_home;
 mod leader;
@@ -28,13 +26,15 @@ mod limits;
 mod local_retention;
 mod metadata;
 mod offsets;
-mod pending;
-mod reading;
+mod pending_reads;
+mod remote_records;
 mod repair;
 mod replicas;
-mod resuming;
+mod resumption;
+mod segment_copy;
+mod segment_deletion;
 pub(crate) mod stats;
-mod sweeping;
+mod sweep;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -60,8 +60,10 @@ use tokio::sync::Semaphore;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::{limits::Limits, metadata::ReplayedIndex, pending::PendingReads, stats::Stats};
-pub(crate) use self::{offsets::offset_for_timestamp, pending::RemoteRead, reading::RemoteRecords};
+use self::{limits::Limits, metadata::ReplayedIndex, pending_reads::PendingReads, stats::Stats};
+pub(crate) use self::{
+    offsets::offset_for_timestamp, pending_reads::RemoteRead, remote_records::RemoteRecords,
+};
 use crate::{
     host::Host,
     process::{lock, log_throttle::LogThrottle},
@@ -255,7 +257,7 @@ impl Tiering {
     }
 
     fn resume_if_due(&self, partition: &Arc<Partition>) {
-        if resuming::is_due(partition) {
+        if resumption::is_due(partition) {
             self.spawn(Task::Resume(id_of(partition)), |tiering| {
                 tiering.resume(Arc::clone(partition))
             });

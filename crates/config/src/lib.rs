@@ -191,10 +191,11 @@ pub struct Config {
     pub default_replication_factor: i16,
 
     pub log_cleaner_backoff: Duration,
-    /// For all threads together, as the next but one.
+    /// The size of the buffers of all cleaner threads together.
     pub log_cleaner_dedupe_buffer_size: u64,
     pub log_cleaner_enable: bool,
     pub log_cleaner_io_buffer_load_factor: f64,
+    /// The size of the IO buffers of all cleaner threads together.
     pub log_cleaner_io_buffer_size: usize,
     pub log_cleaner_io_max_bytes_per_second: f64,
     pub log_cleaner_threads: usize,

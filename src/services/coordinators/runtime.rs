@@ -9,7 +9,7 @@
 //!   `..._num_partitions{state="failed"}` counts it.
 //! - A machine keeps its deadlines in one sorted set. One task sleeps until the earliest deadline of all shards.
 
-mod loading;
+mod loader;
 #[cfg(test)]
 mod tests;
 

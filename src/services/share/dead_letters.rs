@@ -22,7 +22,7 @@ use replication::partition::{Isolation, Source};
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
-use super::{Share, Shares, batches::Content, partition::archiving::Undeliverable, store};
+use super::{Share, Shares, batches::Content, partition::archive::Undeliverable, store};
 use crate::{host::leader::Leader, request::Error, services::tiering::RemoteRead};
 
 const LOG: &str = "sordini::share::dead_letters";

@@ -40,7 +40,7 @@ use uuid::Uuid;
 use super::{
     partition::{
         AcknowledgeType, LogRead, Range, RecordLimits, Rules, SharePartition, StoredRange, Write,
-        archiving::Undeliverable,
+        archive::Undeliverable,
     },
     persister,
 };

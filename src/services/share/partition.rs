@@ -9,15 +9,15 @@
 //! - Every offset from `start` to `end` lies in a [`Span`], whose offsets are all in the same state.
 //! - The delivery count of a record rises when the record is acquired, and never falls. The limit is applied when the record
 //!   is released.
-//! - Rejected records, and those at the delivery limit, go to the group's dead letter queue first, if it has one ([`archiving`]).
+//! - Rejected records, and those at the delivery limit, go to the group's dead letter queue first, if it has one ([`archive`]).
 //! - An outcome takes effect when the share coordinator has stored it. Until then the record stays locked ([`Write`]).
 //! - Locks are not stored. After a change of leader, records that were locked are available again.
 
-pub(crate) mod archiving;
+pub(crate) mod archive;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::archiving::{Outcomes, Undeliverable, rejected, released};
+use self::archive::{Outcomes, Undeliverable, rejected, released};
 
 /// The outcome of records. The numbers are those in the share coordinator's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

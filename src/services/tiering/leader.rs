@@ -15,7 +15,7 @@ use tiered::{
 };
 
 use super::{
-    Error, Tiering, copied_end, deleting, id_of, lineage_of, repair::raise_start_offset,
+    Error, Tiering, copied_end, id_of, lineage_of, repair::raise_start_offset, segment_deletion,
     stats::Gauges, stop_if,
 };
 
@@ -60,7 +60,7 @@ impl Tiering {
                 Err(_) => break,
             }
         }
-        plan.to_delete.truncate(deleting::BATCH_MAX);
+        plan.to_delete.truncate(segment_deletion::BATCH_MAX);
         let deleted = self.delete(&plan.to_delete).await;
         let is_deleted = self.check("delete remote segments", partition, deleted).is_some();
         if !is_deleted && FAILED_COPIES_MAX <= plan.failed_copies {
@@ -187,7 +187,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
         now: clock::now(),
     };
     index.scan(id, 0, |segment| {
-        if deleting::BATCH_MAX <= to_delete.len() {
+        if segment_deletion::BATCH_MAX <= to_delete.len() {
             return ControlFlow::Break(());
         }
         if retention.deletes(&segment)? {

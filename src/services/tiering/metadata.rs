@@ -22,7 +22,7 @@ use tiered::{
 };
 use tracing::warn;
 
-use super::{Error, Tiering, deleting::BATCH_MAX};
+use super::{Error, Tiering, segment_deletion::BATCH_MAX};
 use crate::{
     host::{
         leader::Leader,

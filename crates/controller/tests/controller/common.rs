@@ -442,7 +442,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a node has of it.
+    /// Returns the value of a decided setting in the image of node `id`.
     pub(crate) fn decided(&self, id: i32, name: &str) -> Option<String> {
         find(&self.image(id), name)
     }

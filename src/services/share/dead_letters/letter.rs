@@ -7,7 +7,7 @@ use protocol::{
     record::Record,
 };
 
-use crate::services::share::partition::archiving::{Cause, Undeliverable};
+use crate::services::share::partition::archive::{Cause, Undeliverable};
 
 /// Upper bounds for the bytes that the encoding adds to a record, and to a header.
 const RECORD_OVERHEAD: usize = 32;

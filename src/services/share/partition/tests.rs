@@ -207,7 +207,7 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
     let letters = write.undeliverable.clone();
     let describe: Vec<_> =
         letters.iter().map(|it| (it.range.first, it.range.last, it.cause)).collect();
-    use archiving::Cause::{DeliveredTooOften, Rejected};
+    use archive::Cause::{DeliveredTooOften, Rejected};
     assert_eq!(describe, [(0, 1, Rejected), (2, 3, DeliveredTooOften)]);
     partition.finish(&write, true);
     assert!(partition.is_busy());

@@ -4,7 +4,7 @@ use hyper::http::{self, header};
 use protocol::{between_brokers::SchemaRegistryRequest, error::ErrorCode};
 use registry::rest;
 
-use super::{Call, FORWARDING_FAILED, Response, unavailable, writing::Failure};
+use super::{Call, FORWARDING_FAILED, Response, unavailable, writer::Failure};
 use crate::host::{Host, leader::Leader, router::check};
 
 /// The error code of a leader without `sordini.registry.listener`.

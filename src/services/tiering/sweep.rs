@@ -31,7 +31,7 @@ use tiered::{
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Error, Task, Tiering, deleting::BATCH_MAX, id_of, stop_if};
+use super::{Error, Task, Tiering, id_of, segment_deletion::BATCH_MAX, stop_if};
 use crate::process::lock;
 
 const LOG: &str = "sordini::broker::tiering::sweeping";

@@ -14,7 +14,7 @@ use storage::producers::Origin;
 use tokio::time::{timeout, timeout_at};
 use tracing::warn;
 
-use super::{Call, NOT_PERMITTED, Registry, Response, Snapshot, decide, forwarding, unavailable};
+use super::{Call, NOT_PERMITTED, Registry, Response, Snapshot, decide, forwarder, unavailable};
 use crate::host::{
     Host,
     leader::{Leader, code_of},
@@ -66,7 +66,7 @@ impl Registry {
         };
         let written = self.host.router().retry(WRITE_TIMEOUT, is_retriable, attempt);
         written.await.map_err(|failure| match failure {
-            Failure::NotAppended(code) => forwarding::refused(&self.host, code),
+            Failure::NotAppended(code) => forwarder::refused(&self.host, code),
             Failure::Uncertain(err) => err,
         })
     }
@@ -76,7 +76,7 @@ impl Registry {
         let config = &self.host.fixed_config().registry;
         if !config.is_on {
             // This broker lets clients produce to the topic, and one of them may be another registry.
-            return Err(forwarding::REGISTRY_IS_OFF);
+            return Err(forwarder::REGISTRY_IS_OFF);
         }
         let call = Arc::new(call);
         let leader = self.host.leader(&config.topic, 0)?;
@@ -101,7 +101,7 @@ impl Registry {
         if leader.is_local() {
             return self.lead(&leader, call, decided).await;
         }
-        let response = forwarding::forward(&leader, call).await?;
+        let response = forwarder::forward(&leader, call).await?;
         // The client may use the new id here at once, also if the leader fails now. If this read fails, a later one makes up for it.
         let _ = self.catch_up().await;
         Ok(response)
