@@ -1,7 +1,7 @@
 //! An account's file of ACLs, whose lines have the options of `sordini acls --add` (pure).
 //!
-//! The command line passes over words and options that have no effect, as Kafka's tool does. No operator watches while a file is applied, so
-//! they are errors here.
+//! The command line passes over words and options that have no effect, as Kafka's tool does. No operator watches while a file is applied,
+//! so they are errors here.
 
 use std::net::IpAddr;
 

@@ -76,7 +76,7 @@ pub(super) enum State {
 
 /// A loopback port that stays reserved while its node is down.
 ///
-/// Linux lets the node share the port with this socket, which never listens. It does not give the port to a program that requests a free one.
+/// Linux lets the node share the port with this socket, which never listens. It does not give it to a program that requests a free port.
 pub(super) struct Port {
     pub(super) address: SocketAddr,
     _socket: TcpSocket,
