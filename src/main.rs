@@ -201,6 +201,7 @@ fn explain(dirs: &[PathBuf], err: Option<&StartError>) {
     }
     let key_file = match err {
         Some(StartError::Certificates(err)) => err.file(),
+        Some(StartError::Keys { source, .. }) => source.keytab(),
         _ => None,
     };
     let missing = key_file.filter(|file| file.is_absolute() && !file.exists());

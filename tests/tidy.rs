@@ -472,7 +472,7 @@ fn n() {}
 fn no_test_sleeps_and_no_code_is_left_for_later() {
     let words =
         ["to".to_owned() + "do!(", "unimple".to_owned() + "mented!(", "FIX".to_owned() + "ME"];
-    for dir in CRATES.iter().chain(&["src", "tests", "bench", "simulator"]) {
+    for dir in ["src", "tests", "protocol", "storage", "replication", "crates"] {
         for path in files_under(dir) {
             let text = read(&path);
             for word in &words {

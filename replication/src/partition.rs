@@ -78,7 +78,7 @@ use self::{
     watermarks::Watermarks,
 };
 #[doc(hidden)]
-pub use self::{group_commit as committing, leader_purge::LeaderPurge, tiered_end::LeaderEnd};
+pub use self::{leader_purge::LeaderPurge, tiered_end::LeaderEnd};
 use crate::{admission::Rules, refused_batches::RefusedBatches};
 
 /// The identity of a partition: its topic's name and id, and its index.

@@ -55,7 +55,7 @@ use kafka_protocol::{
 use protocol::{batch::Header, error::ErrorCode};
 use replication::{
     admission::Admitted,
-    partition::{Appended, Partition, committing::GroupCommit},
+    partition::{Appended, Partition, group_commit::GroupCommit},
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};

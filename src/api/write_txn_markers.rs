@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
-use replication::partition::{Appended, Partition, committing::GroupCommit, marker::Marker};
+use replication::partition::{Appended, Partition, group_commit::GroupCommit, marker::Marker};
 use security::acl::{Operation, access::Forbidden};
 
 use super::common::merge::merged;

@@ -22,10 +22,10 @@
 //! - The last batch of each producer stays, without records if necessary, so that the producer's sequence is not forgotten.
 //! - The last batch of the compacted range stays, so that its last offset is not forgotten.
 
+pub(crate) mod batch_reader;
 pub(crate) mod filter;
 pub(crate) mod offsets;
 pub(crate) mod plan;
-pub(crate) mod source;
 pub(crate) mod transactions;
 
 pub use plan::Dirty;

@@ -13,6 +13,7 @@
 //! ```
 
 pub mod aborted;
+mod batch_walk;
 pub mod checkpoint;
 pub mod compaction;
 pub mod config;
@@ -29,7 +30,6 @@ pub mod log;
 mod mutex;
 pub mod producers;
 pub mod properties;
-mod read;
 mod recovery;
 mod released;
 pub mod retention;

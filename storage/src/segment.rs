@@ -21,11 +21,11 @@ use protocol::batch::{Batch, Header};
 pub(crate) use self::active::Active;
 use self::unchecked_ranges::UncheckedRanges;
 use crate::{
+    batch_walk::{Expected, Part, Walk},
     error::Error,
     files::{Handle, Kind, Open, Place, Stage},
     index::{OffsetEntry, SparseIndex, TimeEntry},
     mutex::lock,
-    read::{Expected, Part, Walk},
 };
 
 /// The read-ahead in bytes for a walk from an index entry to an offset. It is the default distance between two entries.

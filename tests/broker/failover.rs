@@ -95,7 +95,7 @@ fn metadata_lists_the_fenced_brokers_if_there_are_no_others() {
 /// As in Docker, where PLAINTEXT is advertised with a port of the host. The controllers' files name no inter-broker listener.
 #[test]
 fn only_an_address_that_has_accepted_shows_the_end_of_a_broker() {
-    const ENDED: &str = "process has ended";
+    const ENDED: &str = "process has exited";
     let mut nodes = Nodes::new();
     nodes.has_broker_alone = true;
     nodes.start_all();

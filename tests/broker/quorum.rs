@@ -391,7 +391,7 @@ fn a_live_broker_that_refuses_the_controllers_outlasts_their_election() {
     cluster.kill(quorum(&mut client).leader_id.0);
     client.create_topic("t", 1);
     let log = cluster.log(quorum(&mut client).leader_id.0);
-    assert!(!log.contains("process has ended"), "{log}");
+    assert!(!log.contains("process has exited"), "{log}");
 }
 
 /// The metadata says where the others are.

@@ -328,7 +328,7 @@ fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits()
         site.until_all_log(&[1, 2], why);
         assert!(!site.nodes.log(1).contains("waits for ZooKeeper"), "{settings:?}");
     };
-    check(&mut site, &["zookeeper.ssl.client.enable=true", UNREPLICATED], "ask for TLS");
+    check(&mut site, &["zookeeper.ssl.client.enable=true", UNREPLICATED], "require TLS");
     // The resolver refuses this name without a query.
     check(&mut site, &["zookeeper.connect=no..name:2181"], "cannot be used");
 

@@ -50,7 +50,7 @@ use super::{
     requests::{caller, fetch_request, forgotten_topics},
     start_offsets::StartOffsetWriter,
 };
-use crate::partition::{Error as PartitionError, Partition, committing::flush_together};
+use crate::partition::{Error as PartitionError, Partition, group_commit::flush_together};
 
 /// The newest version of Fetch that a fetcher sends.
 const FETCH_VERSION_MAX: i16 = 18;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use protocol::{error::ErrorCode, topic_name};
-use replication::{partition::committing::GroupCommit, partitions::TopicPartitions};
+use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
 
 use super::{
     Acks, DelayedProduce, Outcome, PartitionBatch, PartitionWrite, Produced, ResolvedRequest,

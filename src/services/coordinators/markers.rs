@@ -19,7 +19,7 @@ use network::clock;
 use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, topic_name};
 use replication::partition::{
-    Appended, Error as PartitionError, Partition, committing::GroupCommit, marker::Marker,
+    Appended, Error as PartitionError, Partition, group_commit::GroupCommit, marker::Marker,
 };
 use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};

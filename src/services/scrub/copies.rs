@@ -1,4 +1,4 @@
-//! The copies of followers that have missed a purge, one at a time. `storage/src/log/repair/anew.rs` makes them.
+//! The copies of followers that have missed a purge, one at a time. `storage/src/log/repair/download.rs` makes them.
 //!
 //! A follower fetches nothing while its request waits here. After a failure it fetches once, and so learns of a new leader or a new start
 //! offset. A lack of room is the exception: the request stays, and costs no traffic.

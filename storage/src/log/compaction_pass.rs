@@ -19,10 +19,10 @@ use super::{
 use crate::{
     compaction::{
         Compacted, Dirty, Flow, Pace, Settings,
+        batch_reader::{Source, TOO_LARGE},
         filter::{self, Counts, Keys, Left, Recency, Time, Verdict},
         offsets::{Full, KeyHasher, Newest, OffsetMap, Tag},
         plan::{self, Bounds, Facts, Portion, Room},
-        source::{Source, TOO_LARGE},
         transactions::{ControlBatch, Transactions},
     },
     config::Config,

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     aborted::Aborted,
+    batch_walk::Expected,
     error::Error,
-    read::Expected,
     segment::{Segment, TimestampOffset},
 };
 

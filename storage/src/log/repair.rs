@@ -19,10 +19,10 @@ use self::segment_copy::SegmentCopy;
 use super::{Findings, Log, Purges, first_gap, removal_guard::RemovalGuard, swap::SourceSegments};
 use crate::{
     aborted::Aborts,
+    batch_walk::{Damage, Part, Walk},
     compaction::Pace,
     error::Error,
     producers::Producers,
-    read::{Damage, Part, Walk},
 };
 
 /// Damage of up to this many bytes is fetched once to choose a replica, and again for the copy. Larger damage is tried by its first batch.

@@ -21,11 +21,11 @@ use super::{
     swap::SourceSegments,
 };
 use crate::{
+    batch_walk::{Damage, Expected, Part, Walk},
     compaction::{Flow, Pace},
     error::Error,
     mutex::lock,
     producers::Producers,
-    read::{Damage, Expected, Part, Walk},
     recovery::EPOCHS,
     segment::Segment,
 };

@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use protocol::batch::HEADER_SIZE;
 
 use crate::{
+    batch_walk::{Expected, Walk},
     error::Error,
-    read::{Expected, Walk},
     segment::{Located, Segment},
     tail_cache::Cached,
 };

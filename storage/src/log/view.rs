@@ -12,9 +12,9 @@ use protocol::batch::Header;
 
 use super::tail::Tail;
 use crate::{
+    batch_walk::Expected,
     epochs::Epochs,
     error::Error,
-    read::Expected,
     segment::{Active, Segment},
     tail_cache::Cached,
 };

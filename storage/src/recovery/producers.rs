@@ -11,11 +11,11 @@ use protocol::batch::Batch;
 use super::SNAPSHOT;
 use crate::{
     aborted::Aborted,
+    batch_walk::Walk,
     config::Config,
     error::Error,
     files::{Place, file_name, read_small},
     producers::{Marker, Producers},
-    read::Walk,
     segment::Segment,
 };
 

@@ -7,12 +7,12 @@ use std::{ops::Range, sync::Arc};
 
 use super::{Shutdown, Start, copies};
 use crate::{
+    batch_walk::Walk,
     config::Config,
     epochs::Epochs,
     error::Error,
     files::{Place, read_small},
     index::{Entry, OffsetEntry, SparseIndex, decode_ascending},
-    read::Walk,
     segment::{Active, NO_TIMESTAMP, Segment},
 };
 

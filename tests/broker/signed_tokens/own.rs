@@ -118,7 +118,7 @@ fn a_wrong_secret_is_told_with_the_address_of_the_issuer() {
     let broker = start(&keys.url, &[]);
     let told =
         tool(&broker, &tokens.url, "clientId=app clientSecret=falsch", "").expect_err("no token");
-    let why = format!("{}: the answer is 401 Unauthorized, invalid_client", tokens.url);
+    let why = format!("{}: the response is 401 Unauthorized, invalid_client", tokens.url);
     assert!(told.contains(&why) && !told.contains("falsch"), "{told}");
 }
 
@@ -132,7 +132,7 @@ fn an_issuer_that_refuses_connections_does_not_look_like_a_broker_that_has_ended
     let url = format!("http://{}/token", socket.local_addr().expect("it is bound"));
     let told = tool(&start(&keys.url, &[]), &url, ACCOUNT, "").expect_err("no token");
     let why = format!("is refused: cannot get a token from {url}");
-    assert!(told.contains("the login at") && told.contains(&why), "{told}");
+    assert!(told.contains("authentication at") && told.contains(&why), "{told}");
 }
 
 #[test]

@@ -107,6 +107,7 @@ pub struct Client {
 pub struct Error {
     reason: String,
     is_temporary: bool,
+    keytab: Option<String>,
 }
 
 impl Keys {
@@ -158,7 +159,8 @@ impl Service {
 
     /// Are the keys there?
     pub fn check(&self) -> Result<(), Error> {
-        Context::accept(&self.keys).map(drop)
+        let keytab = self.keys.keytab.clone().or_else(|| std::env::var("KRB5_KTNAME").ok());
+        Context::accept(&self.keys).map(drop).map_err(|err| Error { keytab, ..err })
     }
 
     /// A client has chosen to log in here.
@@ -266,8 +268,13 @@ impl Client {
 }
 
 impl Error {
+    #[doc(hidden)]
+    pub fn keytab(&self) -> Option<&std::path::Path> {
+        let name = self.keytab.as_deref()?;
+        Some(name.strip_prefix("FILE:").unwrap_or(name).as_ref())
+    }
     fn new(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), is_temporary: false }
+        Self { reason: reason.into(), is_temporary: false, keytab: None }
     }
 }
 

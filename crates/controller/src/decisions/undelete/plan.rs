@@ -1,13 +1,13 @@
 //! The plan of an undelete: the brokers' reports on a deleted topic, and the choice of the replicas to restore (pure).
 //!
 //! ```text
-//! delete     each broker renames its logs, and leaves a note with them             partitions::keeping
-//! hold       each broker checks and syncs its copies, and keeps them for a while   partitions::undeleting
+//! delete     each broker renames its logs, and leaves a note with them             partitions::log_retirement
+//! hold       each broker checks and syncs its copies, and keeps them for a while   partitions::log_restorer
 //! choose     the broker that serves the client picks the complete copies           here
 //! search     it finds the outcomes of the transactions that are open in them       coordinator::transaction::outcomes
 //! decide     the controller creates the topic with its old id and later epochs     decisions::undelete
-//! restore    each broker renames its logs back, and opens them                     partitions::undeleting
-//! end        each leader writes the markers that its log lacks                     partition::ending
+//! restore    each broker renames its logs back, and opens them                     partitions::log_restorer
+//! end        each leader writes the markers that its log lacks                     partition::ended_transactions
 //! ```
 //!
 //! The topic keeps its id. So a broker that missed the undelete just follows the new leaders, and remote segments keep their metadata.

@@ -38,6 +38,7 @@ impl From<Status> for Error {
     fn from(status: Status) -> Self {
         Self {
             reason: status.to_string(),
+            keytab: None,
             is_temporary: TEMPORARY.contains(&status.minor.wrapping_sub(KERBEROS_ERRORS)),
         }
     }
