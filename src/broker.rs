@@ -34,9 +34,9 @@ use network::{clock, oauth::jwks};
 use replication::replica::throttle::Throttle;
 use tokio::task::JoinHandle;
 
-pub(crate) use self::parts::Parts;
+pub(crate) use self::parts::BrokerParts;
 use self::{
-    budget::Budget,
+    budget::MemoryBudget,
     cleaner::Cleaner,
     dynamic_config::Overrides,
     fetch_sessions::FetchSessions,
@@ -78,7 +78,7 @@ pub struct Broker {
     pub(crate) probes: Probes,
     pub(crate) quotas: Arc<Quotas>,
     /// The memory budget for requests.
-    pub(crate) budget: Arc<Budget>,
+    pub(crate) budget: Arc<MemoryBudget>,
     pub(crate) fetch_sessions: FetchSessions,
     /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) isr_updates: IsrUpdates,

@@ -35,7 +35,7 @@ use controller::{
     },
     error::{Reason, Refusal},
 };
-use network::{clock, stream::Security};
+use network::{clock, stream::ConnectionSecurity};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -70,7 +70,7 @@ pub(crate) struct ActiveController {
     controller: Controller,
     session_timeout: Duration,
     /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
-    brokers: (String, Security),
+    brokers: (String, ConnectionSecurity),
     addresses: Addresses,
     sessions: Mutex<Sessions>,
     /// `None` if the operator has set the session timeout, which then holds.
@@ -94,7 +94,11 @@ pub(crate) struct BrokerStatus {
 
 impl ActiveController {
     /// `security` is that of connections to the inter-broker listener.
-    pub(crate) fn new(config: &Config, controller: Controller, security: Security) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        controller: Controller,
+        security: ConnectionSecurity,
+    ) -> Self {
         let session_timeout = config.broker_session_timeout;
         Self {
             node_id: config.node_id,
@@ -260,7 +264,7 @@ impl ActiveController {
         &self,
         id: i32,
         epoch: i64,
-        report: disks::Report,
+        report: disks::DiskHealthReport,
     ) -> Result<(), Error> {
         let partitions = self.controller.report_disks(id, epoch, report).await??;
         if 0 < partitions {
@@ -463,7 +467,7 @@ impl ActiveController {
             let caller = if endpoint.name == *listener {
                 security.caller(&client_id)
             } else {
-                Security::default().caller(&client_id)
+                ConnectionSecurity::default().caller(&client_id)
             };
             probe::responds(endpoint.address(), caller)
         };

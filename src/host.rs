@@ -28,7 +28,7 @@ use network::clock;
 use protocol::ApiKey;
 use replication::{
     partition::Partition,
-    partitions::{Missing, Partitions},
+    partitions::{MissingPartition, Partitions},
 };
 use security::{
     acl::access::{Access, Authorization},
@@ -153,7 +153,11 @@ impl Host {
         &self.partitions
     }
 
-    pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
+    pub(crate) fn partition(
+        &self,
+        topic: &str,
+        index: i32,
+    ) -> Result<Arc<Partition>, MissingPartition> {
         self.partitions.partition(topic, index)
     }
 

@@ -33,6 +33,7 @@ mod host;
 mod http;
 mod node;
 mod process;
+mod released;
 mod request;
 mod server;
 mod services;
@@ -65,13 +66,15 @@ pub use self::{
 /// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.
 pub mod config {
     pub use ::config::{
-        Compression, Config, ConsoleConfig, ConsumerGroupConfig, DelegationTokens, Entry, Error,
-        Fetching, FirstTopic, Groups, HttpListener, Ignored, Key, Kind, Layer, Listener,
-        MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows, Refused,
-        RegistryConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source, Sources, StateTopic,
-        StreamsGroupConfig, StreamsGroups, Synonym, TopicConfig, Transactions, Update, Users,
-        Value, Voter, is_throttled, java_property,
+        Compression, Config, ConfigRefusal, ConsoleConfig, ConsumerGroupConfig, DelegationTokens,
+        Entry, Error, FirstTopic, Groups, HttpListener, IgnoredValue, Key, Kind, Layer, Listener,
+        MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows,
+        RegistryConfig, ReplicaFetchConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source,
+        Sources, StateTopic, StreamsGroupConfig, StreamsGroups, Synonym, TopicConfig, Transactions,
+        Update, Users, Value, Voter, is_throttled, java_property,
     };
+
+    pub use crate::released::config::*;
 }
 
 #[cfg(feature = "jemalloc")]

@@ -200,8 +200,8 @@ mod tests {
             request_size: 64,
             response_size: 1 << 20,
         });
-        api.answered(0, 1);
-        api.answered(3, 1);
+        api.count_error_code(0, 1);
+        api.count_error_code(3, 1);
         shows(
             &metrics,
             "kafka_network_requestmetrics_requests_total{request=\"Fetch\",version=\"17\"} 1",

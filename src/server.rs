@@ -18,5 +18,5 @@ mod voters;
 
 pub(crate) use listener::Listener;
 pub(crate) use own_address::is_own_address;
-pub(crate) use port::Port;
-pub(crate) use voters::Early;
+pub(crate) use port::ReservedPort;
+pub(crate) use voters::EarlyListeners;

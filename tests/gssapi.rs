@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use realm::{jaas, within};
-use security::sasl::client::{Login, Step};
+use security::sasl::client::{SaslCredentials, Step};
 
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
@@ -44,10 +44,10 @@ fn authenticate(client: &mut Client, message: Vec<u8>) -> SaslAuthenticateRespon
 }
 
 /// Says everything that belongs to a login.
-fn log_in(login: &Login, mut call: impl FnMut(Vec<u8>) -> Vec<u8>) {
+fn log_in(login: &SaslCredentials, mut call: impl FnMut(Vec<u8>) -> Vec<u8>) {
     let mut step = Some(login.begin("localhost", 0).expect("a ticket"));
     while let Some(Step { message, next }) = step {
-        step = next.answer(&call(message)).expect("an answer that fits");
+        step = next.handle_response(&call(message)).expect("an answer that fits");
     }
 }
 
@@ -55,7 +55,7 @@ fn log_in(login: &Login, mut call: impl FnMut(Vec<u8>) -> Vec<u8>) {
 fn a_ticket_logs_its_owner_in_and_nobody_else() {
     within("a_ticket_logs_its_owner_in_and_nobody_else", |realm| {
         let broker = start(&realm.keys("kafka/localhost", "kafka.keytab")).expect("it starts");
-        let alice = Login::Kerberos(realm.owner("alice"));
+        let alice = SaslCredentials::Kerberos(realm.owner("alice"));
         let mut connection = client(&broker, 1);
         log_in(&alice, |message| {
             let answer = authenticate(&mut connection, message);

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     metadata_response::MetadataResponseTopic,
 };
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 const AUTHORIZER: (&str, &str) =
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
@@ -153,7 +153,7 @@ fn a_partition_that_retention_cannot_clear_is_named() {
     ]);
     let mut client = broker.client();
     client.create_topic("from-the-future", 1);
-    let mut records = Builder::new();
+    let mut records = BatchBuilder::new();
     records.push(i64::MAX / 2, None, Some(b"a value"), &[]);
     let records = records.build().expect("a small batch").bytes().clone();
     client.produce("from-the-future", 0, records);

@@ -5,16 +5,16 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestKind;
 use sordini_protocol::{
     ApiKey,
-    batch::{Batch, HEADER_SIZE, Header},
+    batch::{Batch, BatchHeader, HEADER_SIZE},
     compression::Compression,
     fetch::FetchResponse,
-    frame::Inbox,
+    frame::FrameBuffer,
     records::{
         control::ControlRecord, group::GroupRecord, metadata::MetadataRecord,
         remote_log::RemoteLogRecord, transaction::TransactionRecord,
     },
     request::{self, Body},
-    validate::{self, Refusal, Rules},
+    validate::{self, BatchRefusal, ValidationRules},
     versions,
 };
 
@@ -30,7 +30,7 @@ pub(crate) fn frame(data: &[u8]) {
 }
 
 fn frames(pieces: &mut dyn Iterator<Item = &[u8]>, max: usize) -> (Vec<Bytes>, bool) {
-    let mut inbox = Inbox::default();
+    let mut inbox = FrameBuffer::default();
     let mut frames = Vec::new();
     for piece in pieces {
         inbox.room().put_slice(piece);
@@ -97,7 +97,7 @@ pub(crate) fn batch(data: &[u8]) {
 }
 
 fn checked(bytes: Bytes) {
-    let header = Header::parse(&bytes);
+    let header = BatchHeader::parse(&bytes);
     let split = Batch::split(bytes.clone());
     let Ok(batch) = Batch::parse(bytes.clone()) else {
         return;
@@ -116,7 +116,7 @@ fn checked(bytes: Bytes) {
         }
     }
 
-    let rules = Rules {
+    let rules = ValidationRules {
         keyed: true,
         timestamps: Some(0..=i64::MAX),
         record_max: limit,
@@ -137,10 +137,10 @@ fn checked(bytes: Bytes) {
             assert_eq!(Batch::parse(kept.bytes().clone()).as_ref(), Ok(&kept));
         }
         // An uncompressed batch has no limit on what it holds.
-        Err(Refusal::Malformed(_)) if batch.header().compression() != Compression::None => {
+        Err(BatchRefusal::Malformed(_)) if batch.header().compression() != Compression::None => {
             assert!(read.is_err(), "the reader takes what the walk refuses");
         }
-        Err(Refusal::Malformed(_)) => assert!(read.is_err()),
+        Err(BatchRefusal::Malformed(_)) => assert!(read.is_err()),
         Err(_) => (),
     }
 }

@@ -35,16 +35,17 @@ use bytes::{Bytes, BytesMut};
 
 use self::header::{CODEC_MASK, LOG_APPEND_TIME, MAGIC, MESSAGE_LENGTH_MIN, PREFIX_SIZE};
 #[doc(hidden)]
-pub use self::scanner::{Scanned, Scanner};
+pub use self::scanner::{BatchScanner, ScannedRecord};
 pub use self::{
-    builder::Builder,
+    builder::BatchBuilder,
     error::BatchError,
-    header::{HEADER_SIZE, Header, TimestampType, sequence_after},
+    header::{BatchHeader, HEADER_SIZE, TimestampType, sequence_after},
 };
+pub use crate::released::batch::*;
 use crate::{
     compression::{self, Compression, DecompressError},
     memory,
-    record::{RecordBase, Records, View},
+    record::{RecordBase, RecordView, Records},
     walk::{self, DecompressingSource, SliceSource},
 };
 
@@ -53,7 +54,7 @@ const CRC_START: usize = 21;
 /// The bytes of exactly one batch, with a valid header and CRC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    header: Header,
+    header: BatchHeader,
     bytes: Bytes,
 }
 
@@ -70,7 +71,7 @@ impl Batch {
 
     /// Like [`Self::parse`], but skips the CRC, for bytes whose CRC the caller has just verified.
     pub fn parse_checked(bytes: Bytes) -> Result<Batch, BatchError> {
-        let header = Header::parse(&bytes)?;
+        let header = BatchHeader::parse(&bytes)?;
         if header.size > bytes.len() {
             return Err(BatchError::TooShort { size: bytes.len(), needed: header.size });
         }
@@ -112,7 +113,7 @@ impl Batch {
     pub fn whole(bytes: Bytes) -> Result<Vec<Batch>, BatchError> {
         let mut rest = bytes.clone();
         while rest.len() >= HEADER_SIZE {
-            let size = Header::parse(&rest)?.size;
+            let size = BatchHeader::parse(&rest)?.size;
             if size > rest.len() {
                 break;
             }
@@ -138,14 +139,14 @@ impl Batch {
     /// Returns the size of the first batch in `bytes`, which must be complete.
     fn first_size(bytes: &[u8]) -> Result<usize, BatchError> {
         let size = bytes.len();
-        let needed = Header::parse(bytes)?.size;
+        let needed = BatchHeader::parse(bytes)?.size;
         if needed > size {
             return Err(BatchError::TooShort { size, needed });
         }
         Ok(needed)
     }
 
-    pub fn header(&self) -> &Header {
+    pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
@@ -188,7 +189,7 @@ impl Batch {
     }
 
     fn rewritten(self, attributes: i16, max_timestamp: i64) -> Batch {
-        let mut header = Header { attributes, max_timestamp, ..self.header };
+        let mut header = BatchHeader { attributes, max_timestamp, ..self.header };
         let mut bytes =
             self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
@@ -210,7 +211,7 @@ impl Batch {
         let mut writer = BoundedWriter::new(max);
         compression::transcode(from, &self.bytes[HEADER_SIZE..], codec, level, &mut writer)
             .map_err(|err| BatchError::decompress(from, DecompressError::of(&err)))?;
-        Ok(writer.into_batch(Header {
+        Ok(writer.into_batch(BatchHeader {
             attributes: self.header.attributes & !CODEC_MASK | codec.id(),
             ..self.header
         }))
@@ -233,7 +234,7 @@ impl Batch {
     pub fn for_each_record(
         &self,
         limit: usize,
-        mut each: impl FnMut(&View<'_>),
+        mut each: impl FnMut(&RecordView<'_>),
     ) -> Result<(), BatchError> {
         let base = RecordBase::of(&self.header);
         let records = &self.bytes[HEADER_SIZE..];
@@ -292,12 +293,12 @@ impl BoundedWriter {
     }
 
     /// Returns the batch with the records that were written, or its size if it is too large.
-    fn into_batch(self, header: Header) -> Result<Batch, usize> {
+    fn into_batch(self, header: BatchHeader) -> Result<Batch, usize> {
         let BoundedWriter { mut bytes, max, size } = self;
         if max < size || i32::try_from(size).is_err() {
             return Err(size);
         }
-        let mut header = Header { size, ..header };
+        let mut header = BatchHeader { size, ..header };
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
         write_crc(&mut header, &mut bytes);
         Ok(Batch { header, bytes: bytes.into() })
@@ -319,7 +320,7 @@ impl Write for BoundedWriter {
 }
 
 /// Computes the CRC of a batch, and writes it into both `bytes` and `header`.
-fn write_crc(header: &mut Header, bytes: &mut [u8]) {
+fn write_crc(header: &mut BatchHeader, bytes: &mut [u8]) {
     header.crc = crc32c::crc32c(&bytes[CRC_START..]);
     bytes[17..CRC_START].copy_from_slice(&header.crc.to_be_bytes());
 }
@@ -332,7 +333,7 @@ mod tests {
     fn what_is_built_is_parsed_and_read_back() {
         for codec in Compression::ALL {
             let mut builder =
-                Builder::new().compression(codec, None).producer(7, 3, 41).leader_epoch(5);
+                BatchBuilder::new().compression(codec, None).producer(7, 3, 41).leader_epoch(5);
             builder.push(1000, Some(b"key"), Some(b"value"), &[(b"h", Some(b"1")), (b"h", None)]);
             builder.push(990, None, None, &[]);
             let built = builder.base_offset(100).build().unwrap();
@@ -434,7 +435,7 @@ mod tests {
     #[test]
     fn a_record_is_found_as_it_is_read() {
         for codec in Compression::ALL {
-            let mut builder = Builder::new().compression(codec, None).base_offset(100);
+            let mut builder = BatchBuilder::new().compression(codec, None).base_offset(100);
             for timestamp in [1000, 990, 1010, 1005] {
                 builder.push(timestamp, Some(b"k"), Some(&[b'v'; 20_000]), &[(b"h", None)]);
             }
@@ -455,20 +456,20 @@ mod tests {
     #[test]
     fn a_compacted_batch_keeps_its_span_and_producer_even_without_records() {
         let mut builder =
-            Builder::new().producer(7, 0, i32::MAX - 1).compression(Compression::Lz4, None);
+            BatchBuilder::new().producer(7, 0, i32::MAX - 1).compression(Compression::Lz4, None);
         for timestamp in 0..4 {
             builder.push(timestamp, Some(b"k"), None, &[]);
         }
         let full = builder.base_offset(10).build().unwrap();
         assert_eq!(full.header().last_sequence(), 1);
 
-        let empty = Builder::like(full.header()).max_timestamp(3).build().unwrap();
+        let empty = BatchBuilder::like(full.header()).max_timestamp(3).build().unwrap();
         assert_eq!(empty.bytes().len(), HEADER_SIZE);
         let header = empty.header();
         assert_eq!((header.record_count, header.last_offset(), header.last_sequence()), (0, 13, 1));
         assert_eq!(empty.records(0).unwrap().count(), 0);
 
-        let mut some = Builder::like(full.header()).delete_horizon(5000);
+        let mut some = BatchBuilder::like(full.header()).delete_horizon(5000);
         some.push_at(2, 2, Some(b"k"), None, &[]);
         let some = some.build().unwrap();
         assert_eq!(some.header().delete_horizon(), Some(5000));
@@ -480,7 +481,7 @@ mod tests {
     #[test]
     fn records_that_are_not_what_the_header_counts_are_an_error() {
         let two = {
-            let mut builder = Builder::new();
+            let mut builder = BatchBuilder::new();
             builder.push(1, None, None, &[]);
             builder.push(1, None, None, &[]);
             builder.build().unwrap()
@@ -498,7 +499,7 @@ mod tests {
     }
 
     fn small() -> Batch {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(1, Some(b"k"), Some(b"v"), &[]);
         builder.build().unwrap()
     }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 
 use crate::memory;
+pub use crate::released::compression::*;
 
 /// The compression of a batch's records. The number is the codec's id in the batch's attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -93,7 +94,7 @@ pub fn decompress(
     bytes: &[u8],
     limit: usize,
 ) -> Result<Bytes, DecompressError> {
-    let mut reader = Reader::new(codec, bytes).map_err(|err| DecompressError::of(&err))?;
+    let mut reader = Decompressor::new(codec, bytes).map_err(|err| DecompressError::of(&err))?;
     let mut out = Vec::with_capacity(bytes.len().saturating_mul(2).min(limit));
     let past_limit = (limit as u64).saturating_add(1);
     reader
@@ -130,7 +131,7 @@ pub fn transcode(
     level: Option<i32>,
     out: &mut impl Write,
 ) -> io::Result<()> {
-    encode(to, level, &mut Reader::new(from, bytes)?, out)
+    encode(to, level, &mut Decompressor::new(from, bytes)?, out)
 }
 
 pub(crate) fn encode(
@@ -185,8 +186,7 @@ pub(crate) fn encode(
 const ZSTD_AT_ONCE_MAX: usize = 1 << 20;
 
 /// Decompresses a byte slice as it is read.
-// RENAME: Decompressor released
-pub struct Reader<'a>(CodecReader<'a>);
+pub struct Decompressor<'a>(CodecReader<'a>);
 
 enum CodecReader<'a> {
     None(&'a [u8]),
@@ -197,8 +197,8 @@ enum CodecReader<'a> {
     Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>, usize),
 }
 
-impl<'a> Reader<'a> {
-    pub fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Reader<'a>> {
+impl<'a> Decompressor<'a> {
+    pub fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Decompressor<'a>> {
         Self::with_memory_max(memory::decompression_max(), codec, bytes)
     }
 
@@ -207,8 +207,8 @@ impl<'a> Reader<'a> {
         memory_max: usize,
         codec: Compression,
         bytes: &'a [u8],
-    ) -> io::Result<Reader<'a>> {
-        Ok(Reader(match codec {
+    ) -> io::Result<Decompressor<'a>> {
+        Ok(Decompressor(match codec {
             Compression::None => CodecReader::None(bytes),
             Compression::Gzip => CodecReader::Gzip(MultiGzDecoder::new(bytes)),
             Compression::Snappy => CodecReader::Snappy(snappy::Reader::new(bytes, memory_max)),
@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
 /// The base-2 logarithm of the largest window, 128 MiB. It is the default limit of zstd's decoders, and no level of its encoder exceeds it.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
-impl Read for Reader<'_> {
+impl Read for Decompressor<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match &mut self.0 {
             CodecReader::None(bytes) => bytes.read(out),
@@ -414,7 +414,7 @@ mod tests {
             (Compression::Snappy, compress(Compression::Snappy, None, &zeros), true),
             (Compression::Snappy, bare_snappy, false),
         ] {
-            let mut reader = Reader::with_memory_max(MEMORY, codec, &bytes).unwrap();
+            let mut reader = Decompressor::with_memory_max(MEMORY, codec, &bytes).unwrap();
             let error = io::copy(&mut reader, &mut io::sink()).err().map(|it| it.kind());
             assert_eq!(error, (!fits).then_some(io::ErrorKind::OutOfMemory), "{:?}", &bytes[..8]);
         }

@@ -7,6 +7,8 @@ use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+pub use crate::released::frame::*;
+
 const PREFIX_SIZE: usize = 4;
 
 /// The initial capacity, in bytes, of the buffer for an outgoing frame. Most frames never outgrow it.
@@ -17,7 +19,7 @@ pub const USUAL_SIZE: usize = 256;
 const READ_AHEAD_MIN: usize = 16 << 10;
 const READ_AHEAD_MAX: usize = 64 << 10;
 
-/// The size, in bytes, of a server's first read on a connection: see [`Inbox::frugal_room`].
+/// The size, in bytes, of a server's first read on a connection: see [`FrameBuffer::frugal_room`].
 const FIRST_READ_SIZE: usize = 256;
 
 /// A frame that is larger than any before it gets room for this multiple of the bytes that have arrived, up to `GROWTH_MAX` bytes for one
@@ -34,15 +36,14 @@ pub const PROXY_PROTOCOL: &str =
     "the PROXY protocol, which brokers do not speak: turn it off in the load balancer";
 
 /// A frame's size prefix exceeds the limit (`socket.request.max.bytes`). The frame cannot be skipped, so the connection is closed.
-// RENAME: FrameTooLarge released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TooLarge {
+pub struct FrameTooLarge {
     /// The size in the prefix. A negative size appears as 2 GiB or more.
     pub size: usize,
     pub max: usize,
 }
 
-impl fmt::Display for TooLarge {
+impl fmt::Display for FrameTooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -56,7 +57,7 @@ impl fmt::Display for TooLarge {
     }
 }
 
-impl TooLarge {
+impl FrameTooLarge {
     /// Guesses the protocol of a client that has connected to the wrong listener, from the four bytes that were read as the size.
     fn other_protocol(self) -> Option<&'static str> {
         match &u32::try_from(self.size).ok()?.to_be_bytes() {
@@ -72,15 +73,14 @@ impl TooLarge {
     }
 }
 
-impl std::error::Error for TooLarge {}
+impl std::error::Error for FrameTooLarge {}
 
 /// The receive buffer of a connection: the bytes that have been read, but not yet split off as frames.
 ///
 /// Frames share the buffer's memory. That memory is reused if no frame refers to it at the next read, so data that outlives a request must
 /// be copied out of it.
-// RENAME: FrameBuffer released
 #[derive(Debug, Default)]
-pub struct Inbox {
+pub struct FrameBuffer {
     bytes: BytesMut,
     /// The size of the largest frame that this buffer has received in full.
     largest_frame: usize,
@@ -90,14 +90,14 @@ pub struct Inbox {
     reserved: usize,
 }
 
-impl Inbox {
+impl FrameBuffer {
     /// Returns the next complete frame without its prefix, or `None` until more bytes have arrived.
-    pub fn next(&mut self, max: usize) -> Result<Option<Bytes>, TooLarge> {
+    pub fn next(&mut self, max: usize) -> Result<Option<Bytes>, FrameTooLarge> {
         let Some(size) = self.announced_size() else {
             return Ok(None);
         };
         if size > max {
-            return Err(TooLarge { size, max });
+            return Err(FrameTooLarge { size, max });
         }
         if 0 < self.missing() {
             return Ok(None);
@@ -120,7 +120,7 @@ impl Inbox {
     /// Frees the buffer, and keeps only the bytes that have arrived.
     #[doc(hidden)]
     pub fn shrink(&mut self) {
-        *self = Inbox { bytes: self.arrived().into(), ..Inbox::default() };
+        *self = FrameBuffer { bytes: self.arrived().into(), ..FrameBuffer::default() };
     }
 
     /// Allocates a fixed buffer for frames of up to `size` bytes. The caller must reserve again for a larger frame.
@@ -203,8 +203,8 @@ impl Inbox {
 mod tests {
     use super::*;
 
-    fn inbox_with(bytes: &[u8]) -> Inbox {
-        let mut inbox = Inbox::default();
+    fn inbox_with(bytes: &[u8]) -> FrameBuffer {
+        let mut inbox = FrameBuffer::default();
         inbox.room().put_slice(bytes);
         inbox
     }
@@ -213,7 +213,7 @@ mod tests {
     fn frames_are_the_same_wherever_the_stream_is_cut() {
         let stream = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01x";
         for cut in 0..=stream.len() {
-            let mut inbox = Inbox::default();
+            let mut inbox = FrameBuffer::default();
             let mut frames = Vec::new();
             for piece in [&stream[..cut], &stream[cut..]] {
                 inbox.room().put_slice(piece);
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn only_the_first_read_is_frugal() {
-        let mut inbox = Inbox::default();
+        let mut inbox = FrameBuffer::default();
         inbox.frugal_room().put_slice(b"\0\0\0\x01x");
         assert!(inbox.bytes.capacity() <= FIRST_READ_SIZE);
         assert_eq!(inbox.frugal_room().remaining_mut(), READ_AHEAD_MIN);
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn large_frames_after_the_first_are_not_moved_while_they_arrive() {
         let frame = [&1_000_000u32.to_be_bytes()[..], &vec![7; 1_000_000]].concat();
-        let mut inbox = Inbox::default();
+        let mut inbox = FrameBuffer::default();
         // Holding the frames keeps the buffer from reusing its memory.
         let mut frames = Vec::new();
         for piece in frame.repeat(4).chunks(10_000) {
@@ -287,7 +287,7 @@ mod tests {
         let frame = |size: u32| [&size.to_be_bytes()[..], &vec![7; size as usize]].concat();
         let stream = sizes.map(frame).concat().repeat(3);
         for piece in [1000, 70_000, usize::MAX] {
-            let mut inbox = Inbox::default();
+            let mut inbox = FrameBuffer::default();
             inbox.reserve(1_000_000);
             let buffer = inbox.bytes.spare_capacity_mut().as_ptr_range();
             let mut rest = &stream[..];
@@ -331,7 +331,7 @@ mod tests {
         for (prefix, size) in
             [([0, 0, 0, 4], 4), ([0xff; 4], u32::MAX as usize), (*b"GET ", 0x4745_5420)]
         {
-            assert_eq!(inbox_with(&prefix).next(3), Err(TooLarge { size, max: 3 }));
+            assert_eq!(inbox_with(&prefix).next(3), Err(FrameTooLarge { size, max: 3 }));
         }
     }
 }

@@ -12,8 +12,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+pub use crate::released::record::*;
 use crate::{
-    batch::{BatchError, Header, TimestampType},
+    batch::{BatchError, BatchHeader, TimestampType},
     varint,
 };
 
@@ -56,9 +57,8 @@ impl Headers {
 }
 
 /// A borrowed [`Record`], for callers that look at many records and keep few.
-// RENAME: RecordView released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct View<'a> {
+pub struct RecordView<'a> {
     pub offset: i64,
     pub offset_delta: i32,
     pub timestamp: i64,
@@ -70,7 +70,7 @@ pub struct View<'a> {
     headers: &'a [u8],
 }
 
-impl<'a> View<'a> {
+impl<'a> RecordView<'a> {
     /// Returns the name and the value of each header, in the order in which they were written. Names may repeat.
     #[inline]
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
@@ -102,7 +102,7 @@ pub(crate) struct RecordBase {
 }
 
 impl RecordBase {
-    pub(crate) fn of(header: &Header) -> RecordBase {
+    pub(crate) fn of(header: &BatchHeader) -> RecordBase {
         RecordBase {
             offset: header.base_offset,
             timestamp: header.base_timestamp,
@@ -113,7 +113,7 @@ impl RecordBase {
 
     /// Reads one record. `body` is what follows its size.
     #[inline]
-    pub(crate) fn view<'a>(&self, mut body: &'a [u8]) -> Result<View<'a>, BatchError> {
+    pub(crate) fn view<'a>(&self, mut body: &'a [u8]) -> Result<RecordView<'a>, BatchError> {
         read_byte(&mut body)?;
         let timestamp_delta = varint::signed_long(varint::unsigned_long(|| read_byte(&mut body))?);
         let offset_delta = varint::signed(unsigned(&mut body)?);
@@ -123,7 +123,7 @@ impl RecordBase {
             .map_err(|_| BatchError::Record("a record has a negative number of headers"))?;
         check_headers(header_count, body)?;
         let RecordBase { offset, timestamp, append_time } = *self;
-        Ok(View {
+        Ok(RecordView {
             offset: offset.saturating_add(i64::from(offset_delta)),
             offset_delta,
             // The sum wraps as in Java, so that one client's invalid delta does not stop a consumer from reading the other records.
@@ -146,7 +146,7 @@ pub struct Records {
 }
 
 impl Records {
-    pub(crate) fn new(header: &Header, records: Bytes) -> Records {
+    pub(crate) fn new(header: &BatchHeader, records: Bytes) -> Records {
         Records { base: RecordBase::of(header), remaining: header.record_count, rest: records }
     }
 
@@ -157,8 +157,8 @@ impl Records {
     }
 
     /// Returns an iterator that borrows the remaining records.
-    pub fn views(&self) -> Views<'_> {
-        Views { base: self.base, remaining: self.remaining, rest: &self.rest }
+    pub fn views(&self) -> RecordViews<'_> {
+        RecordViews { base: self.base, remaining: self.remaining, rest: &self.rest }
     }
 }
 
@@ -178,16 +178,15 @@ impl Iterator for Records {
 }
 
 /// An iterator like [`Records`] that borrows the records.
-// RENAME: RecordViews released
 #[derive(Debug, Clone)]
-pub struct Views<'a> {
+pub struct RecordViews<'a> {
     base: RecordBase,
     remaining: i32,
     rest: &'a [u8],
 }
 
-impl<'a> Views<'a> {
-    fn take(&mut self) -> Result<View<'a>, BatchError> {
+impl<'a> RecordViews<'a> {
+    fn take(&mut self) -> Result<RecordView<'a>, BatchError> {
         let size = varint::signed(unsigned(&mut self.rest)?);
         let size = usize::try_from(size)
             .map_err(|_| BatchError::Record("a record has a negative size"))?;
@@ -198,10 +197,10 @@ impl<'a> Views<'a> {
     }
 }
 
-impl<'a> Iterator for Views<'a> {
-    type Item = Result<View<'a>, BatchError>;
+impl<'a> Iterator for RecordViews<'a> {
+    type Item = Result<RecordView<'a>, BatchError>;
 
-    fn next(&mut self) -> Option<Result<View<'a>, BatchError>> {
+    fn next(&mut self) -> Option<Result<RecordView<'a>, BatchError>> {
         if self.remaining == 0 {
             if self.rest.is_empty() {
                 return None;

@@ -9,6 +9,7 @@ pub mod transaction;
 
 use bytes::{BufMut, Bytes};
 
+pub use crate::released::records::*;
 use crate::{
     error::DecodeError,
     schema::{EncodeError, Field, Form, Output},
@@ -19,16 +20,15 @@ const FRAME_VERSION: u32 = 1;
 
 /// The encoded key and value of a coordinator's record. A coordinator writes hundreds of records in one batch, and reuses this buffer for
 /// them so that it does not allocate again.
-// RENAME: EncodedRecord released
 #[derive(Debug, Default)]
-pub struct Encoded {
+pub struct EncodedRecord {
     /// The key, and after it the value.
     out: Output,
     key_size: usize,
     is_tombstone: bool,
 }
 
-impl Encoded {
+impl EncodedRecord {
     pub fn key(&self) -> &[u8] {
         &self.out.bytes[..self.key_size]
     }
@@ -126,7 +126,7 @@ macro_rules! coordinator_records {
             pub fn encode(
                 &self,
                 version: i16,
-                out: &mut $crate::records::Encoded,
+                out: &mut $crate::records::EncodedRecord,
             ) -> Result<(), EncodeError> {
                 match self {
                     $($enum::$variant { key, value } => {
@@ -146,7 +146,7 @@ macro_rules! coordinator_records {
 
             /// Like [`Self::encode`], but returns the key and the value in buffers of their own.
             pub fn encoded(&self, version: i16) -> Result<(Bytes, Option<Bytes>), EncodeError> {
-                let mut out = $crate::records::Encoded::default();
+                let mut out = $crate::records::EncodedRecord::default();
                 self.encode(version, &mut out)?;
                 Ok(out.to_bytes())
             }

@@ -1,6 +1,7 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
 pub(crate) mod response {
+    pub use crate::response::EncodedResponse as Encoded;
     use bytes::Bytes;
 
     use crate::{
@@ -27,13 +28,43 @@ pub(crate) mod response {
 }
 
 pub(crate) mod validate {
+    pub use crate::validate::{
+        BatchRefusal as Refusal, BatchSummary as Summary, ValidationRules as Rules,
+    };
     use crate::{
         batch::Batch,
-        validate::{Refusal, Rules, Summary, inspected_batch},
+        validate::{BatchRefusal, BatchSummary, ValidationRules, inspected_batch},
     };
 
     #[deprecated = "use `inspected_batch`"]
-    pub fn client_batch(batch: &Batch, rules: &Rules) -> Result<Summary, Refusal> {
+    pub fn client_batch(
+        batch: &Batch,
+        rules: &ValidationRules,
+    ) -> Result<BatchSummary, BatchRefusal> {
         inspected_batch(batch, rules, None)
     }
+}
+
+pub(crate) mod batch {
+    pub use crate::batch::{BatchBuilder as Builder, BatchHeader as Header};
+}
+
+pub(crate) mod compression {
+    pub use crate::compression::Decompressor as Reader;
+}
+
+pub(crate) mod frame {
+    pub use crate::frame::{FrameBuffer as Inbox, FrameTooLarge as TooLarge};
+}
+
+pub(crate) mod record {
+    pub use crate::record::{RecordView as View, RecordViews as Views};
+}
+
+pub(crate) mod records {
+    pub use crate::records::EncodedRecord as Encoded;
+}
+
+pub(crate) mod versions {
+    pub use crate::versions::VersionRange as Range;
 }

@@ -68,9 +68,8 @@ pub enum Body {
 
 /// A request whose structure has been checked and whose decoded size is known, but whose body is not decoded yet.
 #[doc(hidden)]
-// RENAME: CheckedRequest
 #[derive(Debug, Clone)]
-pub struct Checked {
+pub struct CheckedRequest {
     header: Header,
     /// `None` for an ApiVersions request of an unknown version.
     body: Option<Bytes>,
@@ -99,7 +98,7 @@ pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
 
 /// Does the first half of [`decode`]: it reads the header and counts the elements of the body.
 #[doc(hidden)]
-pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
+pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
     // The API key, the version and the correlation id are at the same position in every header version.
     if frame.len() < 8 {
         return Err(DecodeError::new(format!(
@@ -119,7 +118,7 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
     let header = Header { api_key, version, correlation_id, client_id: None };
     if !served.contains(version) {
         if api_key == ApiKey::ApiVersions {
-            return Ok(Checked { header, body: None, summary: BodySummary::default() });
+            return Ok(CheckedRequest { header, body: None, summary: BodySummary::default() });
         }
         return Err(DecodeError::new(format!("{api_key:?} version {version} is not served")));
     }
@@ -137,14 +136,14 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
     } else {
         shape::check(api_key, version, &frame)
     };
-    Ok(Checked {
+    Ok(CheckedRequest {
         summary: summary.map_err(|err| invalid(&header, &err))?,
         header: Header { client_id, ..header },
         body: Some(frame),
     })
 }
 
-impl Checked {
+impl CheckedRequest {
     pub fn header(&self) -> &Header {
         &self.header
     }
@@ -164,7 +163,7 @@ impl Checked {
 
     /// Does the second half of [`decode`].
     pub fn decode(self) -> Result<Request, DecodeError> {
-        let Checked { header, body, summary } = self;
+        let CheckedRequest { header, body, summary } = self;
         let body = match body {
             None => Ok(Body::ApiVersions(ApiVersionsRequest::default())),
             Some(body) if summary.nulls.is_empty() => decode_body(&header, body),

@@ -20,16 +20,15 @@ use crate::{
 };
 
 /// An encoded response that may refer to ranges of files.
-// RENAME: EncodedResponse released
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Encoded {
+pub struct EncodedResponse {
     /// All bytes of the response that are not in a file. The size prefix counts the file ranges too.
     pub head: Bytes,
     /// The places where file ranges are inserted, in the order in which they are sent.
     pub holes: Vec<Hole>,
 }
 
-impl Encoded {
+impl EncodedResponse {
     /// Returns the number of bytes that go to the socket, including the file ranges.
     pub fn size(&self) -> usize {
         self.head.len() + self.holes.iter().map(|hole| hole.size).sum::<usize>()
@@ -55,7 +54,7 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
 }
 
 /// Like [`encode`], for a Fetch response whose records may be in files.
-pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<Encoded, EncodeError> {
+pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<EncodedResponse, EncodeError> {
     /// A generous estimate of the bytes that a partition takes apart from its records.
     const PARTITION_SIZE: usize = 64;
     let partitions = body.responses.iter().flat_map(|topic| &topic.partitions);
@@ -73,7 +72,7 @@ pub(crate) fn encode_own(
     header: &Header,
     body: &impl Field,
     form: Form,
-) -> Result<Encoded, EncodeError> {
+) -> Result<EncodedResponse, EncodeError> {
     let mut out = start(header, 0);
     body.write(&mut out, form)?;
     finish(out)
@@ -98,9 +97,9 @@ fn put_header(out: &mut impl BufMut, header: &Header) {
     }
 }
 
-fn finish(mut out: Output) -> Result<Encoded, EncodeError> {
+fn finish(mut out: Output) -> Result<EncodedResponse, EncodeError> {
     set_size(&mut out.bytes, &out.holes)?;
-    Ok(Encoded { head: out.bytes.into(), holes: out.holes })
+    Ok(EncodedResponse { head: out.bytes.into(), holes: out.holes })
 }
 
 fn set_size(bytes: &mut [u8], holes: &[Hole]) -> Result<(), EncodeError> {

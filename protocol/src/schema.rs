@@ -608,7 +608,7 @@ macro_rules! responses {
         impl $name {
             /// Encodes the response with its size and its header.
             pub fn encode(&self, header: &$crate::request::Header,
-            ) -> Result<$crate::response::Encoded, $crate::schema::EncodeError> {
+            ) -> Result<$crate::response::EncodedResponse, $crate::schema::EncodeError> {
                 $crate::response::encode_own(header, self, Self::form(header.version))
             }
 

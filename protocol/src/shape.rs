@@ -15,7 +15,7 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{ApiKey, error::DecodeError, varint, varint::Malformed, versions::Range};
+use crate::{ApiKey, error::DecodeError, varint, varint::Malformed, versions::VersionRange};
 
 /// The number of elements that one request may have. It counts the elements of all arrays at any depth, the unknown tagged fields, and one
 /// element for each 128 bytes of strings. A string counts once for itself and once for each element that it names, as a topic's name does
@@ -105,7 +105,7 @@ struct Shape {
 #[derive(Debug)]
 struct Field {
     name: &'static str,
-    versions: Range,
+    versions: VersionRange,
     tag: Option<u32>,
     kind: Kind,
 }
@@ -373,14 +373,14 @@ fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
 }
 
 /// Parses a range of versions, such as `3+`, `0-12` or `7`.
-fn range(versions: &str) -> Range {
+fn range(versions: &str) -> VersionRange {
     let number = |text: &str| text.parse().expect("a version");
     if let Some(from) = versions.strip_suffix('+') {
-        Range { min: number(from), max: i16::MAX }
+        VersionRange { min: number(from), max: i16::MAX }
     } else if let Some((from, to)) = versions.split_once('-') {
-        Range { min: number(from), max: number(to) }
+        VersionRange { min: number(from), max: number(to) }
     } else {
-        Range { min: number(versions), max: number(versions) }
+        VersionRange { min: number(versions), max: number(versions) }
     }
 }
 

@@ -13,14 +13,13 @@ pub use crate::released::validate::*;
 use crate::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
-    record::{RecordBase, View},
+    record::{RecordBase, RecordView},
     walk::{self, ByteSource, DecompressingSource, RecordSummary, SliceSource},
 };
 
 /// The rules that a topic's configuration sets for its records.
-// RENAME: ValidationRules released
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rules {
+pub struct ValidationRules {
     /// Every record needs a key, because the topic is compacted.
     pub keyed: bool,
     /// The allowed range of record timestamps, in ms. The unknown timestamp -1 is always allowed. `None` if the topic uses LogAppendTime.
@@ -32,12 +31,11 @@ pub struct Rules {
 }
 
 /// A callback that sees the key, the value and the headers of each record, in the order of the batch.
-pub type Inspect<'a> = &'a mut dyn FnMut(&View<'_>);
+pub type Inspect<'a> = &'a mut dyn FnMut(&RecordView<'_>);
 
 /// The facts that validation has collected about a batch.
-// RENAME: BatchSummary released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Summary {
+pub struct BatchSummary {
     /// The largest timestamp of any record in ms, or -1 if none has one. The header's max timestamp may differ: see
     /// [`Batch::with_create_time`].
     pub max_timestamp: i64,
@@ -46,9 +44,8 @@ pub struct Summary {
 }
 
 /// The reason why a client's batch is not appended.
-// RENAME: BatchRefusal released
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum BatchRefusal {
     /// The records are malformed, do not decompress, or decompress to too many bytes.
     #[error(transparent)]
     Malformed(#[from] BatchError),
@@ -98,7 +95,7 @@ pub struct RecordError {
 pub enum RecordReason {
     /// The record has no key, and the topic is compacted.
     NoKey,
-    /// The record's timestamp, in ms, is outside [`Rules::timestamps`].
+    /// The record's timestamp, in ms, is outside [`ValidationRules::timestamps`].
     Timestamp(i64),
     /// The batch claims LogAppendTime, which only a broker may set. As in Apache Kafka, it still passes on a topic with CreateTime if it
     /// has a timestamp that is allowed.
@@ -144,28 +141,28 @@ impl fmt::Display for RecordReason {
 /// Checks a client's batch against the format and the topic's rules. The same pass calls `inspect` for each record, even if the batch is
 /// refused afterwards.
 ///
-/// Inspecting a compressed batch holds one record in memory at a time: up to [`Rules::record_max`] bytes.
+/// Inspecting a compressed batch holds one record in memory at a time: up to [`ValidationRules::record_max`] bytes.
 pub fn inspected_batch(
     batch: &Batch,
-    rules: &Rules,
+    rules: &ValidationRules,
     inspect: Option<Inspect<'_>>,
-) -> Result<Summary, Refusal> {
+) -> Result<BatchSummary, BatchRefusal> {
     let header = batch.header();
     if header.base_offset != 0 {
-        return Err(Refusal::BaseOffset(header.base_offset));
+        return Err(BatchRefusal::BaseOffset(header.base_offset));
     }
     // `Batch::parse` has checked that the delta is not negative.
     if header.record_count == 0 || header.record_count - 1 != header.last_offset_delta {
-        return Err(Refusal::Count {
+        return Err(BatchRefusal::Count {
             records: header.record_count,
             last_offset_delta: header.last_offset_delta,
         });
     }
     if header.is_control() {
-        return Err(Refusal::Control);
+        return Err(BatchRefusal::Control);
     }
     if header.has_producer() && header.base_sequence < 0 {
-        return Err(Refusal::Sequence(header.base_sequence));
+        return Err(BatchRefusal::Sequence(header.base_sequence));
     }
 
     let records = &batch.bytes()[crate::batch::HEADER_SIZE..];
@@ -183,11 +180,11 @@ pub fn inspected_batch(
 
 fn walk(
     batch: &Batch,
-    rules: &Rules,
+    rules: &ValidationRules,
     source: impl ByteSource,
     record_max: usize,
     inspect: Option<Inspect<'_>>,
-) -> Result<Summary, Refusal> {
+) -> Result<BatchSummary, BatchRefusal> {
     // Each arm compiles to a loop of its own, so a batch that is not inspected pays nothing for each record.
     match inspect {
         None => check_records(batch, rules, source, |source| walk::record(source, record_max)),
@@ -202,10 +199,10 @@ fn walk(
 
 fn check_records<S: ByteSource>(
     batch: &Batch,
-    rules: &Rules,
+    rules: &ValidationRules,
     mut source: S,
     mut next: impl FnMut(&mut S) -> Result<RecordSummary, BatchError>,
-) -> Result<Summary, Refusal> {
+) -> Result<BatchSummary, BatchRefusal> {
     let header = batch.header();
     let append_time = match header.timestamp_type() {
         TimestampType::CreateTime => None,
@@ -240,13 +237,13 @@ fn check_records<S: ByteSource>(
         return Err(BatchError::Record("the batch has more records than it counts").into());
     }
     if errors.total > 0 {
-        return Err(Refusal::Records(errors));
+        return Err(BatchRefusal::Records(errors));
     }
-    Ok(Summary { max_timestamp, records_size: source.position() })
+    Ok(BatchSummary { max_timestamp, records_size: source.position() })
 }
 
 fn timestamp_error(
-    rules: &Rules,
+    rules: &ValidationRules,
     append_time: Option<i64>,
     timestamp: i64,
 ) -> Option<RecordReason> {
@@ -261,10 +258,14 @@ fn timestamp_error(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::Builder;
+    use crate::batch::BatchBuilder;
 
-    const RULES: Rules =
-        Rules { keyed: false, timestamps: None, record_max: usize::MAX, decompressed_max: 1 << 20 };
+    const RULES: ValidationRules = ValidationRules {
+        keyed: false,
+        timestamps: None,
+        record_max: usize::MAX,
+        decompressed_max: 1 << 20,
+    };
 
     #[test]
     fn a_batch_as_producers_send_it_passes_whatever_its_codec() {
@@ -284,7 +285,7 @@ mod tests {
             let batch = batch(codec, 1000);
             let records = batch.records(1 << 20).unwrap();
             let mut expected = records.views();
-            let mut inspect = |view: &View<'_>| assert_eq!(Some(Ok(*view)), expected.next());
+            let mut inspect = |view: &RecordView<'_>| assert_eq!(Some(Ok(*view)), expected.next());
             let summary = inspected_batch(&batch, &RULES, Some(&mut inspect));
             assert_eq!(summary, inspected_batch(&batch, &RULES, None), "{codec}");
             assert_eq!(expected.next(), None, "{codec}");
@@ -293,14 +294,14 @@ mod tests {
 
     #[test]
     fn records_without_keys_are_named_on_a_compacted_topic() {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(1, Some(b"k"), Some(b"v"), &[]);
         builder.push(2, None, Some(b"v"), &[]);
         builder.push(3, Some(b""), None, &[]);
-        let rules = Rules { keyed: true, ..RULES };
+        let rules = ValidationRules { keyed: true, ..RULES };
         assert_eq!(
             inspected_batch(&builder.build().unwrap(), &rules, None),
-            Err(Refusal::Records(RecordErrors {
+            Err(BatchRefusal::Records(RecordErrors {
                 total: 1,
                 first: vec![RecordError { index: 1, reason: RecordReason::NoKey }],
                 any_timestamp: false,
@@ -310,13 +311,13 @@ mod tests {
 
     #[test]
     fn times_outside_the_allowed_range_are_named_but_no_time_is_fine() {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         for timestamp in [-1, 99, 100, 200, 201] {
             builder.push(timestamp, None, None, &[]);
         }
         let batch = builder.build().unwrap();
-        let rules = Rules { timestamps: Some(100..=200), ..RULES };
-        let Err(Refusal::Records(errors)) = inspected_batch(&batch, &rules, None) else {
+        let rules = ValidationRules { timestamps: Some(100..=200), ..RULES };
+        let Err(BatchRefusal::Records(errors)) = inspected_batch(&batch, &rules, None) else {
             panic!("accepted");
         };
         let reasons: Vec<_> =
@@ -328,30 +329,30 @@ mod tests {
 
     #[test]
     fn fields_that_only_a_broker_sets_are_refused() {
-        let record = |builder: Builder| {
+        let record = |builder: BatchBuilder| {
             let mut builder = builder;
             builder.push(1, None, None, &[]);
             inspected_batch(&builder.build().unwrap(), &RULES, None).unwrap_err()
         };
-        assert_eq!(record(Builder::new().control()), Refusal::Control);
-        assert_eq!(record(Builder::new().base_offset(5)), Refusal::BaseOffset(5));
-        assert_eq!(record(Builder::new().producer(7, 0, -1)), Refusal::Sequence(-1));
-        assert!(matches!(record(Builder::new().log_append_time(3)), Refusal::Records(_)));
+        assert_eq!(record(BatchBuilder::new().control()), BatchRefusal::Control);
+        assert_eq!(record(BatchBuilder::new().base_offset(5)), BatchRefusal::BaseOffset(5));
+        assert_eq!(record(BatchBuilder::new().producer(7, 0, -1)), BatchRefusal::Sequence(-1));
+        assert!(matches!(record(BatchBuilder::new().log_append_time(3)), BatchRefusal::Records(_)));
         assert_eq!(
-            record(Builder::new().spanning(1)),
-            Refusal::Count { records: 1, last_offset_delta: 1 }
+            record(BatchBuilder::new().spanning(1)),
+            BatchRefusal::Count { records: 1, last_offset_delta: 1 }
         );
     }
 
     #[test]
     fn a_claimed_append_time_passes_only_as_a_create_time_that_is_allowed() {
         let claim = |time: i64, timestamps| {
-            let mut builder = Builder::new().log_append_time(time);
+            let mut builder = BatchBuilder::new().log_append_time(time);
             builder.push(1, None, None, &[]);
-            let rules = Rules { timestamps, ..RULES };
+            let rules = ValidationRules { timestamps, ..RULES };
             match inspected_batch(&builder.build().unwrap(), &rules, None) {
                 Ok(summary) => Ok(summary.max_timestamp),
-                Err(Refusal::Records(errors)) => Err(errors.first[0].reason),
+                Err(BatchRefusal::Records(errors)) => Err(errors.first[0].reason),
                 Err(refusal) => panic!("{refusal}"),
             }
         };
@@ -363,10 +364,10 @@ mod tests {
 
     #[test]
     fn offsets_have_no_gaps() {
-        let mut builder = Builder::new().spanning(1);
+        let mut builder = BatchBuilder::new().spanning(1);
         builder.push_at(0, 1, None, None, &[]);
         builder.push_at(2, 1, None, None, &[]);
-        let Err(Refusal::Records(errors)) =
+        let Err(BatchRefusal::Records(errors)) =
             inspected_batch(&builder.build().unwrap(), &RULES, None)
         else {
             panic!("accepted");
@@ -378,10 +379,10 @@ mod tests {
     #[test]
     fn a_compressed_record_has_a_limit_and_a_batch_of_many_has_not() {
         const LIMIT: usize = 100_000;
-        let rules = Rules { record_max: LIMIT, ..RULES };
+        let rules = ValidationRules { record_max: LIMIT, ..RULES };
         for codec in Compression::ALL {
             let outcome = |count: i64, value_size: usize| {
-                let mut builder = Builder::new().compression(codec, None);
+                let mut builder = BatchBuilder::new().compression(codec, None);
                 for _ in 0..count {
                     builder.push(0, None, Some(&vec![b'v'; value_size]), &[]);
                 }
@@ -393,7 +394,7 @@ mod tests {
             let too_large = BatchError::RecordTooLarge { size: LIMIT + 1, limit: LIMIT };
             let refused = match codec {
                 Compression::None => None,
-                _ => Some(Refusal::Malformed(too_large)),
+                _ => Some(BatchRefusal::Malformed(too_large)),
             };
             assert_eq!(outcome(1, LIMIT - 7).err(), refused, "{codec}");
         }
@@ -403,17 +404,17 @@ mod tests {
     fn a_bomb_is_refused_at_the_limit() {
         let value = vec![0; 10 << 20];
         for codec in Compression::ALL.into_iter().skip(1) {
-            let mut builder = Builder::new().compression(codec, None);
+            let mut builder = BatchBuilder::new().compression(codec, None);
             builder.push(1, None, Some(&value), &[]);
             assert_eq!(
                 inspected_batch(&builder.build().unwrap(), &RULES, None),
-                Err(Refusal::Malformed(BatchError::DecompressedTooLarge { limit: 1 << 20 }))
+                Err(BatchRefusal::Malformed(BatchError::DecompressedTooLarge { limit: 1 << 20 }))
             );
         }
     }
 
     fn batch(codec: Compression, count: u16) -> Batch {
-        let mut builder = Builder::new().compression(codec, None);
+        let mut builder = BatchBuilder::new().compression(codec, None);
         for index in 0..count {
             let value = vec![b'v'; usize::from(index)];
             let headers: &[(&[u8], Option<&[u8]>)] = &[(b"name", Some(b"value")), (b"", None)];

@@ -7,24 +7,24 @@
 //! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists the APIs of
 //! a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the two.
 
+pub use crate::released::versions::*;
 use crate::{ApiKey, between_brokers};
 
 /// The versions from `min` to `max`, both included.
-// RENAME: VersionRange released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Range {
+pub struct VersionRange {
     pub min: i16,
     pub max: i16,
 }
 
-impl Range {
+impl VersionRange {
     pub fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 }
 
 /// The APIs that are served and their versions, in the order of their keys.
-pub const SERVED: &[(ApiKey, Range)] = &[
+pub const SERVED: &[(ApiKey, VersionRange)] = &[
     (ApiKey::Produce, versions(3, 13)),
     (ApiKey::Fetch, versions(4, 18)),
     (ApiKey::ListOffsets, versions(1, 11)),
@@ -209,7 +209,7 @@ pub const PASSED_ON: &[ApiKey] = &[
 ];
 
 /// Returns the versions in which `key` is served, or `None` if it is not served.
-pub fn served(key: ApiKey) -> Option<Range> {
+pub fn served(key: ApiKey) -> Option<VersionRange> {
     SERVED.iter().find(|(served, _)| *served == key).map(|(_, range)| *range).or_else(|| {
         let only = versions(between_brokers::VERSION, between_brokers::VERSION);
         BETWEEN_BROKERS.contains(&key).then_some(only)
@@ -247,15 +247,15 @@ pub fn in_codec(key: ApiKey, version: i16) -> i16 {
 ///
 /// librdkafka up to 2.x takes a broker that does not list Produce v0 for one too old to compress
 /// (KAFKA-18659), so Apache Kafka lists versions it has not served since 4.0.
-pub fn advertised() -> impl Iterator<Item = (ApiKey, Range)> {
+pub fn advertised() -> impl Iterator<Item = (ApiKey, VersionRange)> {
     SERVED.iter().map(|&(key, range)| match key {
-        ApiKey::Produce => (key, Range { min: 0, ..range }),
+        ApiKey::Produce => (key, VersionRange { min: 0, ..range }),
         _ => (key, range),
     })
 }
 
-const fn versions(min: i16, max: i16) -> Range {
-    Range { min, max }
+const fn versions(min: i16, max: i16) -> VersionRange {
+    VersionRange { min, max }
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@
 use std::io::Read;
 
 use crate::{
-    batch::{BatchError, Header, TimestampType},
-    compression::{Compression, DecompressError, Reader},
-    record::{RecordBase, View},
+    batch::{BatchError, BatchHeader, TimestampType},
+    compression::{Compression, DecompressError, Decompressor},
+    record::{RecordBase, RecordView},
     varint,
 };
 
@@ -102,7 +102,7 @@ pub(crate) fn inspected_record(
     source: &mut impl ByteSource,
     size_max: usize,
     base: &RecordBase,
-    inspect: &mut dyn FnMut(&View<'_>),
+    inspect: &mut dyn FnMut(&RecordView<'_>),
 ) -> Result<RecordSummary, BatchError> {
     let size = size(source, size_max)?;
     let view = base.view(source.take(size)?)?;
@@ -116,7 +116,7 @@ pub(crate) fn inspected_record(
 
 /// See [`crate::batch::Batch::find_record`].
 pub(crate) fn find(
-    header: &Header,
+    header: &BatchHeader,
     mut source: impl ByteSource,
     wanted: impl Fn(i64, i64) -> bool,
 ) -> Result<Option<(i64, i64)>, BatchError> {
@@ -229,7 +229,7 @@ impl ByteSource for SliceSource<'_> {
 
 pub(crate) struct DecompressingSource<'a> {
     codec: Compression,
-    reader: Reader<'a>,
+    reader: Decompressor<'a>,
     limit: usize,
     /// The bytes that are decompressed but not yet consumed are `window[at..filled]`.
     window: Box<[u8]>,
@@ -251,7 +251,7 @@ impl<'a> DecompressingSource<'a> {
         bytes: &'a [u8],
         limit: usize,
     ) -> Result<DecompressingSource<'a>, BatchError> {
-        let reader = Reader::new(codec, bytes).map_err(|_| BatchError::Decompress(codec))?;
+        let reader = Decompressor::new(codec, bytes).map_err(|_| BatchError::Decompress(codec))?;
         let size = bytes.len().saturating_mul(8).clamp(Self::WINDOW_MIN, Self::WINDOW_MAX);
         let window = vec![0; size].into();
         Ok(DecompressingSource {

@@ -12,10 +12,11 @@ use protocol::{
     validate::{self, Inspect},
 };
 
+pub use crate::released::admission::*;
+
 /// The part of a topic's configuration by which batches are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: AdmissionRules released
-pub struct Rules {
+pub struct AdmissionRules {
     /// `max.message.bytes`: the limit on a whole batch as it is stored, header included.
     pub max_message_bytes: usize,
     /// `max.decompressed.message.bytes`: the limit on one record in a compressed batch.
@@ -36,14 +37,13 @@ pub struct Rules {
 
 /// The reason why a batch is rejected. No part of the batch is stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-// RENAME: BatchRefusal released
-pub enum Refusal {
+pub enum BatchRefusal {
     /// The bytes are not exactly one batch.
     #[error(transparent)]
     Malformed(BatchError),
     /// The records break the rules of the format or of the topic.
     #[error(transparent)]
-    Records(validate::Refusal),
+    Records(validate::BatchRefusal),
     /// A record's timestamp is outside the topic's window, or the client has set LogAppendTime. `range` is the window, in ms.
     #[error(
         "{errors}; allowed are times from {from} to {to} ms \
@@ -58,8 +58,7 @@ pub enum Refusal {
 
 /// A batch that may be appended.
 #[derive(Debug)]
-// RENAME: AdmittedBatch released
-pub struct Admitted {
+pub struct AdmittedBatch {
     pub batch: Batch,
     /// The time of the append, in a topic with LogAppendTime.
     pub log_append_time: Option<i64>,
@@ -68,7 +67,7 @@ pub struct Admitted {
     is_recompressed: bool,
 }
 
-impl Admitted {
+impl AdmittedBatch {
     /// Returns the number of records, if the batch has been recompressed.
     pub fn recompressed_records(&self) -> Option<u64> {
         let count = self.batch.header().record_count.unsigned_abs();
@@ -88,23 +87,22 @@ const INSPECTED_RECORD_MAX: usize = 16 << 20;
 
 /// A request's remaining budget for decompression on a thread that serves other connections, in bytes.
 #[derive(Debug)]
-// RENAME: DecompressionBudget released
-pub struct Quick(usize);
+pub struct DecompressionBudget(usize);
 
-impl Default for Quick {
+impl Default for DecompressionBudget {
     fn default() -> Self {
         Self(8 << 20)
     }
 }
 
-impl Quick {
+impl DecompressionBudget {
     /// Validates a batch as [`admit`] does, and charges the budget. Returns `None` if the batch exceeds the budget.
     pub fn admit(
         &mut self,
         bytes: Bytes,
-        rules: &Rules,
+        rules: &AdmissionRules,
         now: i64,
-    ) -> Option<Result<Admitted, Refusal>> {
+    ) -> Option<Result<AdmittedBatch, BatchRefusal>> {
         self.admit_inspecting(bytes, rules, now, None)
     }
 
@@ -112,14 +110,14 @@ impl Quick {
     pub fn admit_inspecting(
         &mut self,
         bytes: Bytes,
-        rules: &Rules,
+        rules: &AdmissionRules,
         now: i64,
         inspect: Option<Inspect<'_>>,
-    ) -> Option<Result<Admitted, Refusal>> {
+    ) -> Option<Result<AdmittedBatch, BatchRefusal>> {
         let result = admit_within(self.0, bytes, rules, now, inspect);
         match &result {
             Ok(admitted) => self.0 = self.0.saturating_sub(admitted.decompressed_size),
-            Err(Refusal::Records(validate::Refusal::Malformed(
+            Err(BatchRefusal::Records(validate::BatchRefusal::Malformed(
                 BatchError::DecompressedTooLarge { .. },
             ))) => return None,
             // The cost of a rejected batch is not known, so it uses up the budget.
@@ -130,17 +128,21 @@ impl Quick {
 }
 
 /// Validates a client's batch at `now` (ms), and converts it as the topic requires.
-pub fn admit(bytes: Bytes, rules: &Rules, now: i64) -> Result<Admitted, Refusal> {
+pub fn admit(
+    bytes: Bytes,
+    rules: &AdmissionRules,
+    now: i64,
+) -> Result<AdmittedBatch, BatchRefusal> {
     admit_inspecting(bytes, rules, now, None)
 }
 
 /// Validates a batch as [`admit`] does, and passes each record to `inspect` in the same pass. See [`validate::inspected_batch`].
 pub fn admit_inspecting(
     bytes: Bytes,
-    rules: &Rules,
+    rules: &AdmissionRules,
     now: i64,
     inspect: Option<Inspect<'_>>,
-) -> Result<Admitted, Refusal> {
+) -> Result<AdmittedBatch, BatchRefusal> {
     admit_within(DECOMPRESSED_MAX, bytes, rules, now, inspect)
 }
 
@@ -148,14 +150,14 @@ pub fn admit_inspecting(
 fn admit_within(
     decompressed_max: usize,
     bytes: Bytes,
-    rules: &Rules,
+    rules: &AdmissionRules,
     now: i64,
     inspect: Option<Inspect<'_>>,
-) -> Result<Admitted, Refusal> {
-    let bytes = Batch::only(bytes).map_err(Refusal::Malformed)?;
+) -> Result<AdmittedBatch, BatchRefusal> {
+    let bytes = Batch::only(bytes).map_err(BatchRefusal::Malformed)?;
     // Kafka checks the size before it reads the batch, and again after a recompression.
     check_size(bytes.len(), rules)?;
-    let batch = Batch::parse(bytes).map_err(Refusal::Malformed)?;
+    let batch = Batch::parse(bytes).map_err(BatchRefusal::Malformed)?;
 
     let range = (
         now.saturating_sub(rules.timestamp_before_max_ms),
@@ -168,7 +170,7 @@ fn admit_within(
     };
     let summary = validate::inspected_batch(
         &batch,
-        &validate::Rules {
+        &validate::ValidationRules {
             keyed: rules.keys_required,
             timestamps: (!is_append_time).then_some(range.0..=range.1),
             record_max: record_max.min(rules.max_decompressed_bytes),
@@ -177,10 +179,10 @@ fn admit_within(
         inspect,
     )
     .map_err(|refusal| match refusal {
-        validate::Refusal::Records(errors) if errors.any_timestamp => {
-            Refusal::Timestamp { errors, range }
+        validate::BatchRefusal::Records(errors) if errors.any_timestamp => {
+            BatchRefusal::Timestamp { errors, range }
         }
-        refusal => Refusal::Records(refusal),
+        refusal => BatchRefusal::Records(refusal),
     })?;
 
     let decompressed_size = match batch.header().compression() {
@@ -191,12 +193,13 @@ fn admit_within(
     let batch = match other_codec {
         Some((codec, level)) => {
             let max = rules.max_message_bytes;
-            let recompressed = batch.recompressed(codec, level, max).map_err(Refusal::Malformed)?;
-            recompressed.map_err(|size| Refusal::TooLarge { size, max })?
+            let recompressed =
+                batch.recompressed(codec, level, max).map_err(BatchRefusal::Malformed)?;
+            recompressed.map_err(|size| BatchRefusal::TooLarge { size, max })?
         }
         None => batch,
     };
-    Ok(Admitted {
+    Ok(AdmittedBatch {
         batch: if is_append_time {
             batch.with_log_append_time(now)
         } else {
@@ -208,23 +211,23 @@ fn admit_within(
     })
 }
 
-fn check_size(size: usize, rules: &Rules) -> Result<(), Refusal> {
+fn check_size(size: usize, rules: &AdmissionRules) -> Result<(), BatchRefusal> {
     if rules.max_message_bytes < size {
-        return Err(Refusal::TooLarge { size, max: rules.max_message_bytes });
+        return Err(BatchRefusal::TooLarge { size, max: rules.max_message_bytes });
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::Builder;
+    use protocol::batch::BatchBuilder;
 
     use super::*;
 
     const NOW: i64 = 1_700_000_000_000;
 
-    fn rules() -> Rules {
-        Rules {
+    fn rules() -> AdmissionRules {
+        AdmissionRules {
             max_message_bytes: 1000,
             max_decompressed_bytes: 1 << 20,
             timestamp_type: TimestampType::CreateTime,
@@ -237,7 +240,7 @@ mod tests {
     }
 
     fn batch(timestamp: i64, value: &[u8]) -> Bytes {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(timestamp, Some(b"k"), Some(value), &[]);
         builder.build().expect("a record makes a batch").bytes().clone()
     }
@@ -254,14 +257,14 @@ mod tests {
     fn a_record_more_than_an_hour_ahead_is_refused() {
         let refused = admit(batch(NOW + 3_600_001, b""), &rules(), NOW);
         assert!(
-            matches!(refused, Err(Refusal::Timestamp { range: (_, end), .. }) if end == NOW + 3_600_000)
+            matches!(refused, Err(BatchRefusal::Timestamp { range: (_, end), .. }) if end == NOW + 3_600_000)
         );
         assert!(admit(batch(NOW + 3_600_000, b""), &rules(), NOW).is_ok());
     }
 
     #[test]
     fn a_topic_with_append_time_stamps_its_batches() {
-        let rules = Rules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
+        let rules = AdmissionRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
         let admitted = admit(batch(5, b""), &rules, NOW).expect("any time is right");
         assert_eq!(admitted.log_append_time, Some(NOW));
         assert_eq!(admitted.batch.header().max_timestamp, NOW);
@@ -270,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_topic_may_require_its_own_codec() {
-        let rules = Rules { compression: Some((Compression::Lz4, None)), ..rules() };
+        let rules = AdmissionRules { compression: Some((Compression::Lz4, None)), ..rules() };
         let value = vec![b'a'; 500];
         let admitted = admit(batch(NOW, &value), &rules, NOW).expect("a plain batch");
         assert_eq!(admitted.batch.header().compression(), Compression::Lz4);
@@ -282,18 +285,21 @@ mod tests {
 
     #[test]
     fn a_batch_beyond_the_budget_gets_no_result() {
-        let rules =
-            Rules { max_message_bytes: 1 << 20, max_decompressed_bytes: 1 << 30, ..rules() };
-        let quickly = |quick: &mut Quick, batch: &Bytes| {
+        let rules = AdmissionRules {
+            max_message_bytes: 1 << 20,
+            max_decompressed_bytes: 1 << 30,
+            ..rules()
+        };
+        let quickly = |quick: &mut DecompressionBudget, batch: &Bytes| {
             let result = quick.admit(batch.clone(), &rules, NOW);
             result.map(|result| result.is_ok())
         };
         let small = zeros(1, 3 << 20);
         let large = zeros(4, 3 << 20);
-        assert_eq!(quickly(&mut Quick::default(), &large), None);
+        assert_eq!(quickly(&mut DecompressionBudget::default(), &large), None);
         assert!(admit(large, &rules, NOW).is_ok());
         // All batches of a request count together.
-        let quick = &mut Quick::default();
+        let quick = &mut DecompressionBudget::default();
         let result = [(); 4].map(|()| quickly(quick, &small));
         assert_eq!(result, [Some(true), Some(true), None, None]);
         assert_eq!(quickly(quick, &batch(NOW, b"not compressed")), Some(true));
@@ -301,19 +307,20 @@ mod tests {
 
     #[test]
     fn a_refused_batch_uses_up_the_budget() {
-        let rules = Rules { max_message_bytes: 1 << 20, ..rules() };
-        let quick = &mut Quick::default();
+        let rules = AdmissionRules { max_message_bytes: 1 << 20, ..rules() };
+        let quick = &mut DecompressionBudget::default();
         let refused = quick.admit(zeros(1, 2 << 20), &rules, NOW);
         let refused = refused.expect("one record").expect_err("it is too large");
         let too_large = BatchError::RecordTooLarge { size: (2 << 20) + 9, limit: 1 << 20 };
-        assert_eq!(refused, Refusal::Records(validate::Refusal::Malformed(too_large)));
+        assert_eq!(refused, BatchRefusal::Records(validate::BatchRefusal::Malformed(too_large)));
         assert!(quick.admit(zeros(1, 10), &rules, NOW).is_none());
     }
 
     #[test]
     fn an_inspected_record_has_a_limit_that_max_message_bytes_raises() {
         let is_admitted = |batch: &Bytes, max_message_bytes| {
-            let rules = Rules { max_message_bytes, max_decompressed_bytes: 1 << 30, ..rules() };
+            let rules =
+                AdmissionRules { max_message_bytes, max_decompressed_bytes: 1 << 30, ..rules() };
             assert!(admit(batch.clone(), &rules, NOW).is_ok());
             admit_inspecting(batch.clone(), &rules, NOW, Some(&mut |_| ())).is_ok()
         };
@@ -326,7 +333,7 @@ mod tests {
 
     /// Returns a compressed batch of `count` records, each with a value of `size` zeros.
     fn zeros(count: usize, size: usize) -> Bytes {
-        let mut builder = Builder::new().compression(Compression::Zstd, None);
+        let mut builder = BatchBuilder::new().compression(Compression::Zstd, None);
         for _ in 0..count {
             builder.push(NOW, None, Some(&vec![0; size]), &[]);
         }
@@ -343,7 +350,7 @@ mod tests {
                 .collect()
         };
         for from in Compression::ALL {
-            let mut builder = Builder::new().compression(from, None).producer(7, 3, 41);
+            let mut builder = BatchBuilder::new().compression(from, None).producer(7, 3, 41);
             for (at, value) in [&[b'a'; 100][..], b"", &[b'b'; 300]].iter().enumerate() {
                 let at = i64::try_from(at).expect("small");
                 builder.push(NOW - at, Some(&[b'k'; 3]), Some(value), &[(b"h", None)]);
@@ -351,7 +358,8 @@ mod tests {
             let sent = builder.build().expect("a batch");
             for to in Compression::ALL {
                 for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
-                    let rules = Rules { compression: Some((to, None)), timestamp_type, ..rules() };
+                    let rules =
+                        AdmissionRules { compression: Some((to, None)), timestamp_type, ..rules() };
                     let what = format!("{from} to {to}, {timestamp_type:?}");
                     let admitted = admit(sent.bytes().clone(), &rules, NOW + 1).expect(&what);
                     let header = admitted.batch.header();
@@ -383,7 +391,7 @@ mod tests {
             assert_eq!(followed_by(&sent[..size]), Ok(sent.clone()), "{size} more");
         }
         let refused = |rest: &[u8]| match followed_by(rest) {
-            Err(Refusal::Malformed(err)) => err,
+            Err(BatchRefusal::Malformed(err)) => err,
             other => panic!("{other:?}"),
         };
         assert_eq!(refused(&sent), BatchError::Trailing(sent.len()));
@@ -397,6 +405,6 @@ mod tests {
     #[test]
     fn the_size_limit_applies_to_the_stored_batch() {
         let refused = admit(batch(NOW, &[0; 1000]), &rules(), NOW);
-        assert!(matches!(refused, Err(Refusal::TooLarge { max: 1000, .. })));
+        assert!(matches!(refused, Err(BatchRefusal::TooLarge { max: 1000, .. })));
     }
 }

@@ -18,8 +18,7 @@ use controller::decisions::witnesses::SILENCE_MS;
 
 /// The data that the active controller adds to a heartbeat response. The default stands for a controller that adds nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: LeaseGrant
-pub struct Grant {
+pub struct LeaseGrant {
     /// The newest offset of the controller's metadata.
     pub offset: i64,
     /// The time since a majority of the voters last confirmed the controller. A controller that is cut off from them still responds for a
@@ -60,7 +59,7 @@ impl Lease {
     }
 
     /// Records that the controller has responded to a heartbeat that was sent at `sent`, and has not fenced this broker.
-    pub fn grant(&mut self, grant: Grant, sent: i64, now: i64) {
+    pub fn grant(&mut self, grant: LeaseGrant, sent: i64, now: i64) {
         let heard_at = sent.saturating_sub(grant.age_ms.max(0));
         if self.revalidate(now) {
             self.heard_at = self.heard_at.max(heard_at);
@@ -121,7 +120,7 @@ impl Lease {
     }
 }
 
-impl Grant {
+impl LeaseGrant {
     /// Returns the value of `tag::LEASE` in a response: both fields, big-endian.
     pub fn encode(self) -> Bytes {
         let mut field = Vec::new();
@@ -131,8 +130,8 @@ impl Grant {
     }
 
     /// Returns `None` if the field is too short.
-    pub fn decode(mut field: &[u8]) -> Option<Grant> {
-        Some(Grant { offset: field.try_get_i64().ok()?, age_ms: field.try_get_i64().ok()? })
+    pub fn decode(mut field: &[u8]) -> Option<LeaseGrant> {
+        Some(LeaseGrant { offset: field.try_get_i64().ok()?, age_ms: field.try_get_i64().ok()? })
     }
 }
 
@@ -143,7 +142,7 @@ mod tests {
     fn granted(witnesses: &[i32]) -> Lease {
         let mut lease = Lease::new(9000);
         lease.set_witnesses(witnesses, 0);
-        lease.grant(Grant::default(), 0, 0);
+        lease.grant(LeaseGrant::default(), 0, 0);
         lease.apply(0);
         lease
     }
@@ -168,7 +167,7 @@ mod tests {
         let mut lease = granted(&[2, 5]);
         lease.probed(2, 300, 301);
         assert_eq!(lease.end(), 800);
-        lease.grant(Grant { offset: 7, age_ms: 100 }, 600, 601);
+        lease.grant(LeaseGrant { offset: 7, age_ms: 100 }, 600, 601);
         assert_eq!(lease.end(), 1300);
     }
 
@@ -177,7 +176,7 @@ mod tests {
         let mut lease = granted(&[2, 3]);
         lease.probed(2, 5000, 5001);
         lease.set_witnesses(&[], 5001);
-        lease.grant(Grant { offset: 7, age_ms: 0 }, 5002, 5003);
+        lease.grant(LeaseGrant { offset: 7, age_ms: 0 }, 5002, 5003);
         lease.apply(6);
         assert!(lease.end() < 5000);
         lease.apply(7);

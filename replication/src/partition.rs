@@ -53,16 +53,16 @@ use storage::{
     directory::Directory,
     error::Error as StorageError,
     lock_order::RankedMutex,
-    log::{Log, Shutdown},
+    log::{Log, ShutdownKind},
 };
 use uuid::Uuid;
 
 pub use self::{
-    append::Appended,
+    append::AppendedBatch,
     durable_start::checkpoint_start_offsets,
     error::Error,
     leadership::Leadership,
-    read::{Isolation, Listening, Read, Source},
+    read::{FetchIsolation, LogReadInfo, ReadSource, WatermarkRegistration},
 };
 use self::{
     durable_start::{DurableStart, PendingStart},
@@ -79,18 +79,19 @@ use self::{
 };
 #[doc(hidden)]
 pub use self::{leader_purge::LeaderPurge, tiered_end::LeaderEnd};
-use crate::{admission::Rules, refused_batches::RefusedBatches};
+use crate::{admission::AdmissionRules, refused_batches::RefusedBatches};
+
+pub use crate::released::partition::*;
 
 /// The identity of a partition: its topic's name and id, and its index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-// RENAME: PartitionName released
-pub struct Name {
+pub struct PartitionName {
     pub topic: Arc<str>,
     pub topic_id: Uuid,
     pub index: i32,
 }
 
-impl std::fmt::Display for Name {
+impl std::fmt::Display for PartitionName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.topic, self.index)
     }
@@ -98,17 +99,15 @@ impl std::fmt::Display for Name {
 
 /// A topic's configuration, as a partition uses it.
 #[derive(Debug, Clone, PartialEq)]
-// RENAME: PartitionConfig released
-pub struct Config {
+pub struct PartitionConfig {
     pub log: LogConfig,
-    pub rules: Rules,
+    pub rules: AdmissionRules,
     pub min_insync_replicas: usize,
 }
 
 /// A partition's log, and the log directory that holds it.
 #[derive(Debug, Clone)]
-// RENAME: LogLocation released
-pub struct Home {
+pub struct LogLocation {
     pub log: Arc<Log>,
     pub directory: Arc<Directory>,
 }
@@ -116,13 +115,13 @@ pub struct Home {
 /// This broker's replica of a partition, as the leader or as a follower.
 #[derive(Debug)]
 pub struct Partition {
-    name: Name,
+    name: PartitionName,
     /// A move to another log directory replaces this.
-    home: ArcSwap<Home>,
+    home: ArcSwap<LogLocation>,
     leadership: LeadershipView,
     role: RoleLock,
     watermarks: Watermarks,
-    rules: ArcSwap<Rules>,
+    rules: ArcSwap<AdmissionRules>,
     flush_policy: FlushPolicy,
     early_acks: EarlyAcks,
     durable_start: DurableStart,
@@ -137,10 +136,10 @@ pub struct Partition {
 
 impl Partition {
     pub fn new(
-        name: Name,
+        name: PartitionName,
         node_id: i32,
-        home: Home,
-        rules: Rules,
+        home: LogLocation,
+        rules: AdmissionRules,
         leadership: Leadership,
         now: i64,
     ) -> Self {
@@ -165,16 +164,16 @@ impl Partition {
         partition.apply_role(&mut role, &partition.leadership(), true, now);
         partition.advance_watermarks(&role);
         drop(role);
-        partition.flush_if_held();
+        partition.flush_if_required();
         partition
     }
 
-    pub fn name(&self) -> &Name {
+    pub fn name(&self) -> &PartitionName {
         &self.name
     }
 
     /// Returns the log and its directory, for work that needs no leadership: sizes, lookups, maintenance.
-    pub fn home(&self) -> Guard<Arc<Home>> {
+    pub fn home(&self) -> Guard<Arc<LogLocation>> {
         self.home.load()
     }
 
@@ -195,8 +194,7 @@ impl Partition {
     }
 
     /// Returns whether no other broker has a replica.
-    // RENAME: is_only_replica
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_only_replica(&self) -> bool {
         self.leadership().replicas.len() == 1
     }
 
@@ -205,7 +203,7 @@ impl Partition {
     pub fn restore_high_watermark(&self) {
         let _role = self.role.lock();
         let home = self.home();
-        if home.directory.shutdown() != Shutdown::Clean {
+        if home.directory.shutdown() != ShutdownKind::Clean {
             self.early_acks.set_recovered_end(home.log.end_offset());
         }
         if let Some(offset) = home.directory.committed_offset(&self.name.to_string()) {
@@ -245,21 +243,21 @@ impl Partition {
     }
 
     fn check_leader(&self) -> Result<Guard<Arc<Leadership>>, Error> {
-        self.check_source(self.leadership(), Source::Leader)
+        self.check_source(self.leadership(), ReadSource::Leader)
     }
 
     /// Fails unless this broker is a replica that `source` allows to serve the request.
     fn check_source(
         &self,
         leadership: Guard<Arc<Leadership>>,
-        source: Source,
+        source: ReadSource,
     ) -> Result<Guard<Arc<Leadership>>, Error> {
         self.check_not_suspended()?;
         let is_leader = leadership.leader == self.leadership.node_id();
         let may_serve = if is_leader {
             !self.tiered_end.is_held()
         } else {
-            source == Source::AnyReplica && !leadership.is_closed()
+            source == ReadSource::AnyReplica && !leadership.is_closed()
         };
         if may_serve {
             return Ok(leadership);
@@ -297,23 +295,22 @@ impl Partition {
 /// Changes of the leadership and the configuration.
 impl Partition {
     /// Applies the partition's state from the cluster image, as the leader or as a follower. An outdated state is ignored.
-    // RENAME: set_leadership released
-    pub fn lead(&self, leadership: Leadership, now: i64) {
+    pub fn set_leadership(&self, leadership: Leadership, now: i64) {
         let Ok(mut role) = self.lock() else { return };
         if self.apply_leadership(&mut role, leadership, now) {
             drop(role);
-            self.flush_if_held();
+            self.flush_if_required();
             // Requests that wait in an epoch that has ended must fail now.
             self.wake();
         }
     }
 
-    pub fn configure(&self, config: &Config) {
+    pub fn configure(&self, config: &PartitionConfig) {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let Ok(role) = self.lock() else { return };
         self.apply_config(&role, config);
         drop(role);
-        self.flush_if_held();
+        self.flush_if_required();
     }
 
     /// Lowers `min.insync.replicas` to `max` until the next leadership or configuration, if the partition is in `partition_epoch`.
@@ -373,7 +370,7 @@ impl Partition {
         }
     }
 
-    fn apply_config(&self, role: &RoleGuard<'_>, config: &Config) {
+    fn apply_config(&self, role: &RoleGuard<'_>, config: &PartitionConfig) {
         self.rules.store(Arc::new(config.rules.clone()));
         self.log().set_config(config.log.clone());
         if config.log.tiering.is_none() {
@@ -410,7 +407,7 @@ impl Partition {
     pub(crate) fn unsuspend(
         &self,
         leadership: Leadership,
-        config: &Config,
+        config: &PartitionConfig,
         hangs: impl Fn() -> bool,
         now: i64,
     ) {
@@ -419,7 +416,7 @@ impl Partition {
         self.apply_config(&role, config);
         self.suspension.end_unless(hangs);
         drop(role);
-        self.flush_if_held();
+        self.flush_if_required();
     }
 
     fn check_not_suspended(&self) -> Result<(), Error> {
@@ -453,7 +450,7 @@ impl Partition {
     pub fn awaits_repair(&self, err: &StorageError) -> bool {
         let StorageError::Corrupt { path, .. } = err else { return false };
         let has_source =
-            err.is_derivable() || !self.is_alone() || self.log().config().tiering.is_some();
+            err.is_derivable() || !self.is_only_replica() || self.log().config().tiering.is_some();
         has_source && !self.repairs.has_failed(path)
     }
 
@@ -476,11 +473,10 @@ impl Partition {
 
     /// Replaces the log and its directory by the result of `change`, which runs under the partition's lock. It gets the current location,
     /// and the leader epoch if this broker leads. Returns the previous location, or `None` if the partition is closed.
-    // RENAME: replace_log
-    pub(crate) fn rehome<E>(
+    pub(crate) fn replace_log<E>(
         &self,
-        change: impl FnOnce(&Home, Option<i32>) -> Result<Home, E>,
-    ) -> Result<Option<Arc<Home>>, E> {
+        change: impl FnOnce(&LogLocation, Option<i32>) -> Result<LogLocation, E>,
+    ) -> Result<Option<Arc<LogLocation>>, E> {
         let _role = self.role.lock();
         let leadership = self.leadership();
         if leadership.is_closed() {
@@ -508,13 +504,13 @@ impl Partition {
 pub(crate) mod tests {
     use std::{sync::mpsc, thread, time::Duration};
 
-    use storage::{disk, properties::Identity};
+    use storage::{disk, properties::NodeIdentity};
 
-    use super::{marker::Marker, *};
+    use super::{marker::TxnMarker, *};
 
     pub(crate) const NODE: i32 = 1;
 
-    pub(crate) const MARKER: Marker = Marker {
+    pub(crate) const MARKER: TxnMarker = TxnMarker {
         producer_id: 7,
         producer_epoch: 0,
         commit: true,
@@ -530,7 +526,7 @@ pub(crate) mod tests {
         let (done, read) = mpsc::channel();
         let reading = Arc::clone(&partition);
         let reader = thread::spawn(move || {
-            let as_client = (Isolation::ReadUncommitted, Source::Leader);
+            let as_client = (FetchIsolation::ReadUncommitted, ReadSource::Leader);
             let outcome = reading.read(0, 1 << 20, true, as_client, 0);
             let epochs = (reading.check_epoch(3), reading.check_epoch(2));
             let seen = reading.leadership().leader;
@@ -551,20 +547,20 @@ pub(crate) mod tests {
     fn an_append_has_the_current_epoch_and_an_older_leadership_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
-        partition.lead(leadership(NODE, 2), 0);
+        partition.set_leadership(leadership(NODE, 2), 0);
         assert_eq!(partition.leadership().leader_epoch, 3);
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap().base_offset, 0);
-        partition.lead(leadership(NODE + 1, 4), 0);
+        partition.set_leadership(leadership(NODE + 1, 4), 0);
         assert!(matches!(
             partition.append_marker(&MARKER, 0),
             Err(Error::NotLeader { leader: 2, epoch: 4 })
         ));
-        partition.lead(leadership(NODE, 5), 0);
+        partition.set_leadership(leadership(NODE, 5), 0);
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap().base_offset, 1);
         assert_eq!(partition.log().epochs(), [(3, 0), (5, 1)]);
         partition.close();
         assert!(partition.append_marker(&MARKER, 0).is_err());
-        partition.lead(leadership(NODE, 6), 0);
+        partition.set_leadership(leadership(NODE, 6), 0);
         assert_eq!(partition.leadership().leader, NO_LEADER);
     }
 
@@ -573,9 +569,9 @@ pub(crate) mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.configure(&Config {
+        partition.configure(&PartitionConfig {
             log: LogConfig { flush_messages: 1, ..LogConfig::default() },
-            rules: Rules::clone(&partition.rules()),
+            rules: AdmissionRules::clone(&partition.rules()),
             min_insync_replicas: 1,
         });
         assert_eq!(partition.log().flushed_offset(), 1);
@@ -615,9 +611,10 @@ pub(crate) mod tests {
         partition.append_marker(&MARKER, 0).unwrap();
         for (leader_epoch, isr, end) in [(4, vec![2, NODE], 1), (5, vec![2], 0)] {
             let replicas = vec![2, NODE];
-            partition.lead(Leadership { replicas, isr, ..leadership(2, leader_epoch) }, 0);
+            partition
+                .set_leadership(Leadership { replicas, isr, ..leadership(2, leader_epoch) }, 0);
             let position = partition.position();
-            let request = crate::replica::follower::Wanted { leader_epoch, position };
+            let request = crate::replica::follower::PartitionRequest { leader_epoch, position };
             assert_eq!(partition.truncate_to(&request, 0, 0).is_ok(), end == 0);
             assert_eq!(partition.log().end_offset(), end);
         }
@@ -635,13 +632,13 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn partition(dir: &std::path::Path) -> Partition {
-        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: NODE };
+        let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: NODE };
         let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
-        let home = Home {
+        let home = LogLocation {
             log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
             directory: Arc::new(directory),
         };
-        let rules = Rules {
+        let rules = AdmissionRules {
             max_message_bytes: 1 << 20,
             max_decompressed_bytes: 1 << 20,
             timestamp_type: protocol::batch::TimestampType::CreateTime,
@@ -651,7 +648,7 @@ pub(crate) mod tests {
             keys_required: false,
             schema_validation: Default::default(),
         };
-        let name = Name { topic: Arc::from("t"), topic_id: Uuid::from_u128(1), index: 0 };
+        let name = PartitionName { topic: Arc::from("t"), topic_id: Uuid::from_u128(1), index: 0 };
         Partition::new(name, NODE, home, rules, leadership(NODE, 3), 0)
     }
 }

@@ -36,7 +36,7 @@ use std::{
 use cluster::ClusterImage;
 pub use cluster::is_tiered;
 use controller::decisions::{
-    directories::Assignment, recovery::BrokerReport, undelete::plan::Report,
+    directories::Assignment, recovery::BrokerReport, undelete::plan::DeletedCopiesReport,
 };
 use network::task;
 use storage::directory::Directory;
@@ -45,7 +45,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::moved_logs::Moved;
+pub use self::moved_logs::MovedLog;
 use self::{
     config_resolver::ConfigResolver,
     deleted_logs::{DeletedLogs, PendingRemoval},
@@ -64,15 +64,16 @@ use self::{
 };
 pub use self::{
     relocation::Relocation,
-    replica_table::{Missing, TopicPartitions},
+    replica_table::{MissingPartition, TopicPartitions},
 };
+pub use crate::released::partitions::*;
 use crate::{
-    partition::{Config, Home, Partition},
+    partition::{LogLocation, Partition, PartitionConfig},
     replica::fetchers::Fetchers,
 };
 
 /// A function that resolves a topic's config from its overrides and the broker's current defaults.
-pub type ConfigOf = dyn Fn(&BTreeMap<String, String>) -> Config + Send + Sync;
+pub type ConfigOf = dyn Fn(&BTreeMap<String, String>) -> PartitionConfig + Send + Sync;
 
 /// The replicas on this broker, and their log directories. Apache Kafka divides this work between `ReplicaManager` and `LogManager`.
 pub struct Partitions {
@@ -164,8 +165,8 @@ impl Partitions {
         self.table.load().topic_by_id(id).cloned()
     }
 
-    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
-        self.table.load().topic(topic).ok_or(Missing::Unknown)?.get(index)
+    pub fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, MissingPartition> {
+        self.table.load().topic(topic).ok_or(MissingPartition::Unknown)?.get(index)
     }
 
     /// Returns the online partitions, in no particular order.
@@ -207,8 +208,7 @@ impl Partitions {
     }
 
     /// Waits until the applied image meets a condition.
-    // RENAME: wait_for_image released
-    pub async fn applied_so(&self, condition: impl Fn(&ClusterImage) -> bool) {
+    pub async fn wait_for_image(&self, condition: impl Fn(&ClusterImage) -> bool) {
         self.applier.wait_for(condition).await;
     }
 
@@ -261,8 +261,7 @@ impl Partitions {
     }
 
     /// Whether the controller could elect a replica that has no log here, because `image` still has it in a directory that works.
-    // RENAME: has_unreported_loss released
-    pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
+    pub fn has_unreported_loss(&self, image: &ClusterImage) -> bool {
         self.assignments.has_unreported_loss(image, &self.table)
     }
 
@@ -307,7 +306,7 @@ impl Partitions {
     fn finish_relocation(
         &self,
         partition: &Partition,
-        old_home: &Home,
+        old_home: &LogLocation,
         old_folder: Option<String>,
         clock: fn() -> i64,
     ) {
@@ -327,8 +326,7 @@ impl Partitions {
 #[doc(hidden)]
 impl Partitions {
     /// Creates the new logs for which there was no room. Blocks.
-    // RENAME: create_postponed_logs
-    pub fn begin_postponed(&self, now: i64) {
+    pub fn create_postponed_logs(&self, now: i64) {
         if self.applier.retry_lost_logs(self, now) {
             self.directory_changes.notify_one();
         }
@@ -340,8 +338,7 @@ impl Partitions {
     }
 
     /// Returns the directories that have not failed and do not hang.
-    // RENAME: responsive_directories
-    pub fn responsive(&self) -> impl Iterator<Item = &Arc<Directory>> {
+    pub fn responsive_directories(&self) -> impl Iterator<Item = &Arc<Directory>> {
         self.directories.responsive()
     }
 
@@ -360,7 +357,7 @@ impl Partitions {
         let partitions = self.all();
         // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
         for partition in partitions.iter().filter(|partition| !partition.is_suspended()) {
-            partition.flush_if_held();
+            partition.flush_if_required();
         }
         self.fetchers.follow(&partitions);
     }
@@ -407,7 +404,11 @@ impl Partitions {
     }
 
     /// Describes this broker's copies of all deleted topics, or of those with this name. `broker_epoch` is this broker's epoch.
-    pub fn deleted_topics(&self, name: Option<&str>, broker_epoch: i64) -> Vec<Report> {
+    pub fn deleted_topics(
+        &self,
+        name: Option<&str>,
+        broker_epoch: i64,
+    ) -> Vec<DeletedCopiesReport> {
         self.deleted.reports(name, self.node_id, broker_epoch)
     }
 
@@ -421,12 +422,12 @@ impl Partitions {
     }
 
     /// Returns the logs whose replicas were found to have moved to other brokers since the last call.
-    pub fn take_moved(&self) -> Vec<Moved> {
+    pub fn take_moved(&self) -> Vec<MovedLog> {
         self.moved.take()
     }
 
     /// Deletes a moved log whose records the leader has confirmed. Its files stay for `file.delete.delay.ms`. Blocks.
-    pub fn delete_moved(&self, moved: &Moved, now: i64) {
+    pub fn delete_moved(&self, moved: &MovedLog, now: i64) {
         if let Some(removal) = moved.delete(&self.configs, now) {
             self.deleted.schedule([removal]);
         }
@@ -437,14 +438,12 @@ impl Partitions {
 #[doc(hidden)]
 impl Partitions {
     /// Describes the logs that the controller may want to compare, and the syncs that it waits for.
-    // RENAME: recovery_report
-    pub fn reports(&self) -> BrokerReport {
+    pub fn recovery_report(&self) -> BrokerReport {
         self.recovery.build(&self.table)
     }
 
     /// Watches the ids of the topics that [`Self::reports`] covers. The receiver is woken whenever there may be more to report.
-    // RENAME: watch_reported_topics
-    pub fn watch_reported(&self) -> watch::Receiver<BTreeSet<Uuid>> {
+    pub fn watch_reported_topics(&self) -> watch::Receiver<BTreeSet<Uuid>> {
         self.recovery.subscribe()
     }
 
@@ -474,7 +473,7 @@ mod tests {
         decide,
         plan::{HOLD_MS, Plan, choose},
     };
-    use network::stream::Security;
+    use network::stream::ConnectionSecurity;
     use protocol::{
         batch::TimestampType,
         records::metadata::{
@@ -482,13 +481,15 @@ mod tests {
             RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
         },
     };
-    use storage::{checkpoint::Offsets, config::Config as LogConfig, disk, properties::Identity};
+    use storage::{
+        checkpoint::OffsetsByLog, config::Config as LogConfig, disk, properties::NodeIdentity,
+    };
 
     use super::*;
     use crate::{
-        admission::Rules,
+        admission::AdmissionRules,
         partition::tests::MARKER,
-        replica::fetchers::{Limits, Settings},
+        replica::fetchers::{FetcherSettings, Limits},
     };
 
     const NODE: i32 = 1;
@@ -544,7 +545,7 @@ mod tests {
         assert_eq!(directory.committed_offset("t-1"), Some(0));
 
         // Only a checkpoint that is built anew has the entry again.
-        directory.write_committed(Offsets::new).unwrap();
+        directory.write_committed(OffsetsByLog::new).unwrap();
         partitions.write_high_watermarks();
         assert_eq!(directory.committed_offset("t-1"), None);
 
@@ -614,7 +615,7 @@ mod tests {
                 image.replay(image.offset + 1, &record).expect("it fits");
             }
             partitions.apply(&Arc::new(image), 0);
-            assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+            assert_eq!(partitions.partition("t", 0).err(), Some(MissingPartition::Offline));
             partitions.write_high_watermarks();
         }
         assert_eq!(
@@ -750,7 +751,7 @@ mod tests {
         let tiered = with_config(&image, "remote.storage.enable", "true");
         partitions.apply(&Arc::new(tiered.clone()), 0);
         assert!(partitions.fetchers().followed().is_empty());
-        assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+        assert_eq!(partitions.partition("t", 0).err(), Some(MissingPartition::Offline));
         let reported = partitions.misplaced(&tiered)[0].directory;
         assert_eq!(reported, cluster::LOST_DIRECTORY);
 
@@ -857,7 +858,7 @@ mod tests {
         std::fs::remove_dir_all(dir.path().join(folder.name)).unwrap();
         for _start in 0..2 {
             partitions.apply(&undeleted, 0);
-            assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+            assert_eq!(partitions.partition("t", 0).err(), Some(MissingPartition::Offline));
             assert!(!partitions.directories()[0].is_offline());
             drop(partitions);
             partitions = self::partitions(dir.path());
@@ -878,7 +879,7 @@ mod tests {
         let folder = partitions.directories()[0].logs().unwrap().remove(0).name;
         std::fs::remove_dir_all(dir.path().join(folder)).unwrap();
         partitions.apply(&replayed(&deleted, records), 0);
-        assert_eq!(partitions.partition("t", 0).err(), Some(Missing::Offline));
+        assert_eq!(partitions.partition("t", 0).err(), Some(MissingPartition::Offline));
     }
 
     #[tokio::test]
@@ -1043,7 +1044,7 @@ mod tests {
     }
 
     fn directory(dir: &std::path::Path) -> Arc<Directory> {
-        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: NODE };
+        let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: NODE };
         Arc::new(Directory::open(disk::real(), dir, &identity, 16, 0).unwrap())
     }
 
@@ -1052,9 +1053,9 @@ mod tests {
             let value = overrides.get("min.insync.replicas");
             value.map_or(1, |value| value.parse().expect("a number"))
         };
-        let config = move |overrides: &BTreeMap<String, String>| Config {
+        let config = move |overrides: &BTreeMap<String, String>| PartitionConfig {
             log: LogConfig::default(),
-            rules: Rules {
+            rules: AdmissionRules {
                 max_message_bytes: 1 << 20,
                 max_decompressed_bytes: 1 << 20,
                 timestamp_type: TimestampType::CreateTime,
@@ -1066,11 +1067,11 @@ mod tests {
             },
             min_insync_replicas: min_isr(overrides),
         };
-        let settings = Settings {
+        let settings = FetcherSettings {
             node_id: NODE,
             broker_epoch: Arc::new(AtomicI64::new(5)),
             address_of: Box::new(|_| None),
-            security: Security::default(),
+            security: ConnectionSecurity::default(),
             is_throttled: Box::new(|_| false),
             now: || 0,
             wait_max: Duration::from_millis(500),

@@ -1,23 +1,32 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
+use std::{sync::Arc, time::Instant};
+
 pub use ::cluster;
+use ::cluster::ClusterImage;
 use ::controller::decisions::isr::Member;
 pub use network::{peer, stream};
 use storage::producers::VerificationGuard;
 
 use crate::{
-    partition::{Error, Partition, leading::IsrProposal},
+    partition::{Error, Leadership, Partition, leading::IsrProposal},
     partitions::Partitions,
     replica::{
-        follower::{EpochEnd, Position, Wanted},
-        leader::Leader,
+        follower::{
+            EpochEnd, FetchPosition, FollowerSession, PartitionKey, PartitionRequest,
+            SessionRequest,
+        },
+        leader::{FollowerPosition, FollowerTracker},
     },
 };
 
 #[deprecated = "it is in the crate `sordini-controller`"]
 pub mod controller {
     pub use ::controller::{
-        active::{Controller, ControllerConfig, Fetched, NewVoter, Quorum, VoterState},
+        active::{
+            Controller, ControllerConfig, MetadataFetchResult as Fetched, NewVoter, Quorum,
+            VoterState,
+        },
         decisions::{Context as Scene, Decision, features::KRAFT_VERSION},
         metadata::{
             log::{History, TOPIC, TOPIC_ID},
@@ -30,7 +39,7 @@ pub mod controller {
                 has_had_other_voters, initial_controllers,
             },
             opening::{Opening, opening},
-            raft::Failed,
+            raft::QuorumFailure as Failed,
         },
     };
 
@@ -106,7 +115,9 @@ pub mod controller {
         }
     }
     pub mod leaders {
-        pub use controller::decisions::leaders::{Elected, Election, Targets};
+        pub use controller::decisions::leaders::{
+            Election, Targets, TopicElectionResult as Elected,
+        };
         use controller::decisions::{Context, Decision, leaders};
 
         pub fn elect(
@@ -130,7 +141,9 @@ pub mod controller {
         pub use controller::decisions::reassignments::{Reassignment, alter};
     }
     pub mod scram {
-        pub use controller::decisions::scram::{Altered, Change, NewCredential, credential_record};
+        pub use controller::decisions::scram::{
+            AlterationResults as Altered, Change, NewCredential, credential_record,
+        };
     }
     pub mod sessions {
         pub use controller::decisions::sessions::{Heartbeat, Sessions, Step, Succession};
@@ -142,14 +155,14 @@ pub mod controller {
     }
     pub mod topics {
         pub use controller::decisions::topics::{
-            Created, Defaults, Deleted, MorePartitions, NewTopic, PARTITIONS_MAX, TopicRef, create,
-            create_partitions, delete, why_invalid,
+            CreatedTopic as Created, Defaults, DeletedTopic as Deleted, MorePartitions, NewTopic,
+            PARTITIONS_MAX, TopicRef, create, create_partitions, delete, why_invalid,
         };
     }
     pub mod witnesses {
         pub use controller::decisions::witnesses::{
-            Evidence, FEATURE, LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS,
-            Verdict, Wait, neighbours,
+            Evidence, FEATURE, LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS,
+            Verdict, Wait, WitnessReport as Report, neighbours,
         };
         pub use protocol::extensions::tag::WITNESS_REPORTS as TAG;
     }
@@ -161,7 +174,7 @@ pub mod controller {
         };
     }
     pub mod migration {
-        pub use controller::quorum::migration::revert::{Reverted, revert};
+        pub use controller::quorum::migration::revert::{RevertOutcome as Reverted, revert};
     }
 }
 
@@ -173,17 +186,19 @@ pub mod error {
 #[deprecated = "it is in the crate `sordini-controller`"]
 pub mod metadata {
     pub use controller::metadata::{
-        ActiveController as Active, Address, Followed, Images, Location as Way, Monitor, Role,
-        Setup, Status, Task, cluster_at, cluster_id, follow,
+        ActiveController as Active, Address, FollowedMetadata as Followed, Images, Location as Way,
+        Monitor, Role, Setup, Status, Task, cluster_at, cluster_id, follow,
     };
 }
 
 pub(crate) mod answer {
     pub use crate::replica::answer::FetchError as Trouble;
+    pub use crate::replica::answer::PartitionResponse as Answer;
 }
 
 pub(crate) mod leader {
     pub use crate::replica::leader::FollowerChanges as News;
+    pub use crate::replica::leader::{FollowerPosition as Position, FollowerTracker as Leader};
 }
 
 pub(crate) mod leading {
@@ -191,10 +206,38 @@ pub(crate) mod leading {
 }
 
 pub(crate) mod readers {
-    pub use crate::partition::readers::Changes as News;
+    pub use crate::partition::readers::ChangedPartitions as News;
+    pub use crate::partition::readers::{
+        ChangedPartitions as Changes, ReadSubscription as Interest,
+    };
 }
 
 impl Partition {
+    #[deprecated = "use `set_leadership`"]
+    pub fn lead(&self, leadership: Leadership, now: i64) {
+        self.set_leadership(leadership, now);
+    }
+
+    #[deprecated = "use `record_follower_fetch`"]
+    pub fn followed(
+        &self,
+        position: &FollowerPosition,
+        leader_epoch: i32,
+        now: i64,
+    ) -> Result<bool, Error> {
+        self.record_follower_fetch(position, leader_epoch, now)
+    }
+
+    #[deprecated = "use `wait_for_deletion`"]
+    pub async fn deleted(
+        self: &Arc<Self>,
+        start: i64,
+        is_alive: impl Fn(i32) -> bool,
+        deadline: Instant,
+    ) -> Result<i64, Error> {
+        self.wait_for_deletion(start, is_alive, deadline).await
+    }
+
     #[deprecated = "use `verification_guard`"]
     pub fn standing(
         &self,
@@ -224,15 +267,25 @@ impl Partition {
     #[deprecated = "use `truncate_to`"]
     pub fn truncate_diverged(
         &self,
-        asked: &Wanted,
+        asked: &PartitionRequest,
         leader: EpochEnd,
         now: i64,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         self.truncate_to(asked, self.truncation_offset(leader), now)
     }
 }
 
 impl Partitions {
+    #[deprecated = "use `wait_for_image`"]
+    pub async fn applied_so(&self, condition: impl Fn(&ClusterImage) -> bool) {
+        self.wait_for_image(condition).await;
+    }
+
+    #[deprecated = "use `has_unreported_loss`"]
+    pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
+        self.has_unreported_loss(image)
+    }
+
     #[deprecated = "use `remove_expired_in`"]
     pub fn remove_doomed(&self, now: i64) {
         for directory in self.directories() {
@@ -241,9 +294,67 @@ impl Partitions {
     }
 }
 
-impl Leader {
+impl FollowerSession {
+    #[deprecated = "use `next_request`"]
+    pub fn ask(&mut self, now: i64) -> SessionRequest {
+        self.next_request(now)
+    }
+
+    #[deprecated = "use `on_response`"]
+    pub fn answered(&mut self, session_id: i32) {
+        self.on_response(session_id);
+    }
+
+    #[deprecated = "use `last_request`"]
+    pub fn asked(&self, key: PartitionKey) -> Option<PartitionRequest> {
+        self.last_request(key)
+    }
+}
+
+impl FollowerTracker {
     #[deprecated = "use `proposed_isr`"]
     pub fn wish(&self) -> Option<Vec<Member>> {
         self.proposed_isr()
     }
+}
+
+pub(crate) mod admission {
+    pub use crate::admission::{
+        AdmissionRules as Rules, AdmittedBatch as Admitted, BatchRefusal as Refusal,
+        DecompressionBudget as Quick,
+    };
+}
+
+pub(crate) mod partition {
+    pub use crate::partition::{
+        AppendedBatch as Appended, FetchIsolation as Isolation, LogLocation as Home,
+        LogReadInfo as Read, PartitionConfig as Config, PartitionName as Name,
+        ReadSource as Source, WatermarkRegistration as Listening,
+    };
+}
+
+pub(crate) mod partition_marker {
+    pub use crate::partition::marker::TxnMarker as Marker;
+}
+
+pub(crate) mod partitions {
+    pub use crate::partitions::MissingPartition as Missing;
+}
+
+pub(crate) mod replica_fetchers {
+    pub use crate::replica::fetchers::{
+        FetcherActivity as Activity, FetcherSettings as Settings, FollowedPartition as Followed,
+        MovedToTierCallback as MovedToTier,
+    };
+}
+
+pub(crate) mod replica_follower {
+    pub use crate::replica::follower::{
+        FetchPosition as Position, FollowerSession as Source, OutOfRangeAction as Recovery,
+        PartitionKey as Key, PartitionRequest as Wanted, SessionRequest as Ask,
+    };
+}
+
+pub(crate) mod replica_sender {
+    pub use crate::replica::sender::FetchingReplica as Follower;
 }

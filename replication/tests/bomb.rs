@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Builder, TimestampType},
+    batch::{BatchBuilder, TimestampType},
     compression::Compression,
 };
-use sordini_replication::admission::{self, Refusal, Rules};
+use sordini_replication::admission::{self, AdmissionRules, BatchRefusal};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -19,7 +19,7 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
     let max_message_bytes = 1 << 20;
     assert!(bomb.len() < max_message_bytes);
     for codec in [Compression::Lz4, Compression::Snappy, Compression::None] {
-        let rules = Rules {
+        let rules = AdmissionRules {
             max_message_bytes,
             max_decompressed_bytes: i32::MAX as usize,
             timestamp_type: TimestampType::CreateTime,
@@ -40,7 +40,7 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
                 assert_eq!((header.compression(), header.record_count), (codec, 1));
             }
             // As exact as if it had all been kept.
-            Err(Refusal::TooLarge { size, max }) => {
+            Err(BatchRefusal::TooLarge { size, max }) => {
                 assert_eq!(max, max_message_bytes, "{codec}");
                 let out_of = match codec {
                     Compression::None => SIZE..SIZE + 100,
@@ -54,7 +54,7 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
 }
 
 fn bomb() -> Bytes {
-    let mut builder = Builder::new().compression(Compression::Zstd, None);
+    let mut builder = BatchBuilder::new().compression(Compression::Zstd, None);
     builder.push(NOW, None, Some(&vec![0; SIZE]), &[]);
     builder.build().expect("a batch").bytes().clone()
 }

@@ -22,20 +22,20 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable, HeaderVersion, Request},
 };
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use protocol::{
     ApiKey,
-    batch::{Batch, Builder, TimestampType},
+    batch::{Batch, BatchBuilder, TimestampType},
     error::ErrorCode,
 };
 use sordini_replication::{
-    admission::Rules,
-    partition::{Home, Isolation, Leadership, Name, Partition},
-    replica::fetchers::{Fetchers, Limits, Settings},
+    admission::AdmissionRules,
+    partition::{FetchIsolation, Leadership, LogLocation, Partition, PartitionName},
+    replica::fetchers::{FetcherSettings, Fetchers, Limits},
     watermark::Waiter,
 };
 use storage::{
-    config::Config as LogConfig, directory::Directory, disk, log::Log, properties::Identity,
+    config::Config as LogConfig, directory::Directory, disk, log::Log, properties::NodeIdentity,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -98,7 +98,7 @@ async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     // After an unclean election the new leader does not have them all, and is the only member of the ISR.
     let unclean = Leadership { isr: vec![LEADER], ..leadership(LEADER, 3) };
     cluster.leader.epoch.store(3, SeqCst);
-    cluster.follower.lead(unclean, 0);
+    cluster.follower.set_leadership(unclean, 0);
     cluster.fetchers.follow([&cluster.follower]);
     cluster.reaches(20).await;
     assert_eq!(bytes(&home.log), bytes(&cluster.leader.log));
@@ -186,7 +186,7 @@ async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
     let cluster = Cluster::new("1@0 40", "").await;
     let fetched_by = |id: &str| *cluster.leader.last_client.lock().unwrap() == id;
     let outside = Leadership { isr: vec![LEADER], partition_epoch: 0, ..leadership(LEADER, 1) };
-    cluster.follower.lead(outside, 0);
+    cluster.follower.set_leadership(outside, 0);
     cluster.fetchers.follow([&cluster.follower]);
     cluster.reaches(40).await;
     assert!(fetched_by(&format!("broker-{FOLLOWER}-fetcher-0-backlog")));
@@ -270,13 +270,13 @@ impl Cluster {
 
         let home = open(dirs.1.path(), FOLLOWER);
         fill(&home.log, follower, FOLLOWER);
-        let name = Name { topic: Arc::from("t"), topic_id: TOPIC, index: 0 };
+        let name = PartitionName { topic: Arc::from("t"), topic_id: TOPIC, index: 0 };
         let follower = Partition::new(name, FOLLOWER, home, rules(), leadership(-1, 0), 0);
-        let settings = Settings {
+        let settings = FetcherSettings {
             node_id: FOLLOWER,
             broker_epoch: Arc::new(AtomicI64::new(5)),
             address_of: Box::new(move |_| Some(address.clone())),
-            security: Security::default(),
+            security: ConnectionSecurity::default(),
             is_throttled: Box::new(|_| true),
             now: || 0,
             wait_max: Duration::from_millis(500),
@@ -293,7 +293,7 @@ impl Cluster {
     }
 
     fn lead(&self, leader: i32, epoch: i32) {
-        self.follower.lead(leadership(leader, epoch), 0);
+        self.follower.set_leadership(leadership(leader, epoch), 0);
         self.fetchers.follow([&self.follower]);
     }
 
@@ -306,7 +306,7 @@ impl Cluster {
     /// Waits until the follower's high watermark is at `offset`.
     async fn reaches(&self, offset: i64) {
         let waiter = Arc::new(Waiter::default());
-        let _listening = self.follower.listen(Isolation::ReadUncommitted, &waiter);
+        let _listening = self.follower.listen(FetchIsolation::ReadUncommitted, &waiter);
         let reached = async {
             while self.follower.high_watermark() != offset {
                 waiter.woken().await;
@@ -341,8 +341,8 @@ fn limits(per_broker: usize, throttled_rate: Option<u64>) -> Limits {
     Limits { per_broker, throttled_rate }
 }
 
-fn rules() -> Rules {
-    Rules {
+fn rules() -> AdmissionRules {
+    AdmissionRules {
         max_message_bytes: 1 << 20,
         max_decompressed_bytes: 1 << 20,
         timestamp_type: TimestampType::CreateTime,
@@ -354,10 +354,10 @@ fn rules() -> Rules {
     }
 }
 
-fn open(dir: &Path, node_id: i32) -> Home {
-    let identity = Identity { cluster_id: "cluster".to_owned(), node_id };
+fn open(dir: &Path, node_id: i32) -> LogLocation {
+    let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id };
     let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
-    Home {
+    LogLocation {
         log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
         directory: Arc::new(directory),
     }
@@ -382,7 +382,7 @@ fn fill(log: &Log, text: &str, node: i32) {
 }
 
 fn append(log: &Log, epoch: i32, author: i32) {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     batch.push(0, None, Some(format!("{author}").as_bytes()), &[]);
     let batch = batch.build().expect("a small batch");
     log.append(&batch, epoch, 0).expect("it is written");

@@ -133,14 +133,16 @@ fn refused_one(index: i32, err: &Error) -> ReassignablePartitionResponse {
     ReassignablePartitionResponse::default()
         .with_partition_index(index)
         .with_error_code(err.code().code())
-        .with_error_message(err.explained().map(Into::into))
+        .with_error_message(err.message_or_default().map(Into::into))
 }
 
 fn refused(
     response: AlterPartitionReassignmentsResponse,
     err: &Error,
 ) -> AlterPartitionReassignmentsResponse {
-    response.with_error_code(err.code().code()).with_error_message(err.explained().map(Into::into))
+    response
+        .with_error_code(err.code().code())
+        .with_error_message(err.message_or_default().map(Into::into))
 }
 
 impl_response!(AlterPartitionReassignmentsResponse, quota: throttled, errors: [error_code, responses.partitions.error_code]);

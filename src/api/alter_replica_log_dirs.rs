@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use network::clock;
 use protocol::{error::ErrorCode, extensions::tag};
-use replication::partitions::Missing;
+use replication::partitions::MissingPartition;
 use security::acl::Operation;
 use storage::directory::Directory;
 use tracing::warn;
@@ -97,7 +97,7 @@ fn relocate(
     }
     let partition = match broker.partition(topic, index) {
         // A reassignment may be about to bring it. The tools retry after this error, and after no other.
-        Err(Missing::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable), // A released name.
+        Err(MissingPartition::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable), // A released name.
         found => found?,
     };
     if broker.image().has_cordoned(broker.node_id(), to.id()) {

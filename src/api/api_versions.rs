@@ -29,7 +29,7 @@ use protocol::{
     extensions::tag,
     messages::ApiVersionsRequest,
     program,
-    versions::{self, Range},
+    versions::{self, VersionRange},
 };
 
 use crate::{
@@ -139,7 +139,7 @@ fn refusal(code: ErrorCode) -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_error_code(code.code())
 }
 
-fn row(key: ApiKey, range: Range) -> ApiVersion {
+fn row(key: ApiKey, range: VersionRange) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(key as i16)
         .with_min_version(range.min)

@@ -2,7 +2,7 @@
 //!
 //! A tagged field of sordini's own carries the broker's load for the balancer, in a request without directories.
 
-use balancer::load::Report;
+use balancer::load::LoadReport;
 use cluster::ClusterImage;
 use controller::decisions::directories::Assignment;
 use kafka_protocol::messages::{
@@ -23,7 +23,7 @@ pub(crate) async fn handle(
     let image = controller.image();
     if let Some(field) = req.unknown_tagged_fields.get(&tag::LOAD_REPORT) {
         let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
-        let code = match Report::decode(field) {
+        let code = match LoadReport::decode(field) {
             None => ErrorCode::InvalidRequest.code(),
             Some(_) if !is_registered => ErrorCode::StaleBrokerEpoch.code(),
             Some(_) if !controller.decisions().is_active() => ErrorCode::NotController.code(),

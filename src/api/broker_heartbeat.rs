@@ -7,11 +7,11 @@
 
 use bytes::Bytes;
 use controller::decisions::{
-    disks, recovery::BrokerReport, sessions::Heartbeat, witnesses::Report,
+    disks, recovery::BrokerReport, sessions::Heartbeat, witnesses::WitnessReport,
 };
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::{extensions::tag, messages::cordoned_log_dirs};
-use replication::lease::Grant;
+use replication::lease::LeaseGrant;
 use uuid::Uuid;
 
 use crate::{
@@ -25,7 +25,7 @@ pub(crate) async fn handle(
 ) -> BrokerHeartbeatResponse {
     let mut response = BrokerHeartbeatResponse::default();
     if let Some(field) = req.unknown_tagged_fields.get(&tag::WITNESS_REPORTS)
-        && controller.take_reports(req.broker_id.0, req.broker_epoch, &Report::decode(field))
+        && controller.take_reports(req.broker_id.0, req.broker_epoch, &WitnessReport::decode(field))
     {
         response = response.with_unknown_tagged_field(tag::WITNESS_REPORTS, Bytes::new());
     }
@@ -76,7 +76,7 @@ async fn apply_heartbeat(
     let redirects = req.unknown_tagged_fields.contains_key(&tag::REDIRECTS_CLIENTS);
     let status = controller.heartbeat(heartbeat, epoch, redirects).await?;
     let field = |tag| req.unknown_tagged_fields.get(&tag).map_or(&[][..], |it| it);
-    let report = disks::Report::decode(field(tag::DISK_REPORT))
+    let report = disks::DiskHealthReport::decode(field(tag::DISK_REPORT))
         .with_encoded_damaged(field(tag::DAMAGED_LOGS));
     controller.take_disk_report(id, epoch, report).await?;
     if let Some(report) = BrokerReport::decode(&req.unknown_tagged_fields) {
@@ -88,10 +88,10 @@ async fn apply_heartbeat(
     Ok(status)
 }
 
-fn grant(controller: &ActiveController) -> Grant {
+fn grant(controller: &ActiveController) -> LeaseGrant {
     let age = controller.decisions().confirmed();
     let age_ms = age.and_then(|it| i64::try_from(it.as_millis()).ok());
-    Grant { offset: controller.image().offset, age_ms: age_ms.unwrap_or(i64::MAX) }
+    LeaseGrant { offset: controller.image().offset, age_ms: age_ms.unwrap_or(i64::MAX) }
 }
 
 impl_response!(BrokerHeartbeatResponse, quota: exempt, errors: []);

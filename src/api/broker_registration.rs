@@ -28,7 +28,7 @@ pub(crate) async fn handle(
             // NOT_CONTROLLER is ordinary while brokers look for the active controller, and the controller logs duplicates itself.
             let is_told = [ErrorCode::NotController, ErrorCode::DuplicateBrokerRegistration];
             if !is_told.contains(&err.code()) {
-                warn!(broker, err = err.explained(), "refused to register a broker");
+                warn!(broker, err = err.message_or_default(), "refused to register a broker");
             }
             BrokerRegistrationResponse::default().with_error_code(err.code().code())
         }

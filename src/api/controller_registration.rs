@@ -15,7 +15,7 @@ pub(crate) async fn handle(
         Ok(()) => ControllerRegistrationResponse::default(),
         Err(err) => ControllerRegistrationResponse::default()
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into)),
+            .with_error_message(err.message_or_default().map(Into::into)),
     }
 }
 

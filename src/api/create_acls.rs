@@ -63,7 +63,7 @@ fn result(outcome: &Result<(), Error>) -> AclCreationResult {
         Ok(()) => AclCreationResult::default().with_error_message(Some(StrBytes::new())),
         Err(err) => AclCreationResult::default()
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into)),
+            .with_error_message(err.message_or_default().map(Into::into)),
     }
 }
 

@@ -15,7 +15,7 @@ pub(crate) mod undelete;
 use std::sync::Arc;
 
 use controller::{
-    decisions::topics::{Created, NewTopic, PARTITIONS_MAX},
+    decisions::topics::{CreatedTopic, NewTopic, PARTITIONS_MAX},
     error::{Reason, Refusal},
 };
 use kafka_protocol::{
@@ -29,7 +29,9 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::access::Forbidden;
 
-use super::common::{merge::set_repeated_apart, mutations::MutationQuota, payload_checks::Started};
+use super::common::{
+    merge::set_repeated_apart, mutations::MutationQuota, payload_checks::NewPayloadChecks,
+};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -54,7 +56,7 @@ pub(crate) async fn handle(
     let (mut topics, repeated) = set_repeated_apart(req.topics, |topic| &topic.name);
     let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
     let forbidden: Vec<TopicName> = forbidden.map(|topic| topic.name).collect();
-    let started = Started::by_creation(broker, &topics);
+    let started = NewPayloadChecks::by_creation(broker, &topics);
     let uncheckable = started.refusals(broker, ctx).await;
     topics.retain(|topic| !uncheckable.contains_key(&**topic.name));
     let mut limit = MutationQuota::new(broker, ctx, QUOTAS);
@@ -109,7 +111,7 @@ async fn create(
     topics: &[CreatableTopic],
     timeout_ms: i32,
     validate_only: bool,
-) -> Result<Vec<Result<Created, Error>>, Error> {
+) -> Result<Vec<Result<CreatedTopic, Error>>, Error> {
     let requested_partitions: i64 = topics.iter().map(partition_count).sum();
     if PARTITIONS_MAX < requested_partitions {
         return Err(Refusal::new(
@@ -174,7 +176,7 @@ fn described(
     broker: &Broker,
     ctx: &Context,
     name: &TopicName,
-    created: &Created,
+    created: &CreatedTopic,
 ) -> CreatableTopicResult {
     let result = CreatableTopicResult::default()
         .with_name(name.clone())

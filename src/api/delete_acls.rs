@@ -28,7 +28,7 @@ pub(crate) async fn handle(
         Err(err) => {
             let refused = DeleteAclsFilterResult::default()
                 .with_error_code(err.code().code())
-                .with_error_message(err.explained().map(Into::into));
+                .with_error_message(err.message_or_default().map(Into::into));
             vec![refused; req.filters.len()]
         }
     };

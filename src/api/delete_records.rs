@@ -62,7 +62,7 @@ pub(crate) async fn handle(
     for deleted in deleted {
         outcomes.push(match deleted {
             Ok(LocalDeletion { partition, start }) => {
-                let everywhere = partition.deleted(start, is_alive, deadline).await;
+                let everywhere = partition.wait_for_deletion(start, is_alive, deadline).await;
                 everywhere.map_err(Error::Partition)
             }
             Err(err) => Err(err),
@@ -140,7 +140,7 @@ fn delete(
         return Err(Error::InternalTopic);
     }
     if !partition.log().config().delete {
-        return Err(Error::DeletionIsNotThePolicy);
+        return Err(Error::NoDeletePolicy);
     }
     let start = partition.delete_records(requested.offset)?;
     let start = match requested.offset {

@@ -26,7 +26,7 @@ pub(crate) fn handle(
     if let Err(err) = allowed {
         return DescribeAclsResponse::default()
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into));
+            .with_error_message(err.message_or_default().map(Into::into));
     }
     let text = |text: Option<&str>| text.map(str::to_owned);
     let filter = Filter {

@@ -67,7 +67,7 @@ pub(crate) async fn handle(
         let err = Error::from(forbidden);
         return response
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into))
+            .with_error_message(err.message_or_default().map(Into::into))
             .with_controller_id(BrokerId(-1));
     }
     let image = broker.image();

@@ -96,7 +96,9 @@ pub(crate) async fn handle(
                 }
                 Err(err) => {
                     let message = match err {
-                        Error::UnknownResourceType | Error::Forbidden(_) => err.explained(),
+                        Error::UnknownResourceType | Error::Forbidden(_) => {
+                            err.message_or_default()
+                        }
                         _ => err.message(),
                     };
                     result

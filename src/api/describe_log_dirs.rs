@@ -27,7 +27,7 @@ use protocol::{
     },
 };
 use replication::{
-    partition::{Name, Partition},
+    partition::{Partition, PartitionName},
     partitions::Relocation,
 };
 use security::acl::Operation;
@@ -75,7 +75,7 @@ pub(crate) fn handle(
 
 /// A replica in a directory: the one that serves, or one that is on its way there.
 struct ReplicaInDirectory {
-    name: Name,
+    name: PartitionName,
     directory: Arc<Directory>,
     size: u64,
     lag: i64,

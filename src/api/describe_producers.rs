@@ -9,9 +9,9 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerId,
     describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
 };
-use replication::partition::Source;
+use replication::partition::ReadSource;
 use security::acl::Operation;
-use storage::producers::Producer;
+use storage::producers::ProducerStateEntry;
 
 use super::common::repeat_budget::{self, RepeatBudget};
 use crate::{
@@ -56,7 +56,7 @@ fn producers(
     index: i32,
 ) -> Result<Vec<ProducerState>, Error> {
     let partition = broker.partition_for(ctx, Operation::READ, topic, index)?;
-    partition.check_epoch_at(NOT_KNOWN, Source::AnyReplica)?;
+    partition.check_epoch_at(NOT_KNOWN, ReadSource::AnyReplica)?;
     let log = partition.log();
     let producers = log.producers(ctx.now).map_err(|err| Error::Partition(err.into()))?;
     let mut producers: Vec<_> = producers.iter().map(state).collect();
@@ -74,7 +74,7 @@ fn result(index: i32, outcome: Result<Vec<ProducerState>, Error>) -> PartitionRe
     }
 }
 
-fn state((id, producer): &(i64, Producer)) -> ProducerState {
+fn state((id, producer): &(i64, ProducerStateEntry)) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(*id))
         .with_producer_epoch(producer.epoch.into())

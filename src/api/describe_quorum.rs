@@ -42,7 +42,7 @@ pub(crate) async fn handle(
         let err = Error::from(forbidden);
         return DescribeQuorumResponse::default()
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into));
+            .with_error_message(err.message_or_default().map(Into::into));
     }
     let is_only_metadata_log = match &req.topics[..] {
         [topic] => {
@@ -148,7 +148,7 @@ fn refused(index: i32) -> PartitionData {
     PartitionData::default()
         .with_partition_index(index)
         .with_error_code(err.code().code())
-        .with_error_message(err.explained().map(Into::into))
+        .with_error_message(err.message_or_default().map(Into::into))
 }
 
 impl_response!(DescribeQuorumResponse, quota: muted, errors: [error_code]);

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use cluster::{ClusterImage, Topic};
 use controller::{
     decisions::{
-        leaders::{Elected, Election},
+        leaders::{Election, TopicElectionResult},
         recovery::{
             Reports,
             description::{self, Description},
@@ -106,7 +106,7 @@ async fn elect(
     Ok(elected.into_iter().map(result).collect())
 }
 
-fn result(elected: Elected) -> ReplicaElectionResult {
+fn result(elected: TopicElectionResult) -> ReplicaElectionResult {
     let partitions = elected
         .partitions
         .into_iter()
@@ -120,7 +120,7 @@ fn partition(index: i32, err: Option<&Error>) -> PartitionResult {
     PartitionResult::default()
         .with_partition_id(index)
         .with_error_code(err.map_or(0, |err| err.code().code()))
-        .with_error_message(err.and_then(Error::explained).map(Into::into))
+        .with_error_message(err.and_then(Error::message_or_default).map(Into::into))
 }
 
 fn refused(ctx: &Context, req: &ElectLeadersRequest, err: &Error) -> ElectLeadersResponse {

@@ -61,11 +61,11 @@ use std::{
 use kafka_protocol::messages::FetchRequest;
 use protocol::fetch::FetchResponse;
 use replication::{
-    partition::{Partition, readers::Changes},
+    partition::{Partition, readers::ChangedPartitions},
     partitions::TopicPartitions,
     watermark::Waiter,
 };
-use storage::log::Slice;
+use storage::log::LogSlice;
 
 use self::{
     params::{FetchParams, ReadableTopics},
@@ -75,8 +75,8 @@ use super::common::producer_state;
 use crate::{
     broker::{
         Broker,
-        budget::{Held, TICK},
-        fetch_sessions::{Plan, Reader, SessionEntry, TopicIdPartition},
+        budget::{HeldMemory, TICK},
+        fetch_sessions::{FetchClient, FetchPlan, SessionEntry, TopicIdPartition},
     },
     request::{
         Context, Error,
@@ -90,18 +90,16 @@ const TOPIC_IDS: i16 = 13;
 const REPLICA_STATE: i16 = 15;
 
 /// The stage that a Fetch has reached when [`start`] returns.
-// RENAME: FetchStage
-pub(crate) enum Fetched {
-    Ready(Response),
+pub(crate) enum FetchStage {
+    Ready(FetchOutcome),
     /// The fetch waits for more records, or for the disk.
     Waiting(DelayedFetch),
 }
 
 /// A response with the file ranges that hold its records.
-// RENAME: FetchOutcome
-pub(crate) struct Response {
+pub(crate) struct FetchOutcome {
     pub(crate) response: FetchResponse,
-    pub(crate) slices: Vec<Slice>,
+    pub(crate) slices: Vec<LogSlice>,
     /// The quota usage and the throttle time of this response.
     pub(crate) throttling: Option<Throttling>,
 }
@@ -109,14 +107,14 @@ pub(crate) struct Response {
 /// A Fetch between its first read and its response. It outlives [`start`] only if it has to wait.
 pub(crate) struct DelayedFetch {
     broker: Arc<Broker>,
-    plan: Plan,
+    plan: FetchPlan,
     /// The partitions to read, sorted by [`SessionEntry::order`].
     reads: Vec<PartitionRead>,
     progress: ReadProgress,
     params: FetchParams,
     deadline: Instant,
     /// The memory that the request holds.
-    held: Held,
+    held: HeldMemory,
     version: i16,
     listener: Arc<str>,
     /// The client's quota usage. Followers have none, because client quotas do not apply to them.
@@ -135,13 +133,13 @@ enum ReadProgress {
 }
 
 /// Reads the partitions once. The response is ready if it has enough bytes, and they are in memory.
-pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> Fetched {
+pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> FetchStage {
     let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let params = FetchParams::new(broker, ctx, &req);
-    let reader = Reader { isolation: params.isolation, follower: params.follower };
+    let reader = FetchClient { isolation: params.isolation, follower: params.follower };
     let mut plan = match session_plan::plan(broker, ctx, req, reader) {
         Ok(plan) => plan,
-        Err(refusal) => return Fetched::Ready(Response::refused(refusal)),
+        Err(refusal) => return FetchStage::Ready(FetchOutcome::refused(refusal)),
     };
     let entries = std::mem::take(&mut plan.entries);
     let mut fetch = DelayedFetch {
@@ -151,7 +149,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         progress: ReadProgress::NotRead,
         params,
         deadline: ctx.received_at + max_wait,
-        held: Held::default(),
+        held: HeldMemory::default(),
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
         usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
@@ -171,15 +169,15 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         };
     }
     if fetch.progress == ReadProgress::Enough && fetch.is_in_memory() {
-        Fetched::Ready(fetch.respond())
+        FetchStage::Ready(fetch.respond())
     } else {
-        Fetched::Waiting(fetch)
+        FetchStage::Waiting(fetch)
     }
 }
 
 impl DelayedFetch {
     /// Waits for enough bytes or for the deadline, and then until the records are in memory.
-    pub(crate) async fn wait(mut self, held: Held) -> Response {
+    pub(crate) async fn wait(mut self, held: HeldMemory) -> FetchOutcome {
         self.held = held;
         if self.progress != ReadProgress::Enough {
             match self.plan.changes.clone() {
@@ -194,7 +192,7 @@ impl DelayedFetch {
     }
 
     /// Waits until the response is due. After each wake-up, it reads only the partitions that have changed.
-    async fn wait_in_session(&mut self, changes: &Arc<Changes>) {
+    async fn wait_in_session(&mut self, changes: &Arc<ChangedPartitions>) {
         let mut is_due = self.progress == ReadProgress::NotRead && self.load_and_read().await;
         while !is_due {
             let was_woken = self.wait_for_wakeup(changes.arrived()).await;
@@ -272,7 +270,7 @@ impl DelayedFetch {
     }
 
     /// Adds the partitions that have changed during the wait, and marks those that are in `reads` already for another read.
-    fn add_changed(&mut self, changes: &Changes) {
+    fn add_changed(&mut self, changes: &ChangedPartitions) {
         if let [read] = &mut self.reads[..]
             && changes.take_of(read.entry.number)
         {
@@ -339,7 +337,7 @@ impl DelayedFetch {
     async fn load_cold_slices(&mut self) {
         let disk_reads = self.broker.disk_reads();
         // The key is the disk whose queue the read waits in. A read with `None` waits in no queue.
-        let mut cold: BTreeMap<Option<usize>, Vec<&mut Slice>> = BTreeMap::new();
+        let mut cold: BTreeMap<Option<usize>, Vec<&mut LogSlice>> = BTreeMap::new();
         for read in self.reads.iter_mut().filter(|read| read.inline.is_none()) {
             let partition = read.partition.as_deref().filter(|_| !self.params.is_node);
             let disk = partition.and_then(|partition| disk_reads.disk_of(partition));
@@ -353,8 +351,8 @@ impl DelayedFetch {
             }
         }
         for (disk, slices) in cold {
-            let copies = Vec::from_iter(slices.iter().map(|slice| Slice::clone(slice)));
-            let check = move || Vec::from_iter(copies.into_iter().map(Slice::sound));
+            let copies = Vec::from_iter(slices.iter().map(|slice| LogSlice::clone(slice)));
+            let check = move || Vec::from_iter(copies.into_iter().map(LogSlice::sound));
             // The task fails only during shutdown. This thread then waits for the disk itself.
             let checked = disk_reads.run(disk, check).await.unwrap_or_default();
             for (slice, checked) in slices.into_iter().zip(checked) {

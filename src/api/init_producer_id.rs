@@ -133,7 +133,7 @@ async fn init(
             Response::NeedsId if new_id.is_none() => {
                 new_id = Some(broker.next_producer_id().await?);
             }
-            _ => return Err(Error::Nonsense("unexpected response from the coordinator")),
+            _ => return Err(Error::Unprocessable("unexpected response from the coordinator")),
         }
     }
 }

@@ -34,7 +34,7 @@ use kafka_protocol::messages::{
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
 use network::run_queue::yield_if_due;
-use replication::partition::{Isolation, Partition};
+use replication::partition::{FetchIsolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
 use tokio::task::JoinSet;
@@ -73,7 +73,7 @@ struct OffsetLookup {
     place: (usize, usize),
     partition: Arc<Partition>,
     timestamp: i64,
-    isolation: Isolation,
+    isolation: FetchIsolation,
     version: i16,
     leader_epoch: i32,
     now: i64,
@@ -95,9 +95,9 @@ pub(crate) async fn handle(
     req: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let isolation = match req.isolation_level {
-        _ if req.replica_id.0 != CONSUMER => Isolation::LogEnd,
-        READ_COMMITTED => Isolation::ReadCommitted,
-        _ => Isolation::ReadUncommitted,
+        _ if req.replica_id.0 != CONSUMER => FetchIsolation::LogEnd,
+        READ_COMMITTED => FetchIsolation::ReadCommitted,
+        _ => FetchIsolation::ReadUncommitted,
     };
     let mut seen: HashMap<_, HashSet<i32, RandomState>> = HashMap::new();
     let mut local: BTreeMap<Option<usize>, Vec<OffsetLookup>> = BTreeMap::new();
@@ -119,7 +119,7 @@ pub(crate) async fn handle(
                 (Ok(()), None) => Err(Error::UnknownTopicOrPartition),
                 (Ok(()), Some(hosted)) => hosted.get(index).map_err(Error::from),
             };
-            if isolation == Isolation::ReadCommitted {
+            if isolation == FetchIsolation::ReadCommitted {
                 producer_state::load(broker, ctx.node.is_some(), partition.iter(), ctx.now).await;
             }
             let lookup =
@@ -207,7 +207,7 @@ impl OffsetLookup {
         place: (usize, usize),
         ctx: &Context,
         wanted: &ListOffsetsPartition,
-        isolation: Isolation,
+        isolation: FetchIsolation,
     ) -> Result<Self, Error> {
         if ctx.version < known_since(wanted.timestamp) {
             return Err(Error::UnsupportedTimestamp);
@@ -280,7 +280,7 @@ impl OffsetLookup {
             _ => uncopied.or(Some(self.partition.log().start_offset())),
         };
         let end = self.end()?;
-        let is_visible = |offset: &i64| *offset < end || self.isolation == Isolation::LogEnd;
+        let is_visible = |offset: &i64| *offset < end || self.isolation == FetchIsolation::LogEnd;
         Ok(offset.filter(is_visible).map(|it| self.at(it)))
     }
 
@@ -305,7 +305,7 @@ impl OffsetLookup {
 
     fn check_end(&self) -> Result<(), Error> {
         match self.version {
-            _ if self.isolation == Isolation::LogEnd || self.partition.knows_end() => Ok(()),
+            _ if self.isolation == FetchIsolation::LogEnd || self.partition.knows_end() => Ok(()),
             NOT_AVAILABLE.. => Err(Error::OffsetNotAvailable),
             _ => Err(Error::LeaderNotAvailable),
         }

@@ -28,7 +28,7 @@ pub(crate) fn handle(
         let err = Error::from(forbidden);
         return ListPartitionReassignmentsResponse::default()
             .with_error_code(err.code().code())
-            .with_error_message(err.explained().map(Into::into));
+            .with_error_message(err.message_or_default().map(Into::into));
     }
     let image = broker.image();
     let topics = match &req.topics {

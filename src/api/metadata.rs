@@ -167,7 +167,7 @@ fn validate(req: &mut MetadataRequest, version: i16) -> Result<(), Error> {
     } else if requested.iter().any(by_id) {
         requested.retain(by_id);
     } else if requested.iter().any(nameless) {
-        return Err(Error::Nonsense("a topic without name and id"));
+        return Err(Error::Unprocessable("a topic without name and id"));
     }
     Ok(())
 }

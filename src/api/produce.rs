@@ -52,14 +52,14 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{batch::Header, error::ErrorCode};
+use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{
-    admission::Admitted,
-    partition::{Appended, Partition, group_commit::GroupCommit},
+    admission::AdmittedBatch,
+    partition::{AppendedBatch, Partition, group_commit::GroupCommit},
     partitions::TopicPartitions,
 };
 use security::acl::{Operation, access::Forbidden};
-use storage::producers::Origin;
+use storage::producers::AppendOrigin;
 use uuid::Uuid;
 
 use self::validation::RegistryView;
@@ -77,9 +77,8 @@ const TOPIC_IDS: i16 = 13;
 const ADMIN_CLIENT: &str = "__admin_client";
 
 /// The stage that a Produce has reached when [`start`] returns.
-// RENAME: ProduceStage
-pub(crate) enum Produced {
-    Done(Outcome),
+pub(crate) enum ProduceStage {
+    Done(ProduceOutcome),
     /// Nothing is appended yet: a verification, a slow validation, the removal of deleted files or a handover comes first.
     Preparing(PendingAppend),
     /// Some appends still wait for replicas or for the disk.
@@ -89,8 +88,7 @@ pub(crate) enum Produced {
 }
 
 /// The end of a Produce, as its connection sees it.
-// RENAME: ProduceOutcome
-pub(crate) enum Outcome {
+pub(crate) enum ProduceOutcome {
     Response(ProduceResponse),
     /// A request with `acks=0` has succeeded.
     NoResponse,
@@ -166,9 +164,9 @@ struct PartitionBatch {
     index: i32,
     records: Bytes,
     /// The partition and the origin of the append, or the error that prevents it.
-    target: Result<(Arc<Partition>, Origin), Error>,
+    target: Result<(Arc<Partition>, AppendOrigin), Error>,
     /// The result of the validation, once it has run.
-    validated: Option<Result<Admitted, Error>>,
+    validated: Option<Result<AdmittedBatch, Error>>,
 }
 
 /// One topic of the request, after its append.
@@ -184,7 +182,7 @@ struct PartitionWrite {
     partition: Option<Arc<Partition>>,
     /// The size of the batch in bytes, as the client sent it.
     size: usize,
-    outcome: Result<Appended, Error>,
+    outcome: Result<AppendedBatch, Error>,
 }
 
 /// Authorizes, validates and appends the batches, if that needs no wait. The connection calls this in the order of its requests.
@@ -193,7 +191,7 @@ pub(crate) fn start(
     ctx: &Context,
     mut req: ProduceRequest,
     activity: Option<&Activity>,
-) -> Produced {
+) -> ProduceStage {
     req.topic_data = deduplicate(req.topic_data);
 
     // Apache Kafka authorizes the transactional id before any topic.
@@ -215,12 +213,16 @@ pub(crate) fn start(
     {
         return request.append(broker, activity);
     }
-    Produced::Preparing(PendingAppend { request, verification })
+    ProduceStage::Preparing(PendingAppend { request, verification })
 }
 
 impl PendingAppend {
     /// Verifies and validates the batches, appends them, and waits as `acks` requires.
-    pub(crate) async fn respond(self, broker: &Broker, activity: Option<&Activity>) -> Outcome {
+    pub(crate) async fn respond(
+        self,
+        broker: &Broker,
+        activity: Option<&Activity>,
+    ) -> ProduceOutcome {
         let mut request = self.request;
         let is_validated = match self.verification {
             Some(verification) => {
@@ -235,10 +237,12 @@ impl PendingAppend {
         request.wait_for_space(broker).await;
         request.wait_for_handovers().await;
         match request.append(broker, activity) {
-            Produced::Waiting(delayed) => Outcome::Response(delayed.respond(broker).await),
-            Produced::Flushing(delayed) => delayed.flush().await,
-            Produced::Done(outcome) => outcome,
-            Produced::Preparing(_) => unreachable!("an append prepares nothing"),
+            ProduceStage::Waiting(delayed) => {
+                ProduceOutcome::Response(delayed.respond(broker).await)
+            }
+            ProduceStage::Flushing(delayed) => delayed.flush().await,
+            ProduceStage::Done(outcome) => outcome,
+            ProduceStage::Preparing(_) => unreachable!("an append prepares nothing"),
         }
     }
 }
@@ -251,11 +255,11 @@ impl DelayedProduce {
     }
 
     /// Waits for every append of a request with `acks=0`.
-    pub(crate) async fn flush(mut self) -> Outcome {
+    pub(crate) async fn flush(mut self) -> ProduceOutcome {
         self.wait().await;
         match self.writes().find_map(|write| write.outcome.as_ref().err()) {
-            Some(err) => Outcome::Close(format!("a produce with acks=0 failed: {err}")),
-            None => Outcome::NoResponse,
+            Some(err) => ProduceOutcome::Close(format!("a produce with acks=0 failed: {err}")),
+            None => ProduceOutcome::NoResponse,
         }
     }
 
@@ -337,7 +341,7 @@ impl PartitionBatch {
         };
         let target = partition.and_then(|partition| match acks {
             Acks::Invalid(acks) => Err(Error::InvalidRequiredAcks(acks)),
-            _ => Ok((partition, Origin::Client)),
+            _ => Ok((partition, AppendOrigin::Client)),
         });
         Self {
             index: data.index,
@@ -350,7 +354,7 @@ impl PartitionBatch {
 
 impl PartitionWrite {
     /// The partition and the offsets of the batch, unless the write has failed.
-    fn appended(&self) -> Option<(&Arc<Partition>, &Appended)> {
+    fn appended(&self) -> Option<(&Arc<Partition>, &AppendedBatch)> {
         self.partition.as_ref().zip(self.outcome.as_ref().ok())
     }
 
@@ -394,7 +398,7 @@ fn is_transactional(topic: &TopicProduceData) -> bool {
         .partition_data
         .iter()
         .filter_map(|data| data.records.as_deref())
-        .any(|records| Header::parse(records).is_ok_and(|header| header.is_transactional()))
+        .any(|records| BatchHeader::parse(records).is_ok_and(|header| header.is_transactional()))
 }
 
 /// Finds a topic that the client may write to, by its name or its id, depending on the request's version.

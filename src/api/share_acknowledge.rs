@@ -22,7 +22,7 @@ use super::{
 use crate::{
     broker::Broker,
     request::Context,
-    services::share::{acknowledgement::Allowed, group_config},
+    services::share::{acknowledgement::AllowedAcknowledgements, group_config},
 };
 
 /// The first version with renewals.
@@ -49,8 +49,10 @@ pub(crate) async fn handle(
         Ok(leaves) => leaves,
         Err(refusal) => return refused(code_of(refusal)),
     };
-    let allowed =
-        Allowed { knows_renewals: RENEWALS <= ctx.version, has_renewals: req.is_renew_ack };
+    let allowed = AllowedAcknowledgements {
+        knows_renewals: RENEWALS <= ctx.version,
+        has_renewals: req.is_renew_ack,
+    };
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
     let mut leaders = Vec::new();
     for (place, outcome) in acknowledge(broker, ctx, &member, &req.topics, allowed).await {

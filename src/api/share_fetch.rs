@@ -23,7 +23,7 @@ use protocol::{
     error::ErrorCode,
     fetch::Records,
     request::Header,
-    response::Encoded,
+    response::EncodedResponse,
     schema::EncodeError,
     share::{
         AcquiredRecords, FetchTopic, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -31,11 +31,11 @@ use protocol::{
     },
 };
 use replication::{
-    partition::{Error as PartitionError, Isolation},
+    partition::{Error as PartitionError, FetchIsolation},
     watermark::Waiter,
 };
 use security::acl::{Operation, access::Forbidden};
-use storage::log::Slice;
+use storage::log::LogSlice;
 
 use super::{
     common::{
@@ -50,10 +50,10 @@ use crate::{
         Context, Error,
         quotas::{QuotaUsage, Throttling, throttle_time},
     },
-    services::activity::refusals::fields::{ErrorFields, Named},
+    services::activity::refusals::fields::{ErrorFields, NamedResource},
     services::share::{
         Content, Delivery, Limits, Share,
-        acknowledgement::{self, Allowed},
+        acknowledgement::{self, AllowedAcknowledgements},
         group_config,
         partition::RecordLimits,
         session::{Member, Plan, Refusal, TopicIdPartition},
@@ -70,9 +70,9 @@ const STRICT: i8 = 1;
 #[derive(Default)]
 pub(crate) struct AcquiredResponse {
     response: ShareFetchResponse,
-    slices: Vec<Slice>,
+    slices: Vec<LogSlice>,
     /// Kept from measuring the response for the quotas, unless they changed it.
-    encoded: Option<Encoded>,
+    encoded: Option<EncodedResponse>,
 }
 
 pub(crate) async fn handle(
@@ -107,8 +107,10 @@ pub(crate) async fn handle(
             return refused(code_of(refusal));
         }
     };
-    let allowed =
-        Allowed { knows_renewals: RENEWALS <= ctx.version, has_renewals: req.is_renew_ack };
+    let allowed = AllowedAcknowledgements {
+        knows_renewals: RENEWALS <= ctx.version,
+        has_renewals: req.is_renew_ack,
+    };
     let acknowledged = acknowledge(broker, ctx, &member, &req.topics, allowed).await;
     let mut builder = ResponseBuilder::default();
     for (place, outcome) in acknowledged {
@@ -182,7 +184,7 @@ pub(super) async fn acknowledge(
     ctx: &Context,
     member: &Member,
     topics: &[FetchTopic],
-    allowed: Allowed,
+    allowed: AllowedAcknowledgements,
 ) -> Vec<(TopicIdPartition, Result<(), Error>)> {
     let config = group_config(broker, &member.group_id);
     let mut storing = Vec::new();
@@ -253,9 +255,9 @@ async fn fetch(
     builder: &mut ResponseBuilder,
 ) {
     let isolation = if group_config(broker, &member.group_id).is_read_committed {
-        Isolation::ReadCommitted
+        FetchIsolation::ReadCommitted
     } else {
-        Isolation::ReadUncommitted
+        FetchIsolation::ReadUncommitted
     };
     let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
     let response_max_bytes = max_bytes.min(broker.config().fetch_max_bytes);
@@ -361,7 +363,7 @@ struct ResponseBuilder {
     partitions: BTreeMap<TopicIdPartition, PartitionData>,
     /// Bytes of records in all partitions.
     records_size: usize,
-    slices: Vec<Slice>,
+    slices: Vec<LogSlice>,
 }
 
 impl ResponseBuilder {
@@ -430,7 +432,7 @@ fn count_bytes_out(broker: &Broker, place: TopicIdPartition, size: usize) {
 }
 
 impl ErrorFields for AcquiredResponse {
-    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>)) {
         self.response.each_error(each);
     }
 }
@@ -443,7 +445,8 @@ impl Response for AcquiredResponse {
     /// Unlike those of a Fetch, the records are never withheld: the member holds their locks already.
     fn throttle(&mut self, header: &Header, usage: &Arc<QuotaUsage>) -> Option<Throttling> {
         let encoded = self.response.encode(header).ok();
-        let throttling = usage.shared(encoded.as_ref().map_or(0, Encoded::size));
+        let throttling =
+            usage.charge_sent_records(encoded.as_ref().map_or(0, EncodedResponse::size));
         self.response.throttle_time_ms = throttle_time::in_ms(throttling.throttle_time);
         self.encoded = encoded.filter(|_| self.response.throttle_time_ms == 0);
         Some(throttling)

@@ -14,7 +14,7 @@ use std::{
 
 use coordinator::{
     Producer,
-    group::request::{Sent, TypedRequest},
+    group::request::{ClientRequest, TypedRequest},
 };
 use protocol::{
     error::ErrorCode,
@@ -97,7 +97,7 @@ async fn commit(
     let request = ctx.sent(req).request();
     let groups = broker.groups();
     let response = groups.call_in_transaction(index, request, standing).await?;
-    <Sent<TxnOffsetCommitRequest> as TypedRequest>::response(response)
+    <ClientRequest<TxnOffsetCommitRequest> as TypedRequest>::response(response)
         .ok_or(ErrorCode::UnknownServerError)
 }
 

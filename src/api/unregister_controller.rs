@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     UnregisterControllerResponse {
         throttle_time_ms: 0,
         error_code: err.as_ref().map_or(0, |err| err.code().code()),
-        error_message: err.and_then(|err| err.explained()).map(Into::into),
+        error_message: err.and_then(|err| err.message_or_default()).map(Into::into),
     }
 }
 

@@ -15,7 +15,9 @@ use kafka_protocol::messages::{
 };
 use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
-use replication::partition::{Appended, Partition, group_commit::GroupCommit, marker::Marker};
+use replication::partition::{
+    AppendedBatch, Partition, group_commit::GroupCommit, marker::TxnMarker,
+};
 use security::acl::{Operation, access::Forbidden};
 
 use super::common::merge::merged;
@@ -34,7 +36,7 @@ struct MarkerWrite {
     outcomes: Vec<(i32, Outcome)>,
 }
 
-type Outcome = Result<(Arc<Partition>, Appended), Error>;
+type Outcome = Result<(Arc<Partition>, AppendedBatch), Error>;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -48,7 +50,7 @@ pub(crate) async fn handle(
     };
     let mut writes = Vec::new();
     for marker in &req.markers {
-        let written = Marker {
+        let written = TxnMarker {
             producer_id: marker.producer_id,
             producer_epoch: marker.producer_epoch,
             commit: marker.transaction_result,
@@ -61,10 +63,10 @@ pub(crate) async fn handle(
                 // A real broker trips over what is no epoch.
                 let outcome = match written {
                     _ if allowed.is_err() => Err(Error::Forbidden(CLUSTER)),
-                    Marker { producer_id: 0.., producer_epoch: 0.., .. } => {
+                    TxnMarker { producer_id: 0.., producer_epoch: 0.., .. } => {
                         markers::append(broker.groups(), &topic.name, index, &written)
                     }
-                    _ => Err(Error::Nonsense("a marker without an epoch")),
+                    _ => Err(Error::Unprocessable("a marker without an epoch")),
                 };
                 outcomes.push((index, outcome));
                 yield_if_due().await;

@@ -5,7 +5,7 @@ use controller::decisions::tokens;
 use security::{
     principal::Principal,
     sasl::{
-        client::Login as OwnCredentials,
+        client::SaslCredentials as OwnCredentials,
         scram::{self, Credential},
     },
     token,

@@ -92,8 +92,7 @@ enum ChargeClass {
 }
 
 #[derive(Debug)]
-// RENAME: MemoryBudget
-pub(crate) struct Budget {
+pub(crate) struct MemoryBudget {
     size: usize,
     /// The bytes that each class holds.
     held: [AtomicUsize; CLASSES],
@@ -124,7 +123,7 @@ struct QueuedCharge {
 /// Memory that a request holds. Dropping it releases the memory.
 #[derive(Debug)]
 pub(crate) struct MemoryGrant {
-    budget: Arc<Budget>,
+    budget: Arc<MemoryBudget>,
     class: ChargeClass,
     size: usize,
 }
@@ -132,7 +131,7 @@ pub(crate) struct MemoryGrant {
 /// A charge that waits in a queue. The future completes with the grant, and dropping it leaves the queue.
 #[derive(Debug)]
 pub(crate) struct PendingGrant {
-    budget: Arc<Budget>,
+    budget: Arc<MemoryBudget>,
     class: ChargeClass,
     id: u64,
     grant: oneshot::Receiver<MemoryGrant>,
@@ -140,8 +139,7 @@ pub(crate) struct PendingGrant {
 
 /// The classes in which a connection holds grants, with one bit for each. It lets a handler see whether its request's memory is contended.
 #[derive(Debug, Clone, Copy, Default)]
-// RENAME: HeldMemory
-pub(crate) struct Held(u8);
+pub(crate) struct HeldMemory(u8);
 
 /// The state of the budget, for the metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,15 +163,15 @@ pub(crate) struct TransferPace {
     lag: usize,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// Returns the configured budget, or the default for this process. Reads files of `/proc` and `/sys`.
-    pub(crate) fn of(config: &Config) -> Arc<Budget> {
+    pub(crate) fn of(config: &Config) -> Arc<MemoryBudget> {
         let default = || default_size(memory::limit());
-        Budget::new(config.queued_max_request_bytes().unwrap_or_else(default))
+        MemoryBudget::new(config.queued_max_request_bytes().unwrap_or_else(default))
     }
 
-    pub(crate) fn new(size: usize) -> Arc<Budget> {
-        Arc::new(Budget {
+    pub(crate) fn new(size: usize) -> Arc<MemoryBudget> {
+        Arc::new(MemoryBudget {
             size,
             held: Default::default(),
             waiting: AtomicU8::new(0),
@@ -209,7 +207,7 @@ impl Budget {
     }
 
     /// Whether a request is waiting that memory of these classes could serve.
-    pub(crate) fn is_contended(&self, held: Held) -> bool {
+    pub(crate) fn is_contended(&self, held: HeldMemory) -> bool {
         let waiting = self.waiting.load(SeqCst);
         let borrows = |class: ChargeClass| held.0 & class.bit() != 0 && 0 < self.borrowed(class);
         waiting & held.0 != 0 || waiting != 0 && ChargeClass::ALL.into_iter().any(borrows)
@@ -282,7 +280,7 @@ impl Budget {
 impl MemoryGrant {
     /// Whether a request is waiting that this memory could serve.
     pub(crate) fn is_contended(&self) -> bool {
-        self.budget.is_contended(Held(self.class.bit()))
+        self.budget.is_contended(HeldMemory(self.class.bit()))
     }
 
     /// Whether the holder may keep this memory for its next request. It may while no request needs the memory, and its class borrows at
@@ -317,15 +315,15 @@ impl Drop for MemoryGrant {
     }
 }
 
-impl Held {
+impl HeldMemory {
     pub(crate) fn is_empty(self) -> bool {
         self.0 == 0
     }
 }
 
-impl<'a> FromIterator<&'a MemoryGrant> for Held {
-    fn from_iter<I: IntoIterator<Item = &'a MemoryGrant>>(grants: I) -> Held {
-        Held(grants.into_iter().fold(0, |bits, grant| bits | grant.class.bit()))
+impl<'a> FromIterator<&'a MemoryGrant> for HeldMemory {
+    fn from_iter<I: IntoIterator<Item = &'a MemoryGrant>>(grants: I) -> HeldMemory {
+        HeldMemory(grants.into_iter().fold(0, |bits, grant| bits | grant.class.bit()))
     }
 }
 

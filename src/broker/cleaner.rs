@@ -23,11 +23,11 @@ use cluster::{ClusterImage, may_be_online};
 use config::Config;
 use network::{clock, task};
 use protocol::memory;
-use replication::partition::{Home, Partition};
+use replication::partition::{LogLocation, Partition};
 use storage::{
-    compaction::{Compacted, Dirty, Flow, Settings},
-    directory::{Directory, space::Purpose},
-    error::{Error, Kind},
+    compaction::{CompactionSettings, CompactionStats, DirtyRange, PaceDecision},
+    directory::{Directory, space::WritePurpose},
+    error::{Error, ErrorClass},
 };
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
@@ -96,7 +96,7 @@ struct LogId {
 }
 
 impl LogId {
-    fn of(partition: &Partition, home: &Home) -> LogId {
+    fn of(partition: &Partition, home: &LogLocation) -> LogId {
         LogId {
             directory: home.directory.path().to_owned(),
             topic_id: partition.name().topic_id,
@@ -119,8 +119,8 @@ pub(crate) struct CleanerStats {
 struct CompactionJob {
     log_id: LogId,
     partition: Arc<Partition>,
-    home: Arc<Home>,
-    dirty: Dirty,
+    home: Arc<LogLocation>,
+    dirty: DirtyRange,
 }
 
 /// The result of a compaction, which decides whether the cleaner scans for the next log at once.
@@ -309,7 +309,7 @@ impl Cleaner {
         let mut has_run_out = false;
         let mut pace = |bytes| {
             has_run_out = !has_room(&job.home, 0);
-            if has_run_out { Flow::Stop } else { self.pace(broker, job, bytes) }
+            if has_run_out { PaceDecision::Stop } else { self.pace(broker, job, bytes) }
         };
         let mut compact = || {
             let log = &job.home.log;
@@ -319,7 +319,7 @@ impl Cleaner {
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let outcome = match done {
             Ok(Ok(done)) => self.record_success(job, &done, started.elapsed()),
-            Ok(Err(err)) if err.kind() == Kind::NoRoom => {
+            Ok(Err(err)) if err.kind() == ErrorClass::NoRoom => {
                 has_run_out = true;
                 CompactionOutcome::NoProgress
             }
@@ -346,7 +346,7 @@ impl Cleaner {
     fn record_success(
         &self,
         job: &CompactionJob,
-        done: &Compacted,
+        done: &CompactionStats,
         took: Duration,
     ) -> CompactionOutcome {
         let Some(cleaned) = done.cleaned else {
@@ -403,29 +403,27 @@ impl Cleaner {
     }
 
     /// Sleeps as long as `log.cleaner.io.max.bytes.per.second` requires. That limit may change during the wait.
-    fn pace(&self, broker: &Broker, job: &CompactionJob, bytes: usize) -> Flow {
+    fn pace(&self, broker: &Broker, job: &CompactionJob, bytes: usize) -> PaceDecision {
         let mut bytes = bytes as f64;
         loop {
             if broker.is_stopping() || job.is_cancelled(broker) {
-                return Flow::Stop;
+                return PaceDecision::Stop;
             }
             let rate = broker.config().log_cleaner_io_max_bytes_per_second.max(1.0);
             let wait = lock(&self.throttle).add(std::mem::take(&mut bytes), rate);
             // A shorter wait is not worth a sleep. The next call makes up for it.
             if wait < Duration::from_millis(1) {
-                return Flow::Continue;
+                return PaceDecision::Continue;
             }
             thread::sleep(wait.min(THROTTLE_SLEEP_MAX));
         }
     }
 
-    // RENAME: stats
-    pub(crate) fn seen(&self) -> CleanerStats {
+    pub(crate) fn stats(&self) -> CleanerStats {
         self.state().stats
     }
 
-    // RENAME: time_since_last_scan
-    pub(crate) fn since_last_look(&self) -> Duration {
+    pub(crate) fn time_since_last_scan(&self) -> Duration {
         self.state().scanned_at.elapsed()
     }
 
@@ -475,15 +473,15 @@ fn is_being_copied(image: &ClusterImage, partition: &Partition) -> bool {
         })
 }
 
-fn has_room(home: &Home, copy_bytes: u64) -> bool {
-    let purpose = Purpose::Compact(home.log.class());
+fn has_room(home: &LogLocation, copy_bytes: u64) -> bool {
+    let purpose = WritePurpose::Compact(home.log.class());
     home.directory.fits(purpose, copy_bytes)
 }
 
 /// Returns the settings of one compaction. The configured memory is divided among all threads.
-fn settings(config: &Config) -> Settings {
+fn settings(config: &Config) -> CompactionSettings {
     let threads = config.log_cleaner_threads.max(1);
-    Settings {
+    CompactionSettings {
         map_bytes: config.log_cleaner_dedupe_buffer_size / threads as u64,
         map_load_factor: config.log_cleaner_io_buffer_load_factor,
         // A compaction has one buffer to read into and one to write from.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use balancer::Mode;
 use cluster::{ClusterImage, ResourceKind};
-use config::{Config, Ignored, Refused};
+use config::{Config, ConfigRefusal, IgnoredValue};
 use tracing::{error, warn};
 
 use super::{
     Broker,
-    listeners::connections::{AddressLimits, Unresolved},
+    listeners::connections::{AddressLimits, UnresolvedHost},
 };
 use crate::{controller::warnings, process::lock};
 
@@ -81,7 +81,7 @@ impl Broker {
     pub(crate) fn check_listeners<'a>(
         &self,
         changes: impl Iterator<Item = (&'a str, Option<String>)>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         let image = self.image();
         let Overrides { all, mut own } = Overrides::of(&image, self.node_id());
         let (_, known) = self.fixed_config().following(&all, &own);
@@ -94,12 +94,12 @@ impl Broker {
         let (next, ignored) = self.fixed_config().following(&all, &own);
         // The controller checks all other keys.
         let mut new = ignored.into_iter().filter(|it| !known.contains(it));
-        if let Some(refused) = new.find(Ignored::is_of_listeners) {
-            return Err(Refused::InvalidRequest(refused.reason));
+        if let Some(refused) = new.find(IgnoredValue::is_of_listeners) {
+            return Err(ConfigRefusal::InvalidRequest(refused.reason));
         }
         self.fixed_config().check_listeners(&self.config(), &next)?;
         let checked = self.certificates.check(&next);
-        checked.map_err(|unusable| Refused::InvalidRequest(unusable.to_string()))
+        checked.map_err(|unusable| ConfigRefusal::InvalidRequest(unusable.to_string()))
     }
 
     /// Resolves the hosts of `max.connections.per.ip.overrides` again, if that setting has changed.
@@ -111,7 +111,7 @@ impl Broker {
         }
         match AddressLimits::resolve(limits) {
             Ok(limits) => self.connections.set_address_limits(limits),
-            Err(Unresolved { host, source }) => error!(target: LOG,
+            Err(UnresolvedHost { host, source }) => error!(target: LOG,
                 "max.connections.per.ip.overrides is unchanged, because the host {host} has no address: {source}"
             ),
         }

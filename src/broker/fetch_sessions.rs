@@ -24,10 +24,10 @@ use kafka_protocol::messages::TopicName;
 use protocol::topic_name;
 use replication::{
     partition::{
-        Isolation,
-        readers::{Changes, Interest},
+        FetchIsolation,
+        readers::{ChangedPartitions, ReadSubscription},
     },
-    replica::sender::Follower,
+    replica::sender::FetchingReplica,
 };
 use uuid::Uuid;
 
@@ -95,11 +95,10 @@ pub(crate) type FetchPositions = Vec<(TopicIdPartition, FetchPosition)>;
 
 /// The consumer or follower that sends a Fetch. A partition's response depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: FetchClient
-pub(crate) struct Reader {
-    pub(crate) isolation: Isolation,
+pub(crate) struct FetchClient {
+    pub(crate) isolation: FetchIsolation,
     /// `None` for consumers.
-    pub(crate) follower: Option<Follower>,
+    pub(crate) follower: Option<FetchingReplica>,
 }
 
 /// The result of reading a partition, which decides whether an incremental response includes it.
@@ -117,9 +116,8 @@ pub(crate) struct PartitionStatus {
 
 /// The parts of a Fetch request that concern sessions.
 #[derive(Debug)]
-// RENAME: SessionRequest
-pub(crate) struct Request {
-    pub(crate) reader: Reader,
+pub(crate) struct SessionRequest {
+    pub(crate) reader: FetchClient,
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
     /// The request names its topics by id.
@@ -130,8 +128,7 @@ pub(crate) struct Request {
 
 /// The reason why a request cannot continue its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: SessionError
-pub(crate) enum Refusal {
+pub(crate) enum SessionError {
     NotFound,
     InvalidEpoch,
     /// A session made with topic names was continued with ids, or the other way round.
@@ -140,8 +137,7 @@ pub(crate) enum Refusal {
 
 /// The partitions that a Fetch reads, and the session in which it responds.
 #[derive(Debug)]
-// RENAME: FetchPlan
-pub(crate) struct Plan {
+pub(crate) struct FetchPlan {
     /// The id of the session, or 0 for a response without one.
     pub(crate) session_id: i32,
     session: Option<Arc<Mutex<FetchSession>>>,
@@ -150,7 +146,7 @@ pub(crate) struct Plan {
     /// The response leaves out unchanged partitions.
     pub(crate) incremental: bool,
     /// Collects the changes of the session's partitions; `None` without a session.
-    pub(crate) changes: Option<Arc<Changes>>,
+    pub(crate) changes: Option<Arc<ChangedPartitions>>,
     pub(crate) entries: Vec<SessionEntry>,
 }
 
@@ -159,14 +155,14 @@ pub(crate) struct Plan {
 pub(crate) struct SessionEntry {
     /// The sort key of the partition in responses.
     pub(crate) order: u64,
-    /// Identifies the partition in its session and in [`Changes`].
+    /// Identifies the partition in its session and in [`ChangedPartitions`].
     pub(crate) number: u64,
     pub(crate) key: TopicIdPartition,
     pub(crate) position: FetchPosition,
     /// The high watermark in the session's last response for this partition. `None` without a session.
     pub(crate) sent_high_watermark: Option<i64>,
     /// The session's subscription to the partition's changes. `None` until it has subscribed.
-    pub(crate) interest: Option<Arc<Interest>>,
+    pub(crate) interest: Option<Arc<ReadSubscription>>,
 }
 
 /// All sessions of a broker. The table's lock is taken before that of a session.
@@ -216,10 +212,10 @@ impl FetchSessions {
     /// Decides which partitions a request reads. `random` proposes ids for a new session.
     pub(crate) fn plan(
         &self,
-        mut request: Request,
+        mut request: SessionRequest,
         now: i64,
         random: impl FnMut() -> i32,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<FetchPlan, SessionError> {
         // An incremental request needs no deduplication, because its session has each partition once.
         if 1 < request.positions.len() && matches!(request.epoch, EPOCH_NEW | EPOCH_NONE) {
             request.positions = deduplicate(request.positions);
@@ -234,19 +230,24 @@ impl FetchSessions {
                     EPOCH_NEW if is_cacheable => self.open(&request, now, random),
                     _ => None,
                 };
-                Ok(opened.unwrap_or_else(|| Plan::without_session(request.positions)))
+                Ok(opened.unwrap_or_else(|| FetchPlan::without_session(request.positions)))
             }
             _ if is_cacheable => self.resume(request, now),
-            _ => Err(Refusal::NotFound),
+            _ => Err(SessionError::NotFound),
         }
     }
 
     /// Removes the session of a plan.
-    pub(crate) fn end(&self, plan: &Plan) {
+    pub(crate) fn end(&self, plan: &FetchPlan) {
         self.remove(plan.session_id);
     }
 
-    fn open(&self, request: &Request, now: i64, random: impl FnMut() -> i32) -> Option<Plan> {
+    fn open(
+        &self,
+        request: &SessionRequest,
+        now: i64,
+        random: impl FnMut() -> i32,
+    ) -> Option<FetchPlan> {
         if self.sessions_max <= self.len() {
             self.evict(request.reader, now)?;
         }
@@ -278,7 +279,7 @@ impl FetchSessions {
     }
 
     /// Evicts the least recently used of the sessions that `reader` may displace. Returns `None` if there is none.
-    fn evict(&self, reader: Reader, now: i64) -> Option<()> {
+    fn evict(&self, reader: FetchClient, now: i64) -> Option<()> {
         if reader.follower.is_none() && now < self.evictable_at.load(Relaxed) {
             return None;
         }
@@ -299,9 +300,9 @@ impl FetchSessions {
         Some(())
     }
 
-    fn resume(&self, request: Request, now: i64) -> Result<Plan, Refusal> {
+    fn resume(&self, request: SessionRequest, now: i64) -> Result<FetchPlan, SessionError> {
         let id = request.session_id;
-        let shared = self.table().get(&id).cloned().ok_or(Refusal::NotFound)?;
+        let shared = self.table().get(&id).cloned().ok_or(SessionError::NotFound)?;
         let mut session = lock(&shared);
         let before = session.len();
         session.update(request, now)?;
@@ -317,7 +318,7 @@ impl FetchSessions {
             drop(session);
             self.remove(id);
             let positions = entries.into_iter().map(|entry| (entry.key, entry.position));
-            return Ok(Plan::without_session(positions));
+            return Ok(FetchPlan::without_session(positions));
         }
         Ok(session.plan(&shared, id, true))
     }
@@ -338,7 +339,7 @@ impl FetchSessions {
     }
 }
 
-impl Plan {
+impl FetchPlan {
     /// Returns the partitions that have changed while the request has waited.
     pub(crate) fn changed(&self) -> Vec<SessionEntry> {
         let session = self.session.as_deref().map(lock);
@@ -400,7 +401,7 @@ mod tests {
         TopicIdPartition { topic, topic_id: Uuid::nil(), index }
     }
 
-    fn request(session_id: i32, epoch: i32, positions: &[(i32, i64)]) -> Request {
+    fn request(session_id: i32, epoch: i32, positions: &[(i32, i64)]) -> SessionRequest {
         let position_of = |&(index, offset): &(i32, i64)| {
             let position = FetchPosition {
                 offset,
@@ -411,8 +412,8 @@ mod tests {
             };
             (key(index), position)
         };
-        Request {
-            reader: Reader { isolation: Isolation::ReadUncommitted, follower: None },
+        SessionRequest {
+            reader: FetchClient { isolation: FetchIsolation::ReadUncommitted, follower: None },
             session_id,
             epoch,
             by_id: false,
@@ -421,11 +422,11 @@ mod tests {
         }
     }
 
-    fn indexes(plan: &Plan) -> Vec<i32> {
+    fn indexes(plan: &FetchPlan) -> Vec<i32> {
         plan.entries.iter().map(|entry| entry.key.index).collect()
     }
 
-    fn record_status(plan: &Plan, index: i32, status: PartitionStatus) -> bool {
+    fn record_status(plan: &FetchPlan, index: i32, status: PartitionStatus) -> bool {
         let mut entries = plan.entries.iter();
         let entry = entries.find(|entry| entry.key.index == index);
         plan.recorder()
@@ -433,7 +434,7 @@ mod tests {
             .record_status(entry.expect("the partition is read"), status)
     }
 
-    fn id(plan: Result<Plan, Refusal>) -> Result<i32, Refusal> {
+    fn id(plan: Result<FetchPlan, SessionError>) -> Result<i32, SessionError> {
         plan.map(|plan| plan.session_id)
     }
 
@@ -459,7 +460,7 @@ mod tests {
         assert_eq!(call(0, 0, 250), Ok(0));
         assert_eq!(call(0, 0, 249), Ok(7));
         assert_eq!(call(7, 1, 1), Ok(7));
-        assert_eq!(call(7, 2, 250), Err(Refusal::NotFound));
+        assert_eq!(call(7, 2, 250), Err(SessionError::NotFound));
         assert!(frame.is_unique());
     }
 
@@ -507,13 +508,13 @@ mod tests {
         assert_eq!(plan(2, &[(1, 6)]), [1, 2]);
         // An earlier request does not know the state that a later one has seen.
         record_status(&first, 1, settled);
-        let other = Request {
-            reader: Reader { isolation: Isolation::ReadCommitted, follower: None },
+        let other = SessionRequest {
+            reader: FetchClient { isolation: FetchIsolation::ReadCommitted, follower: None },
             ..request(7, 3, &[])
         };
         let plan = sessions.plan(request(7, 3, &[]), 0, || 8);
         assert_eq!(indexes(&plan.expect("the next epoch")), [1, 2]);
-        let plan = sessions.plan(Request { epoch: 4, ..other }, 0, || 8);
+        let plan = sessions.plan(SessionRequest { epoch: 4, ..other }, 0, || 8);
         assert_eq!(indexes(&plan.expect("the next epoch")), [0, 1, 2]);
     }
 
@@ -541,11 +542,11 @@ mod tests {
     fn epochs_count_up_and_a_wrong_one_changes_nothing() {
         let sessions = FetchSessions::new(10, 100);
         sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
-        assert_eq!(id(sessions.plan(request(7, 2, &[]), 0, || 8)), Err(Refusal::InvalidEpoch));
-        assert_eq!(id(sessions.plan(request(9, 1, &[]), 0, || 8)), Err(Refusal::NotFound));
-        assert_eq!(id(sessions.plan(request(0, 1, &[]), 0, || 8)), Err(Refusal::NotFound));
-        let by_id = Request { by_id: true, ..request(7, 1, &[]) };
-        assert_eq!(id(sessions.plan(by_id, 0, || 8)), Err(Refusal::TopicIds));
+        assert_eq!(id(sessions.plan(request(7, 2, &[]), 0, || 8)), Err(SessionError::InvalidEpoch));
+        assert_eq!(id(sessions.plan(request(9, 1, &[]), 0, || 8)), Err(SessionError::NotFound));
+        assert_eq!(id(sessions.plan(request(0, 1, &[]), 0, || 8)), Err(SessionError::NotFound));
+        let by_id = SessionRequest { by_id: true, ..request(7, 1, &[]) };
+        assert_eq!(id(sessions.plan(by_id, 0, || 8)), Err(SessionError::TopicIds));
         assert!(sessions.plan(request(7, 1, &[]), 0, || 8).is_ok());
     }
 
@@ -555,7 +556,7 @@ mod tests {
         sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
         let plan = sessions.plan(request(7, 0, &[(0, 0)]), 0, || 8).expect("another session");
         assert_eq!(plan.session_id, 8);
-        assert_eq!(id(sessions.plan(request(7, 1, &[]), 0, || 9)), Err(Refusal::NotFound));
+        assert_eq!(id(sessions.plan(request(7, 1, &[]), 0, || 9)), Err(SessionError::NotFound));
         let plan = sessions.plan(request(8, -1, &[(0, 0)]), 0, || 9).expect("a last response");
         assert_eq!(plan.session_id, 0);
         assert_eq!((sessions.len(), sessions.partitions()), (0, 0));
@@ -565,7 +566,7 @@ mod tests {
     fn forgetting_all_partitions_ends_the_session() {
         let sessions = FetchSessions::new(10, 100);
         sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
-        let forget = Request { forgotten: vec![key(0)], ..request(7, 1, &[]) };
+        let forget = SessionRequest { forgotten: vec![key(0)], ..request(7, 1, &[]) };
         assert_eq!(id(sessions.plan(forget, 0, || 8)), Ok(0));
         assert_eq!(sessions.len(), 0);
     }
@@ -583,8 +584,11 @@ mod tests {
     #[test]
     fn a_follower_takes_the_slot_of_a_consumer_and_not_the_other_way_round() {
         let sessions = FetchSessions::new(1, 100);
-        let by_follower = || Request {
-            reader: Reader { isolation: Isolation::LogEnd, follower: Some(Follower::default()) },
+        let by_follower = || SessionRequest {
+            reader: FetchClient {
+                isolation: FetchIsolation::LogEnd,
+                follower: Some(FetchingReplica::default()),
+            },
             ..request(0, 0, &[(0, 0)])
         };
         let open = |request, id| {

@@ -5,10 +5,10 @@ use std::sync::{Arc, atomic::AtomicI64};
 use arc_swap::ArcSwap;
 use cluster::ResourceKind;
 use config::Config;
-use network::{clock, stream::Security};
+use network::{clock, stream::ConnectionSecurity};
 use replication::{
-    partition::Name,
-    replica::fetchers::{Fetchers, Settings},
+    partition::PartitionName,
+    replica::fetchers::{FetcherSettings, Fetchers},
 };
 
 use crate::host::router::Router;
@@ -17,7 +17,7 @@ pub(super) fn fetchers(
     dynamic: &Arc<ArcSwap<Config>>,
     broker_epoch: &Arc<AtomicI64>,
     router: &Router,
-    security: &Security,
+    security: &ConnectionSecurity,
 ) -> Fetchers {
     let config = dynamic.load_full();
     let images = router.watch_image();
@@ -29,7 +29,7 @@ pub(super) fn fetchers(
         Some(endpoint.address())
     };
     let node_id = config.node_id;
-    let is_throttled = move |partition: &Name| {
+    let is_throttled = move |partition: &PartitionName| {
         let image = topics.borrow();
         let config = image.config(ResourceKind::Topic, &partition.topic);
         let replicas =
@@ -37,7 +37,7 @@ pub(super) fn fetchers(
         replicas.is_some_and(|list| config::is_throttled(list, partition.index, node_id))
     };
     let fetching = &config.fetching;
-    let settings = Settings {
+    let settings = FetcherSettings {
         node_id,
         broker_epoch: Arc::clone(broker_epoch),
         address_of: Box::new(address_of),

@@ -77,8 +77,7 @@ impl IsrUpdates {
 }
 
 /// Sends ISR proposals to the controller, and checks for lagging followers. Runs for as long as it is polled.
-// RENAME: run
-pub(crate) async fn keep(broker: &Broker) {
+pub(crate) async fn run(broker: &Broker) {
     let lag_max = broker.config().replica_lag_time_max;
     let mut lag_checks = tokio::time::interval((lag_max / 2).max(Duration::from_millis(1)));
     lag_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

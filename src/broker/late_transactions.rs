@@ -1,7 +1,7 @@
 //! Transactions that their coordinator should have ended long ago (pure).
 
 use config::Config;
-use storage::producers::Ongoing;
+use storage::producers::OngoingTxn;
 
 /// Kafka counts a transaction as late when it has outlived `transaction.max.timeout.ms` by this many milliseconds.
 const BUFFER_MS: i64 = 5 * 60 * 1000;
@@ -12,7 +12,7 @@ pub(crate) fn late_before(config: &Config, now: i64) -> i64 {
 }
 
 /// Applies Kafka's rule: the timestamp of the producer's last record decides, and a record without one is never late.
-pub(crate) fn is_late(oldest: Option<Ongoing>, late_before: i64) -> bool {
+pub(crate) fn is_late(oldest: Option<OngoingTxn>, late_before: i64) -> bool {
     oldest.is_some_and(|oldest| (1..late_before).contains(&oldest.last_timestamp))
 }
 
@@ -26,7 +26,7 @@ mod tests {
         for (last_timestamp, want) in
             [(999_999, true), (1_000_000, false), (1, true), (0, false), (-1, false)]
         {
-            let oldest = Ongoing { first_offset: 0, last_timestamp };
+            let oldest = OngoingTxn { first_offset: 0, last_timestamp };
             assert_eq!(is_late(Some(oldest), late_before), want, "{last_timestamp}");
         }
         assert!(!is_late(None, late_before));

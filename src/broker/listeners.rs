@@ -26,14 +26,14 @@ use self::certificates::Certificates;
 use crate::{
     process::lock,
     request::Role,
-    server::{Listener, Port},
+    server::{Listener, ReservedPort},
 };
 
 #[derive(Debug)]
 pub(crate) struct Listeners {
     open: Mutex<BTreeMap<String, OpenListener>>,
     /// Listeners that a dynamic configuration has added during the start. `None` once the broker serves.
-    reserved: Mutex<Option<Vec<Listener<Port>>>>,
+    reserved: Mutex<Option<Vec<Listener<ReservedPort>>>>,
     /// Passes new listeners to the task that serves them.
     bound: mpsc::UnboundedSender<Listener>,
     /// The listeners have changed since they were last reported to the controller.
@@ -152,7 +152,7 @@ impl Listeners {
         }
     }
 
-    fn listen(&self, listener: Listener<Port>) {
+    fn listen(&self, listener: Listener<ReservedPort>) {
         let name = listener.name.to_string();
         let address = listener.address();
         match listener.listen() {

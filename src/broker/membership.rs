@@ -39,9 +39,9 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
 };
-use network::{clock, run_queue::may_block, stream::Security, task};
+use network::{clock, run_queue::may_block, stream::ConnectionSecurity, task};
 use protocol::{error::ErrorCode, extensions::tag, messages::cordon_log_dirs};
-use replication::lease::{Grant, Lease};
+use replication::lease::{Lease, LeaseGrant};
 use storage::directory::Directory;
 use tokio::sync::Semaphore;
 use tracing::warn;
@@ -77,7 +77,7 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Returns the state of a broker that has not registered. `security` has the settings for connections to other brokers.
-    pub(super) fn new(host: &Host, security: &Security) -> Self {
+    pub(super) fn new(host: &Host, security: &ConnectionSecurity) -> Self {
         Self {
             witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
             departures: Departures::default(),
@@ -291,7 +291,7 @@ impl Broker {
         let mut served = false;
         let mut is_fenced = true;
         let mut reports = self.membership.witness.watch_reports();
-        let mut logs = self.partitions().watch_reported();
+        let mut logs = self.partitions().watch_reported_topics();
         let mut states = self.disks().watch_report();
         loop {
             states.mark_unchanged();
@@ -356,7 +356,7 @@ impl Broker {
                 // Once the broker has applied an image, the controller may unfence it.
                 () = self.partitions().applied(0), if !has_applied => (),
                 // A broker in controlled shutdown waits until the heartbeats of all others show that they know of it.
-                () = self.partitions().applied_so(another_leaves) => (),
+                () = self.partitions().wait_for_image(another_leaves) => (),
             }
         }
     }
@@ -368,7 +368,7 @@ impl Broker {
             return false;
         }
         let field = response.unknown_tagged_fields.get(&tag::LEASE);
-        let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
+        let grant = field.and_then(|it| LeaseGrant::decode(it)).unwrap_or_default();
         self.disks().note_newest_offset(grant.offset);
         let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
         self.contact().with_lease(|lease| {
@@ -424,14 +424,14 @@ impl Broker {
 
     /// A node that is the whole quorum sends no heartbeats, which would carry its reports. Runs for as long as it is polled.
     pub(crate) async fn report_logs_to_own_controller(&self) {
-        let mut logs = self.partitions().watch_reported();
+        let mut logs = self.partitions().watch_reported_topics();
         loop {
             let has_reports = !logs.borrow_and_update().is_empty();
             if let Some(controller) =
                 self.link().own().filter(|_| has_reports && self.link().is_alone())
             {
                 let id = self.node_id();
-                let reports = self.partitions().reports();
+                let reports = self.partitions().recovery_report();
                 // A failed controller stops the node, so the error needs no handling here.
                 if let Ok(deletions) =
                     controller.decisions().report_logs(id, self.epoch(), reports).await
@@ -468,7 +468,7 @@ impl Broker {
     async fn heartbeat(&self) -> Result<BrokerHeartbeatResponse, Error> {
         let applied = self.partitions().applied_image().map_or(-1, |image| image.offset);
         // A replica without a log would be elected as soon as this broker is unfenced.
-        let stays_fenced = self.is_fenced() && self.partitions().has_untold_loss(&self.image());
+        let stays_fenced = self.is_fenced() && self.partitions().has_unreported_loss(&self.image());
         let directories = self.partitions().directories().iter();
         let offline = directories.filter(|one: &&Arc<Directory>| one.is_offline());
         // A shutdown sets these in the opposite order.
@@ -489,7 +489,7 @@ impl Broker {
         if redirects_clients {
             fields.insert(tag::REDIRECTS_CLIENTS, Bytes::new());
         }
-        fields.extend(self.partitions().reports().encode());
+        fields.extend(self.partitions().recovery_report().encode());
         if self.fixed_config().uses_witnesses {
             fields.insert(tag::WITNESS_REPORTS, self.membership.witness.reports());
         }

@@ -15,13 +15,13 @@ use tokio::sync::watch;
 
 use super::{
     Broker,
-    budget::Budget,
+    budget::MemoryBudget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
     fetchers::fetchers,
     isr::IsrUpdates,
     listeners::{
-        Listeners, certificates::Certificates, connections::Connections, outgoing::Outgoing,
+        Listeners, certificates::Certificates, connections::Connections, outgoing::OutgoingSecurity,
     },
     membership::Membership,
 };
@@ -37,8 +37,7 @@ use crate::{
 const SESSION_PARTITIONS_MAX: usize = 1_000_000;
 
 /// The resources that a node opens at startup, from which it builds its [`Broker`].
-// RENAME: BrokerParts
-pub(crate) struct Parts {
+pub(crate) struct BrokerParts {
     /// The configuration in force, which a controller in this process reads too.
     pub(crate) config: Arc<ArcSwap<Config>>,
     pub(crate) link: Link,
@@ -47,7 +46,7 @@ pub(crate) struct Parts {
     pub(crate) unusable: Vec<PathBuf>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) keys: jwks::Readers,
-    pub(crate) outgoing: Outgoing,
+    pub(crate) outgoing: OutgoingSecurity,
     pub(crate) listeners: Listeners,
     pub(crate) connections: Connections,
     pub(crate) remote_storage: Option<RemoteStorage>,
@@ -60,7 +59,7 @@ impl Broker {
     ///
     /// # Errors
     /// If the log directories cannot be listed, or contradict each other.
-    pub(crate) fn new(parts: Parts, now: i64) -> Result<Arc<Self>, storage::error::Error> {
+    pub(crate) fn new(parts: BrokerParts, now: i64) -> Result<Arc<Self>, storage::error::Error> {
         let config = parts.config.load_full();
         let config_of = {
             let config = Arc::clone(&parts.config);
@@ -97,7 +96,7 @@ impl Broker {
             listeners: parts.listeners,
             connections: Arc::new(parts.connections),
             quotas: Arc::new(Quotas::new(config.quotas)),
-            budget: Budget::of(&config),
+            budget: MemoryBudget::of(&config),
             fetch_sessions: FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
                 protocol::memory::scaled(SESSION_PARTITIONS_MAX),
@@ -114,9 +113,9 @@ impl Broker {
 }
 
 /// The part of a topic's configuration that partitions need.
-fn partition_config(config: TopicConfig) -> partition::Config {
-    partition::Config {
-        rules: replication::admission::Rules {
+fn partition_config(config: TopicConfig) -> partition::PartitionConfig {
+    partition::PartitionConfig {
+        rules: replication::admission::AdmissionRules {
             max_message_bytes: config.max_message_bytes,
             max_decompressed_bytes: config.max_decompressed_message_bytes,
             timestamp_type: config.message_timestamp_type,

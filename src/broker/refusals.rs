@@ -60,14 +60,13 @@ impl RefusalLog {
 
 impl Broker {
     /// Logs or counts a refused batch. The caller passes a topic name that is safe to log.
-    // RENAME: log_refusal
-    pub(crate) fn tell_of_refusal(
+    pub(crate) fn log_refusal(
         &self,
         client_id: Option<&str>,
         (topic, index): (&str, i32),
         err: &Error,
     ) {
-        if err.is_ordinary() || err.kind() == storage::error::Kind::NoRoom {
+        if err.is_ordinary() || err.kind() == storage::error::ErrorClass::NoRoom {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());
@@ -77,7 +76,7 @@ impl Broker {
             code: err.code().code(),
         });
         let partition = format_args!("{topic}-{index}");
-        if is_first && err.is_ours() {
+        if is_first && err.is_broker_fault() {
             error!(%partition, client_id, "a produce failed: {err}");
         } else if is_first {
             warn!(%partition, client_id, "a batch was refused: {err}");
@@ -85,8 +84,7 @@ impl Broker {
     }
 
     /// Logs how many further batches were refused. The node calls this once a minute.
-    // RENAME: log_refusal_counts
-    pub(crate) fn count_refusals(&self) {
+    pub(crate) fn log_refusal_counts(&self) {
         let (kinds, others) = lock(&self.refusals).take();
         for (kind, count) in kinds {
             let RefusalKind { topic, client_id, code } = kind;

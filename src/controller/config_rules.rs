@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use cluster::{Resource, ResourceKind};
-use config::{Config, InternalTopic, Kind, Refused, TopicChange};
+use config::{Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
 use controller::{
     decisions::configs::ConfigRules,
     error::{Reason, Refusal},
@@ -44,8 +44,8 @@ impl ConfigRules for ConfigValidator {
             ResourceKind::ClientMetrics => config.check_client_metrics(proposed),
         };
         checked.map_err(|refused| match refused {
-            Refused::InvalidConfig(message) => Refusal::new(Reason::InvalidConfig, message),
-            Refused::InvalidRequest(message) => Refusal::invalid_request(message),
+            ConfigRefusal::InvalidConfig(message) => Refusal::new(Reason::InvalidConfig, message),
+            ConfigRefusal::InvalidRequest(message) => Refusal::invalid_request(message),
         })
     }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use balancer::load::{FEATURE, Report, Reports};
+use balancer::load::{FEATURE, LoadReport, Reports};
 use cluster::ClusterImage;
 use network::clock;
 use tokio::sync::{Notify, watch};
@@ -32,7 +32,7 @@ pub(crate) struct Loads {
 struct ReceivedReport {
     broker_epoch: i64,
     at: i64,
-    report: Arc<Report>,
+    report: Arc<LoadReport>,
 }
 
 impl Loads {
@@ -48,7 +48,7 @@ impl Loads {
     }
 
     /// The caller has checked that the broker is registered in this epoch.
-    pub(crate) fn take(&self, id: i32, broker_epoch: i64, report: Report) {
+    pub(crate) fn take(&self, id: i32, broker_epoch: i64, report: LoadReport) {
         let at = clock::steady_now();
         let report = Arc::new(report);
         self.received.send_modify(|all| {

@@ -4,7 +4,7 @@ use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 
 use network::{
     peer::{Error, Peer},
-    stream::{Caller, Failure, Security, Stream},
+    stream::{Caller, ConnectError, ConnectionSecurity, Stream},
 };
 
 /// How long a probe may take.
@@ -21,11 +21,13 @@ pub(super) enum Connection {
 
 /// Opens a TCP connection and closes it. This needs no certificate and no credentials, which a controller may lack.
 pub(super) async fn connect(address: &str) -> Connection {
-    match tokio::time::timeout(TIMEOUT, Stream::connect(address, &Security::default())).await {
+    match tokio::time::timeout(TIMEOUT, Stream::connect(address, &ConnectionSecurity::default()))
+        .await
+    {
         Ok(Ok(stream)) => {
             stream.socket().peer_addr().map_or(Connection::Failed, Connection::Accepted)
         }
-        Ok(Err(Failure::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => {
+        Ok(Err(ConnectError::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => {
             Connection::Refused
         }
         _ => Connection::Failed,

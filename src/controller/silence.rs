@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use controller::decisions::witnesses::{Evidence, Report};
+use controller::decisions::witnesses::{Evidence, WitnessReport};
 use network::{clock, task};
 use tokio::sync::Notify;
 use tracing::warn;
@@ -27,7 +27,7 @@ impl Reports {
 
 impl ActiveController {
     /// Takes the reports in a heartbeat of broker `id`. Returns whether this controller wants that broker's reports.
-    pub(crate) fn take_reports(&self, id: i32, epoch: i64, reports: &[Report]) -> bool {
+    pub(crate) fn take_reports(&self, id: i32, epoch: i64, reports: &[WitnessReport]) -> bool {
         let image = self.image();
         let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
         let is_wanted = is_registered && self.controller.is_active();

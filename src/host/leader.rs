@@ -21,11 +21,11 @@ use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
 use replication::{
     admission,
-    partition::{Error as PartitionError, Isolation, LeaderPurge, Partition, Source},
+    partition::{Error as PartitionError, FetchIsolation, LeaderPurge, Partition, ReadSource},
 };
 use storage::{
-    log::Purges,
-    producers::{Origin, Producers},
+    log::PurgeState,
+    producers::{AppendOrigin, ProducerTable},
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -123,7 +123,7 @@ impl Leader<'_> {
     /// Committed batches from the one with `offset` on. The first may have more than `max_bytes`. Does not wait for new ones.
     pub(crate) async fn fetch(&self, offset: i64, max_bytes: i32) -> Result<Vec<Batch>, ErrorCode> {
         if let Some(partition) = self.local()? {
-            return read(&partition, offset, max_bytes, Source::Leader).await;
+            return read(&partition, offset, max_bytes, ReadSource::Leader).await;
         }
         let request =
             FetchRequest::default().with_unknown_tagged_field(tag::EMPTY_BATCHES, Bytes::new());
@@ -253,13 +253,16 @@ impl Leader<'_> {
     }
 
     /// The producer state of any other replica, if that sends it.
-    pub(crate) async fn producer_state(&self, broker: i32) -> Result<Option<Producers>, ErrorCode> {
+    pub(crate) async fn producer_state(
+        &self,
+        broker: i32,
+    ) -> Result<Option<ProducerTable>, ErrorCode> {
         let snapshot = self.request_field(broker, tag::PRODUCER_STATE).await?;
-        Ok(snapshot.and_then(|it| Producers::decode(&it).ok()))
+        Ok(snapshot.and_then(|it| ProducerTable::decode(&it).ok()))
     }
 
     /// The purges of any other replica, if that tells them.
-    pub(crate) async fn purges(&self, broker: i32) -> Result<Option<Purges>, ErrorCode> {
+    pub(crate) async fn purges(&self, broker: i32) -> Result<Option<PurgeState>, ErrorCode> {
         let field = self.request_field(broker, tag::PURGES).await?;
         Ok(field.and_then(|it| Some(LeaderPurge::decode(&it)?.purges)))
     }
@@ -321,7 +324,7 @@ impl Leader<'_> {
     ) -> Result<(), PartitionError> {
         let now = clock::now();
         let admitted = admission::admit(batch.bytes().clone(), &partition.rules(), now)?;
-        let appended = partition.append(&admitted, Origin::Client, true, now)?;
+        let appended = partition.append(&admitted, AppendOrigin::Client, true, now)?;
         let records = batch.header().record_count;
         let size = batch.bytes().len();
         self.host
@@ -341,11 +344,11 @@ pub(crate) async fn read(
     partition: &Arc<Partition>,
     offset: i64,
     max_bytes: i32,
-    source: Source,
+    source: ReadSource,
 ) -> Result<Vec<Batch>, ErrorCode> {
     let partition = Arc::clone(partition);
     let read = task::spawn_blocking(move || {
-        let reader = (Isolation::ReadUncommitted, source);
+        let reader = (FetchIsolation::ReadUncommitted, source);
         let read = partition.read(offset, max_bytes as usize, true, reader, clock::now())?;
         Ok(read.slice.map(|slice| slice.read()).transpose()?)
     });

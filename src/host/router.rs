@@ -23,7 +23,7 @@ use config::Config;
 use controller::metadata::{ActiveController, Images, Location};
 use network::{
     peer::{self, Peer},
-    stream::Security,
+    stream::ConnectionSecurity,
 };
 use protocol::{ApiKey, error::ErrorCode, program::Program, versions};
 use tokio::{sync::watch, time::sleep};
@@ -91,10 +91,10 @@ impl Router {
         config: &Config,
         images: Arc<Images>,
         active: ActiveController,
-        [brokers, controllers]: [&Security; 2],
+        [brokers, controllers]: [&ConnectionSecurity; 2],
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let caller = |security: &Security, client: NodeClient| {
+        let caller = |security: &ConnectionSecurity, client: NodeClient| {
             security.caller(&client.client_id(config.node_id))
         };
         Self {

@@ -53,7 +53,7 @@ impl Host {
             unconstrained(self.router().active_controller()).now_or_never()?;
             let created = creation.await.ok()?;
             let has_all = |image: &ClusterImage| created.iter().all(|it| image.topic(it).is_some());
-            self.partitions().applied_so(has_all).await;
+            self.partitions().wait_for_image(has_all).await;
             Some(())
         };
         let _ = tokio::time::timeout(CREATION_TIMEOUT, applied).await;

@@ -73,9 +73,9 @@ impl Authenticator {
         };
         let listener = &self.listener;
         let peer = client.address;
-        self.broker.metrics().listener(listener).refused_login(None);
+        self.broker.metrics().listener(listener).count_failed_authentication(None);
         let activity = Activity::new(&self.broker.services.events, peer, &listener.as_str().into());
-        activity.record_failed_login("HTTP", &why);
+        activity.record_failed_authentication("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");
         }

@@ -88,8 +88,7 @@ impl Listener {
     }
 
     /// Counts a failed authentication. There is no mechanism if the client has chosen none that is offered.
-    // RENAME: count_failed_authentication
-    pub(crate) fn refused_login(&self, mechanism: Option<Mechanism>) {
+    pub(crate) fn count_failed_authentication(&self, mechanism: Option<Mechanism>) {
         self.authentications(mechanism).failed.fetch_add(1, Relaxed);
     }
 

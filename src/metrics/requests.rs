@@ -176,8 +176,7 @@ impl Api {
     }
 
     /// Counts `times` responses, or parts of one, that carried this code. 0 is a success.
-    // RENAME: count_error_code released
-    pub fn answered(&self, code: i16, times: u64) {
+    pub fn count_error_code(&self, code: i16, times: u64) {
         let place = usize::try_from(i32::from(code) + 1).unwrap_or(0);
         if let Some(count) = self.errors.get(place) {
             count.fetch_add(times, Relaxed);
@@ -185,15 +184,14 @@ impl Api {
     }
 
     /// Counts the error codes of a response, which `codes` passes to its argument.
-    // RENAME: count_error_codes
-    pub(crate) fn answered_with(&self, codes: impl FnOnce(&mut dyn FnMut(i16))) {
+    pub(crate) fn count_error_codes(&self, codes: impl FnOnce(&mut dyn FnMut(i16))) {
         // Successes are many and counted in one addition.
         let mut fine = 0;
         codes(&mut |code| match code {
             0 => fine += 1,
-            code => self.answered(code, 1),
+            code => self.count_error_code(code, 1),
         });
-        self.answered(0, fine);
+        self.count_error_code(0, fine);
     }
 }
 

@@ -12,9 +12,9 @@ use config::TopicChange;
 use network::{clock, task};
 use replication::partition::Partition;
 use storage::{
-    directory::{Directory, Flushed},
+    directory::{Directory, FlushCallback},
     error::Error,
-    log::{Log, Postponed},
+    log::{Log, PostponedSegment},
 };
 use tokio::{
     sync::{Notify, watch::Receiver},
@@ -71,7 +71,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(broker, TICK, finish_pending),
         task::spawn(sync_after_isr_shrinks(Arc::clone(broker))),
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
-        every(broker, MINUTE, Broker::count_refusals),
+        every(broker, MINUTE, Broker::log_refusal_counts),
         every(broker, config.log_retention_check_interval, retain),
         every(broker, config.transactions.producer_id_expiration_check_interval, expire_producers),
         every(broker, config.replica_high_watermark_checkpoint_interval, |broker| {
@@ -153,7 +153,7 @@ async fn run_timers(broker: Arc<Broker>) {
 
 async fn call_controller(broker: Arc<Broker>) {
     tokio::select! {
-        () = isr::keep(&broker) => (),
+        () = isr::run(&broker) => (),
         () = broker.supply_producer_ids() => (),
         () = broker.report_logs_to_own_controller() => (),
     }
@@ -192,7 +192,7 @@ async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
 
 /// Waits a moment after an ISR has shrunk, so that the sync does not delay the new leaders.
 async fn sync_after_isr_shrinks(broker: Arc<Broker>) {
-    let mut reported = broker.partitions().watch_reported();
+    let mut reported = broker.partitions().watch_reported_topics();
     loop {
         let is_due = async {
             reported.wait_for(|it| !it.is_empty()).await.ok()?;
@@ -236,13 +236,13 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
 fn finish_pending(broker: &Broker) {
     let now = clock::now();
     let mut pending = Vec::new();
-    for directory in broker.partitions().responsive() {
+    for directory in broker.partitions().responsive_directories() {
         let logs = directory.pending_logs();
         flush(broker, directory, logs.iter().filter(|it| it.flush_due(now)));
         pending.extend(logs);
     }
     let now = clock::now();
-    for directory in broker.partitions().responsive() {
+    for directory in broker.partitions().responsive_directories() {
         broker.partitions().remove_expired_in(directory, now);
     }
     for log in pending {
@@ -260,7 +260,7 @@ fn flush<'a>(broker: &Broker, directory: &Directory, logs: impl Iterator<Item = 
     directory.flush_all_then(logs.map(move |log| {
         let sender = sender.clone();
         let name = log.name();
-        let done: Flushed = Box::new(move |outcome| drop(sender.send((name, outcome))));
+        let done: FlushCallback = Box::new(move |outcome| drop(sender.send((name, outcome))));
         (Arc::clone(log), log.end_offset(), done)
     }));
     for (name, outcome) in outcomes {
@@ -318,7 +318,7 @@ fn retain(broker: &Broker) {
 }
 
 /// In Apache Kafka's words, which people search for. It repeats them at each round for each partition.
-fn warn_of_postponed(segments: &[(Arc<Partition>, Postponed)]) {
+fn warn_of_postponed(segments: &[(Arc<Partition>, PostponedSegment)]) {
     /// How many partitions are named at a time.
     const NAMED_MAX: usize = 10;
     for (partition, segment) in segments.iter().take(NAMED_MAX) {
@@ -336,7 +336,7 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, Postponed)]) {
 }
 
 fn checkpoint(broker: &Broker, write: fn(&Directory) -> Result<(), Error>) {
-    for directory in broker.partitions().responsive() {
+    for directory in broker.partitions().responsive_directories() {
         if let Err(err) = write(directory) {
             error!(target: LOG, %err, "cannot write a checkpoint");
         }

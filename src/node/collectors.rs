@@ -214,7 +214,7 @@ fn is_at_min_isr(leadership: &Leadership) -> bool {
 
 fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
     let cleaner = &broker.cleaner;
-    let seen = cleaner.seen();
+    let seen = cleaner.stats();
     let dead = cleaner.is_dead() && !broker.is_stopping();
     to.gauge(&list::CLEANER_DEAD_THREAD_COUNT, &[], f64::from(u8::from(dead)));
     // Kafka rounds the percentages.
@@ -225,7 +225,11 @@ fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
     let delay = seen.max_delay_ms / 1000;
     to.gauge(&list::CLEANER_MAX_COMPACTION_DELAY, &[], delay as f64);
     to.gauge(&list::CLEANER_MAX_DIRTY_PERCENT, &[], percent(seen.max_dirty_ratio));
-    to.gauge(&list::CLEANER_TIME_SINCE_LAST_RUN, &[], cleaner.since_last_look().as_millis() as f64);
+    to.gauge(
+        &list::CLEANER_TIME_SINCE_LAST_RUN,
+        &[],
+        cleaner.time_since_last_scan().as_millis() as f64,
+    );
     for directory in broker.partitions().directories() {
         let path = directory.path().to_string_lossy();
         let labels = [("logDirectory", &*path)];

@@ -74,7 +74,7 @@ impl Running {
             own.decisions().shutdown().await;
         }
         broker.begin_stop();
-        if tokio::time::timeout(DRAIN_MAX, broker.connections.gone()).await.is_err() {
+        if tokio::time::timeout(DRAIN_MAX, broker.connections.wait_until_closed()).await.is_err() {
             warn!(
                 target: LOG,
                 connections = broker.connections.count(),
@@ -87,8 +87,8 @@ impl Running {
             let _ = task.await;
         }
         // A later append by a remaining connection could be neither synced nor checked by the next start.
-        broker.connections.cut_off();
-        let _ = tokio::time::timeout(DRAIN_MAX, broker.connections.gone()).await;
+        broker.connections.abort_all();
+        let _ = tokio::time::timeout(DRAIN_MAX, broker.connections.wait_until_closed()).await;
         if let Some(own) = broker.link().own() {
             own.decisions().shutdown().await;
         }

@@ -36,12 +36,12 @@ use controller::{
     metadata::{self, log::History},
     quorum::{existing_logs::check_logs_belong_to, voters::Voters},
 };
-use network::{clock, oauth::jwks, stream::Security, task};
+use network::{clock, oauth::jwks, stream::ConnectionSecurity, task};
 use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
     directory::{self, Directory},
     disk::{self, Disk},
-    properties::{self, Identity},
+    properties::{self, NodeIdentity},
 };
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, info, warn};
@@ -62,12 +62,12 @@ use super::{
 };
 use crate::{
     broker::{
-        Broker, Parts,
+        Broker, BrokerParts,
         listeners::{
             Listeners,
             certificates::Certificates,
-            connections::{AddressLimits, Connections, Unresolved},
-            outgoing::Outgoing,
+            connections::{AddressLimits, Connections, UnresolvedHost},
+            outgoing::OutgoingSecurity,
         },
     },
     controller::{ActiveController, config_rules::ConfigValidator, warnings},
@@ -75,7 +75,7 @@ use crate::{
     metrics::Metrics,
     process::descriptors::DescriptorBudget,
     request::Role,
-    server::Early,
+    server::EarlyListeners,
     services::{disks::space, tiering::RemoteStorage},
 };
 
@@ -135,7 +135,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
 
     let address_limits = address_limits(&config).await?;
     check_keys(&config)?;
-    let outgoing = Outgoing::new(&config, &certificates);
+    let outgoing = OutgoingSecurity::new(&config, &certificates);
     let keys = jwks::Readers::default();
     keys.follow(config.issuers());
     keys.have_read().await;
@@ -154,7 +154,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     // Other controllers may wait for this one, and it for them.
     let (early, controllers) = match &voters {
         Some(voters) if voters.are_several() || has_metadata(&*disk, &config.metadata_log_dir)? => {
-            let early = Early::serve(listen(controllers, &config)?, voters, &config);
+            let early = EarlyListeners::serve(listen(controllers, &config)?, voters, &config);
             (Some(early), Vec::new())
         }
         _ => (None, controllers),
@@ -217,7 +217,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         (Some(controller), images, active)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);
-        let metadata::Followed { images, active, task } =
+        let metadata::FollowedMetadata { images, active, task } =
             metadata::follow(setup).await.map_err(StartError::Metadata)?;
         check_logs_belong_to(&images.current(), config.node_id, &directories)
             .map_err(StartError::Metadata)?;
@@ -228,7 +228,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let router = Router::new(&config, images, active, security, stopping.subscribe());
     let link = Link::new(controller, router);
 
-    let parts = Parts {
+    let parts = BrokerParts {
         config: shared_config,
         link,
         directories,
@@ -425,7 +425,7 @@ fn open_directories(
     files_max: usize,
     now: i64,
 ) -> Result<(Vec<Arc<Directory>>, Vec<PathBuf>), StartError> {
-    let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
+    let identity = NodeIdentity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let open = |path: &Path| -> Result<Directory, storage::error::Error> {
         directory::create(&**disk, path)?;
         Directory::open(Arc::clone(disk), path, &identity, files_max, now)
@@ -449,7 +449,7 @@ fn following(
     config: &Config,
     cluster_id: String,
     directories: &[Arc<Directory>],
-    security: &Security,
+    security: &ConnectionSecurity,
 ) -> metadata::Setup {
     let voters = config.controller_quorum_voters.iter();
     let voters = voters.map(|voter| metadata::Address {
@@ -490,7 +490,7 @@ async fn address_limits(config: &Config) -> Result<AddressLimits, StartError> {
     let limits = config.max_connections_per_ip_overrides.clone();
     let looked_up = task::spawn_blocking(move || AddressLimits::resolve(&limits));
     let resolved = looked_up.await.expect("looking up does not panic");
-    resolved.map_err(|Unresolved { host, source }| StartError::Host {
+    resolved.map_err(|UnresolvedHost { host, source }| StartError::Host {
         key: OWN_LIMITS,
         host,
         source,

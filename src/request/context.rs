@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use coordinator::group::request::{Client, Sent};
+use coordinator::group::request::{Client, ClientRequest};
 use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::{acl::access::Access, principal::Principal};
@@ -92,14 +92,14 @@ impl Role {
 
 impl Context {
     /// Adds to a request's body the facts about its client that the group coordinator needs.
-    pub(crate) fn sent<T>(&self, body: T) -> Sent<T> {
+    pub(crate) fn sent<T>(&self, body: T) -> ClientRequest<T> {
         let client = Client {
             version: self.version,
             id: Arc::from(self.client_id.as_deref().unwrap_or_default()),
             address: self.peer,
             access: self.access.clone(),
         };
-        Sent { client, body }
+        ClientRequest { client, body }
     }
 
     /// Runs `work` within the timeout of the request's body, which counts from the request's arrival. If the timeout is zero or has already

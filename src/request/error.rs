@@ -12,9 +12,9 @@ use protocol::{
     validate::{self, RecordErrors, RecordReason},
 };
 use registry::validation::Fault;
-use replication::{admission::Refusal as BatchRefusal, partition, partitions::Missing};
+use replication::{admission::BatchRefusal, partition, partitions::MissingPartition};
 use security::acl::access::Forbidden;
-use storage::error::Kind;
+use storage::error::ErrorClass;
 
 /// The most record errors that an error message lists, as in Apache Kafka. Further ones are left out.
 const RECORD_ERRORS_SHOWN: usize = 3;
@@ -65,8 +65,7 @@ pub(crate) enum Error {
     SequenceReused,
     /// The request is malformed in a way on which Apache Kafka fails with UNKNOWN_SERVER_ERROR.
     #[error("{0}")]
-    // RENAME: Unprocessable
-    Nonsense(&'static str),
+    Unprocessable(&'static str),
     /// A client wrote to a topic that belongs to the brokers.
     #[error("the topic belongs to the brokers")]
     InternalTopic,
@@ -114,8 +113,7 @@ pub(crate) enum Error {
     TopicDeletionDisabled,
     /// The topic is only compacted and keeps the newest record of each key, so no records may be deleted from it.
     #[error("the topic's cleanup.policy does not contain delete")]
-    // RENAME: NoDeletePolicy
-    DeletionIsNotThePolicy,
+    NoDeletePolicy,
     /// No resource of this type has configs.
     #[error("resources of this type have no configuration")]
     UnknownResourceType,
@@ -175,12 +173,12 @@ impl From<Forbidden> for Error {
     }
 }
 
-impl From<Missing> for Error {
-    fn from(missing: Missing) -> Self {
+impl From<MissingPartition> for Error {
+    fn from(missing: MissingPartition) -> Self {
         match missing {
-            Missing::Unknown => Self::UnknownTopicOrPartition,
-            Missing::Offline => Self::Offline,
-            Missing::Elsewhere { leader, epoch } => Self::not_leader(leader, epoch), // A released name.
+            MissingPartition::Unknown => Self::UnknownTopicOrPartition,
+            MissingPartition::Offline => Self::Offline,
+            MissingPartition::Elsewhere { leader, epoch } => Self::not_leader(leader, epoch), // A released name.
         }
     }
 }
@@ -230,14 +228,14 @@ impl Error {
             }
             Self::UnsupportedTimestamp => ErrorCode::UnsupportedVersion,
             Self::ShuttingDown | Self::MayBeReplaced => ErrorCode::NotLeaderOrFollower,
-            Self::NotReadYet | Self::Nonsense(_) => ErrorCode::UnknownServerError,
+            Self::NotReadYet | Self::Unprocessable(_) => ErrorCode::UnknownServerError,
             Self::Offline => ErrorCode::KafkaStorageError,
             Self::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             Self::CoordinatorLoading => ErrorCode::CoordinatorLoadInProgress,
             Self::Transaction(code, _) => *code,
             Self::TopicDeletionDisabled => ErrorCode::TopicDeletionDisabled,
-            Self::DeletionIsNotThePolicy => ErrorCode::PolicyViolation,
+            Self::NoDeletePolicy => ErrorCode::PolicyViolation,
             Self::LogDirNotFound => ErrorCode::LogDirNotFound,
             Self::ReplicaNotAvailable => ErrorCode::ReplicaNotAvailable,
             Self::CordonedLogDir => ErrorCode::InvalidReplicaAssignment,
@@ -338,24 +336,23 @@ impl Error {
     }
 
     /// Whether the fault is the broker's own, so that the operator should see it in the log.
-    // RENAME: is_broker_fault
-    pub(crate) fn is_ours(&self) -> bool {
+    pub(crate) fn is_broker_fault(&self) -> bool {
         match self.kind() {
             // The broker logs these once, when they begin.
-            Kind::NoRoom | Kind::Hung => false,
+            ErrorClass::NoRoom | ErrorClass::Hung => false,
             _ if matches!(self, Self::RemoteUnavailable | Self::Repairing) => false,
-            Kind::Corrupt => true,
+            ErrorClass::Corrupt => true,
             _ => {
                 matches!(self.code(), ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError)
             }
         }
     }
 
-    /// Returns the kind of a storage error, and [`Kind::Other`] for any other error.
-    pub(crate) fn kind(&self) -> Kind {
+    /// Returns the kind of a storage error, and [`ErrorClass::Other`] for any other error.
+    pub(crate) fn kind(&self) -> ErrorClass {
         match self {
             Self::Partition(err) => err.kind(),
-            _ => Kind::Other,
+            _ => ErrorClass::Other,
         }
     }
 
@@ -376,8 +373,7 @@ impl Error {
     }
 
     /// Whether the log or the validation of records has refused the batch, and not an earlier check of the request.
-    // RENAME: is_from_log
-    pub(crate) fn is_from_within_the_log(&self) -> bool {
+    pub(crate) fn is_from_log(&self) -> bool {
         match self {
             Self::Partition(partition::Error::Refused(refusal)) => {
                 matches!(
@@ -413,7 +409,7 @@ impl Error {
                 | BatchRefusal::Records(_)
                 | BatchRefusal::TooLarge { .. } => None,
             },
-            _ if self.kind() == Kind::NoRoom => Some(NO_ROOM.into()),
+            _ if self.kind() == ErrorClass::NoRoom => Some(NO_ROOM.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
             Self::SchemaViolations(_)
@@ -430,7 +426,7 @@ impl Error {
     /// Returns [`Self::message`], or a message that lists the invalid records. `partition` names their partition.
     pub(crate) fn message_in(&self, partition: &str) -> Option<String> {
         let Self::Partition(partition::Error::Refused(BatchRefusal::Records(
-            validate::Refusal::Records(errors),
+            validate::BatchRefusal::Records(errors),
         ))) = self
         else {
             return self.message();
@@ -450,8 +446,7 @@ impl Error {
     }
 
     /// Returns [`Self::message`], or else Apache Kafka's default text for the code. Some responses always have a message.
-    // RENAME: message_or_default
-    pub(crate) fn explained(&self) -> Option<String> {
+    pub(crate) fn message_or_default(&self) -> Option<String> {
         self.message().or_else(|| protocol::error::sentence(self.code()).map(str::to_owned))
     }
 
@@ -460,7 +455,7 @@ impl Error {
         let (errors, range): (&RecordErrors, _) = match self {
             Self::Partition(partition::Error::Refused(refusal)) => match refusal {
                 BatchRefusal::Timestamp { errors, range } => (errors, *range),
-                BatchRefusal::Records(validate::Refusal::Records(errors)) => (errors, (0, 0)),
+                BatchRefusal::Records(validate::BatchRefusal::Records(errors)) => (errors, (0, 0)),
                 BatchRefusal::Malformed(_)
                 | BatchRefusal::Records(_)
                 | BatchRefusal::TooLarge { .. } => return Vec::new(),
@@ -580,7 +575,7 @@ fn fmt_transaction(
 
 fn fmt_partition(err: &partition::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match err.kind() {
-        Kind::NoRoom => f.write_str("the partition's disk is full"),
+        ErrorClass::NoRoom => f.write_str("the partition's disk is full"),
         _ => write!(f, "{err}"),
     }
 }

@@ -35,7 +35,7 @@ use security::{
 use self::stats::ThrottleStats;
 pub(crate) use self::{
     stats::ThrottledClient,
-    usage::{QuotaUsage, Throttling, Verdict},
+    usage::{FetchVerdict, QuotaUsage, Throttling},
 };
 
 /// The longest throttle time for `request_percentage` and for connection rates, in spans of the quota window, as in Apache Kafka. Those
@@ -186,8 +186,7 @@ impl Quotas {
     /// Charges the creation or deletion of partitions to `controller_mutation_rate`, and returns the throttle time. The partitions are
     /// counted only if that is zero. With `is_permissive` they are counted in any case.
     #[expect(clippy::cast_precision_loss, reason = "partitions")]
-    // RENAME: charge_mutations
-    pub(crate) fn mutate(
+    pub(crate) fn charge_mutations(
         &self,
         principal: &Principal,
         client_id: Option<&StrBytes>,
@@ -278,8 +277,7 @@ impl Quotas {
     }
 
     /// Returns the clients that were throttled recently, with their total throttle times.
-    // RENAME: throttled_clients
-    pub(crate) fn waited(&self) -> Vec<ThrottledClient> {
+    pub(crate) fn throttled_clients(&self) -> Vec<ThrottledClient> {
         lock(&self.stats).all(clock::steady_now())
     }
 }

@@ -39,7 +39,7 @@ use network::{clock, run_queue::yield_if_due, stream::Stream};
 use protocol::{
     ApiKey,
     error::DecodeError,
-    frame::Inbox,
+    frame::FrameBuffer,
     messages::ApiVersionsRequest,
     request::{self, Body, Header, Request},
     response,
@@ -125,7 +125,7 @@ pub(super) struct Connection {
     software_token: OnceLock<SoftwareToken>,
     /// The time of the last read. Each complete request in the inbox arrived then, because all are served before the next read.
     read_at: Instant,
-    inbox: Inbox,
+    inbox: FrameBuffer,
     outbox: Outbox,
     memory: ConnectionMemory,
     /// `connections.max.idle.ms`.
@@ -174,7 +174,7 @@ impl Connection {
             software: Software::default(),
             software_token: OnceLock::new(),
             read_at: Instant::now(),
-            inbox: Inbox::default(),
+            inbox: FrameBuffer::default(),
             outbox: Outbox::default(),
             memory: ConnectionMemory::default(),
             heartbeat_sender: None,
@@ -253,13 +253,13 @@ impl Connection {
                         debug!(%peer, ?err, "the client left before it had authenticated");
                     }
                     AuthenticationError::Protocol(reason) => {
-                        self.activity.record_failed_login("SASL", &reason);
+                        self.activity.record_failed_authentication("SASL", &reason);
                         self.log_close(&reason);
                     }
                     AuthenticationError::Refused(mechanism, reason) => {
-                        counts.refused_login(mechanism);
+                        counts.count_failed_authentication(mechanism);
                         let mechanism = mechanism.map_or("SASL", |it| it.name());
-                        self.activity.record_failed_login(mechanism, &reason);
+                        self.activity.record_failed_authentication(mechanism, &reason);
                         self.log_close(&format!(
                             "the authentication at {} is refused: {reason}",
                             self.listener
@@ -297,7 +297,7 @@ impl Connection {
             AuthenticationStep::Respond(response) => (response, None),
             AuthenticationStep::Refused(response, reason) => (response, Some(reason)),
             AuthenticationStep::Close(reason) => {
-                self.activity.record_failed_login("SASL", &reason);
+                self.activity.record_failed_authentication("SASL", &reason);
                 return Err(CloseReason::Protocol(format!(
                     "the re-authentication fails: {reason}"
                 )));
@@ -310,7 +310,7 @@ impl Connection {
             }
         };
         if let (Some(reason), Some(session)) = (&refused, &self.session) {
-            self.activity.record_failed_login("SASL", reason);
+            self.activity.record_failed_authentication("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
         let encoded = response::encode(header, &response)
@@ -413,7 +413,7 @@ impl Connection {
                     }
                     if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.memory.free_buffer(&mut self.inbox);
-                        self.inbox = Inbox::default();
+                        self.inbox = FrameBuffer::default();
                         self.outbox.shrink();
                     }
                     let mut next = next_idle_check(active_at, idle_for, self.idle_max);

@@ -1,6 +1,6 @@
 //! The table that gives each request its handler.
 //!
-//! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
+//! A handler takes a typed body and returns a [`FetchOutcome`](crate::api::common::response::Response). Decoding, version checks, quotas,
 //! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::versions`
 //! either, so it never arrives.
 //!
@@ -27,11 +27,11 @@ use super::{
 use crate::{
     api::{
         common::response::{NodesOnly, error_codes},
-        fetch::Fetched,
-        produce::{Outcome, Produced},
+        fetch::FetchStage,
+        produce::{ProduceOutcome, ProduceStage},
         *,
     },
-    broker::{Broker, budget::Held},
+    broker::{Broker, budget::HeldMemory},
     request::{
         Context, Role,
         quotas::{QuotaUsage, throttle_time},
@@ -47,7 +47,7 @@ pub(super) fn dispatch(
     ctx: Context,
     request: Request,
     activity: Option<&Arc<Activity>>,
-    held: Held,
+    held: HeldMemory,
 ) -> DispatchOutcome {
     let Request { header, body } = request;
     match body {
@@ -237,14 +237,14 @@ fn produce(
 ) -> DispatchOutcome {
     let usage = ctx.usage.clone();
     match produce::start(broker, ctx, req, activity.map(Arc::as_ref)) {
-        Produced::Done(outcome) => DispatchOutcome::Ready(produce_reply(
+        ProduceStage::Done(outcome) => DispatchOutcome::Ready(produce_reply(
             broker,
             &header,
             activity,
             usage.as_ref(),
             outcome,
         )),
-        Produced::Preparing(preparing) => {
+        ProduceStage::Preparing(preparing) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             DispatchOutcome::InOrder(Box::pin(async move {
@@ -252,17 +252,17 @@ fn produce(
                 produce_reply(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
             }))
         }
-        Produced::Flushing(waiting) => {
+        ProduceStage::Flushing(waiting) => {
             let broker = Arc::clone(broker);
             DispatchOutcome::InOrder(Box::pin(async move {
                 produce_reply(&broker, &header, None, usage.as_ref(), waiting.flush().await)
             }))
         }
-        Produced::Waiting(waiting) => {
+        ProduceStage::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             // The quota is charged now, because the records are in the log whether or not the client waits for the response.
-            let throttling = usage.map(|usage| usage.produced(true));
+            let throttling = usage.map(|usage| usage.charge_produce(true));
             let throttle_time_ms = throttling
                 .as_ref()
                 .map_or(0, |charged| throttle_time::in_ms(charged.throttle_time));
@@ -287,15 +287,17 @@ fn produce_reply(
     header: &Header,
     activity: Option<&Arc<Activity>>,
     usage: Option<&Arc<QuotaUsage>>,
-    outcome: Outcome,
+    outcome: ProduceOutcome,
 ) -> Reply {
     match outcome {
-        Outcome::Response(response) => {
+        ProduceOutcome::Response(response) => {
             let request = (header, &Inputs::default());
             Reply::new(broker, request, activity.map(Arc::as_ref), usage, response)
         }
-        Outcome::NoResponse => Reply::None.charged(usage.map(|usage| usage.produced(false))),
-        Outcome::Close(reason) => Reply::Close(reason),
+        ProduceOutcome::NoResponse => {
+            Reply::None.charged(usage.map(|usage| usage.charge_produce(false)))
+        }
+        ProduceOutcome::Close(reason) => Reply::Close(reason),
     }
 }
 
@@ -306,11 +308,11 @@ fn fetch(
     header: Header,
     req: FetchRequest,
     activity: Option<&Arc<Activity>>,
-    held: Held,
+    held: HeldMemory,
 ) -> DispatchOutcome {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
     let reply =
-        move |broker: &Broker, activity: Option<&Arc<Activity>>, fetched: fetch::Response| {
+        move |broker: &Broker, activity: Option<&Arc<Activity>>, fetched: fetch::FetchOutcome| {
             let response = &fetched.response;
             if let Some(activity) = activity {
                 let inputs = Inputs::unnamed(is_follower);
@@ -322,7 +324,7 @@ fn fetch(
                 broker.metrics().api(ApiKey::Fetch)
             };
             if let Some(api) = api {
-                api.answered_with(|each| {
+                api.count_error_codes(|each| {
                     error_codes!(response, each, [error_code, responses.partitions.error_code]);
                 });
             }
@@ -330,8 +332,8 @@ fn fetch(
             Reply::encoded(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
         };
     match fetch::start(broker, ctx, req) {
-        Fetched::Ready(fetched) => DispatchOutcome::Ready(reply(broker, activity, fetched)),
-        Fetched::Waiting(waiting) => {
+        FetchStage::Ready(fetched) => DispatchOutcome::Ready(reply(broker, activity, fetched)),
+        FetchStage::Waiting(waiting) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             DispatchOutcome::InOrder(Box::pin(async move {

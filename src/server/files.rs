@@ -11,9 +11,9 @@ use std::{
 use network::stream::{Stream, TLS_WRITE_MAX};
 use nix::libc::MSG_NOSIGNAL;
 use platform::socket::MSG_MORE;
-use protocol::response::Encoded;
+use protocol::response::EncodedResponse;
 use socket2::SockRef;
-use storage::log::Slice;
+use storage::log::LogSlice;
 use tokio::{
     io::{AsyncWriteExt, Interest},
     net::TcpStream,
@@ -53,8 +53,8 @@ pub(super) async fn send_bytes(
 /// Writes a response whose holes are filled from files. Without TLS, the records go from the page cache to the socket without a copy.
 pub(super) async fn send(
     stream: &mut Stream,
-    encoded: &Encoded,
-    slices: &[Slice],
+    encoded: &EncodedResponse,
+    slices: &[LogSlice],
     progress: &SendProgress,
 ) -> io::Result<()> {
     match stream {
@@ -66,8 +66,8 @@ pub(super) async fn send(
 
 async fn copy_files(
     stream: &mut Stream,
-    encoded: &Encoded,
-    slices: &[Slice],
+    encoded: &EncodedResponse,
+    slices: &[LogSlice],
     progress: &SendProgress,
 ) -> io::Result<()> {
     let mut block =
@@ -133,8 +133,8 @@ fn truncated() -> io::Error {
 
 async fn send_files(
     socket: &mut TcpStream,
-    encoded: &Encoded,
-    slices: &[Slice],
+    encoded: &EncodedResponse,
+    slices: &[LogSlice],
     progress: &SendProgress,
 ) -> io::Result<()> {
     let mut written = 0;

@@ -19,10 +19,12 @@ use super::{
 use crate::{
     api::{
         self,
-        common::{config_resource::BROKER_LOGGER, payload_checks::Started, response::Response},
+        common::{
+            config_resource::BROKER_LOGGER, payload_checks::NewPayloadChecks, response::Response,
+        },
         envelope,
     },
-    broker::{Broker, budget::Held},
+    broker::{Broker, budget::HeldMemory},
     host::{BACKOFF, CONTROLLER_TIMEOUT},
     request::{Context, Role, quotas::throttle_time},
     services::activity::{
@@ -90,8 +92,8 @@ pub(super) fn forward(
     DispatchOutcome::InOrder(Box::pin(async move {
         let activity = activity.as_ref();
         let started = match &request.body {
-            Body::Codec(body) => Started::by_request(&broker, body),
-            _ => Started::default(),
+            Body::Codec(body) => NewPayloadChecks::by_request(&broker, body),
+            _ => NewPayloadChecks::default(),
         };
         if !started.refusals(&broker, &ctx).await.is_empty() {
             return serve_here(&broker, ctx, request, activity).await;
@@ -128,7 +130,7 @@ async fn serve_here(
     request: Request,
     activity: Option<&Arc<Activity>>,
 ) -> Reply {
-    dispatch(broker, ctx, request, activity, Held::default()).reply().await
+    dispatch(broker, ctx, request, activity, HeldMemory::default()).reply().await
 }
 
 /// Returns the time that the client allows the controllers for this request.
@@ -168,7 +170,7 @@ fn relay(
     let throttling = ctx.usage.as_ref().map(|usage| {
         let mut remote_ms =
             throttle_time::from_controller_response(header.api_key, header.version, &response);
-        throttle_time::raise(&mut remote_ms, usage.served())
+        throttle_time::raise(&mut remote_ms, usage.charge_request())
     });
     Reply::Bytes(response).charged(throttling)
 }

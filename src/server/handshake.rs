@@ -1,6 +1,6 @@
 //! The TLS handshake of a new connection, which yields the principal of the client's certificate.
 
-use network::stream::{Failure, Stream};
+use network::stream::{ConnectError, Stream};
 use security::{principal::Principal, tls};
 use tokio::net::TcpStream;
 use tracing::{debug, info};
@@ -24,7 +24,7 @@ pub(super) async fn accept(
     socket: TcpStream,
     tls: Option<&tls::Server>,
     uses_sasl: bool,
-) -> Result<PendingConnection, Failure> {
+) -> Result<PendingConnection, ConnectError> {
     let Some(tls) = tls else {
         return Ok(PendingConnection {
             stream: Stream::Plain(socket),
@@ -35,7 +35,7 @@ pub(super) async fn accept(
     let certificates = stream.certificates().filter(|_| !uses_sasl);
     match tls.principal(certificates) {
         Ok(principal) => Ok(PendingConnection { stream, principal }),
-        Err(reason) => Err(Failure::Handshake(reason)),
+        Err(reason) => Err(ConnectError::Handshake(reason)),
     }
 }
 
@@ -44,15 +44,15 @@ pub(super) fn record_failure(
     broker: &Broker,
     activity: &Activity,
     counts: &ListenerMetrics,
-    failure: &Failure,
+    failure: &ConnectError,
 ) {
     let peer = activity.address;
     let listener = &*activity.listener;
     // A disconnect during the handshake is no TLS failure: load balancers check in this way whether the port is open.
-    let is_refusal = matches!(failure, Failure::Handshake(_));
+    let is_refusal = matches!(failure, ConnectError::Handshake(_));
     if is_refusal {
-        counts.refused_login(None);
-        activity.record_failed_login("TLS", &failure.to_string());
+        counts.count_failed_authentication(None);
+        activity.record_failed_authentication("TLS", &failure.to_string());
     }
     if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {
         info!(target: LOG, %peer, listener, "closing the connection: {failure}");

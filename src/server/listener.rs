@@ -14,7 +14,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::warn;
 
-use super::{Port, admission, connection::Connection, handshake};
+use super::{ReservedPort, admission, connection::Connection, handshake};
 use crate::{
     broker::Broker, metrics::Listener as ListenerMetrics, request::Role,
     services::activity::connection::Activity,
@@ -36,7 +36,7 @@ pub(crate) struct Listener<S = TcpListener> {
     sasl: Option<Arc<Sasl>>,
 }
 
-impl Listener<Port> {
+impl Listener<ReservedPort> {
     /// Reserves the listener's address.
     pub(crate) async fn bind(
         listener: &config::Listener,
@@ -56,7 +56,7 @@ impl Listener<Port> {
         Ok(Self {
             name: listener.name.as_str().into(),
             role,
-            socket: Port::reserve(&listener.host, listener.port, sockets).await?,
+            socket: ReservedPort::reserve(&listener.host, listener.port, sockets).await?,
             tls,
             sasl: config.sasl.get(&listener.name).cloned(),
         })

@@ -11,14 +11,13 @@ use tokio::net::TcpListener;
 
 /// A socket that is bound and does not listen yet.
 #[derive(Debug)]
-// RENAME: ReservedPort
-pub(crate) struct Port {
+pub(crate) struct ReservedPort {
     socket: Socket,
     address: SocketAddr,
     backlog: i32,
 }
 
-impl Port {
+impl ReservedPort {
     /// Binds to the first address of `host:port` that can be bound. An empty host means all addresses, including IPv6 ones if the system
     /// has them.
     pub(crate) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
@@ -92,21 +91,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_reserved_port_cannot_be_taken_by_a_second_node() {
-        let first = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
-        let second = Port::reserve("127.0.0.1", first.address().port(), SOCKETS).await;
+        let first = ReservedPort::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let second = ReservedPort::reserve("127.0.0.1", first.address().port(), SOCKETS).await;
         assert_eq!(second.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 
     #[tokio::test]
     async fn a_port_is_reserved_again_while_its_old_connections_are_closing() {
-        let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let port = ReservedPort::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
         let address = port.address();
         let listener = port.listen().unwrap();
         let _client = TcpStream::connect(address).await.unwrap();
         drop(listener.accept().await.unwrap());
         drop(listener);
 
-        let again = || Port::reserve("127.0.0.1", address.port(), SOCKETS);
+        let again = || ReservedPort::reserve("127.0.0.1", address.port(), SOCKETS);
         let port = again().await.unwrap();
         assert_eq!(again().await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
         port.listen().unwrap();
@@ -115,7 +114,7 @@ mod tests {
     /// Linux doubles the requested sizes, to have room for its own bookkeeping.
     #[tokio::test]
     async fn buffers_have_the_configured_sizes() {
-        let port = Port::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
+        let port = ReservedPort::reserve("127.0.0.1", 0, SOCKETS).await.unwrap();
         let client = TcpStream::connect(port.address());
         let listener = port.listen().unwrap();
         let (accepted, _client) = tokio::join!(listener.accept(), client);

@@ -22,7 +22,7 @@ use security::principal::Principal;
 use super::{dispatch::dispatch, forwarding, reply::Reply};
 use crate::{
     api,
-    broker::{Broker, budget::Held},
+    broker::{Broker, budget::HeldMemory},
     host::router::Route,
     request::{Context, Role, Software},
     services::activity::last_states,
@@ -136,13 +136,13 @@ async fn serve_frame(
     {
         forwarding::forward(broker, ctx, request, None, frame)
     } else {
-        dispatch(broker, ctx, request, None, Held::default())
+        dispatch(broker, ctx, request, None, HeldMemory::default())
     };
     // The request runs in a task of its own, so that a change is finished even if the browser disconnects.
     let reply = task::spawn(dispatched.charged(usage).reply()).await;
     let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {
         Reply::Charged(reply, throttling) => {
-            throttling.usage.close();
+            throttling.usage.charge_send_time();
             // There is no connection to mute.
             tokio::time::sleep(throttling.throttle_time).await;
             *reply

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use protocol::{
     ApiKey,
     request::{Body, Header},
-    response::Encoded,
+    response::EncodedResponse,
     schema::EncodeError,
 };
-use storage::log::Slice;
+use storage::log::LogSlice;
 
 use crate::{
     api::common::response::{Frame, Response},
@@ -27,7 +27,7 @@ pub(super) enum Reply {
     None,
     Bytes(Bytes),
     /// A response with holes, each filled from one of the slices.
-    Files(Encoded, Vec<Slice>),
+    Files(EncodedResponse, Vec<LogSlice>),
     /// No response is sent, and the connection is closed for this reason.
     Close(String),
     /// A reply whose request was charged to the client's quotas.
@@ -133,9 +133,11 @@ impl DispatchOutcome {
         match self {
             Self::Ready(reply) => Self::Ready(reply),
             Self::InOrder(pending) => {
-                Self::InOrder(Box::pin(async move { usage.work(pending).await }))
+                Self::InOrder(Box::pin(async move { usage.measure(pending).await }))
             }
-            Self::Later(pending) => Self::Later(Box::pin(async move { usage.work(pending).await })),
+            Self::Later(pending) => {
+                Self::Later(Box::pin(async move { usage.measure(pending).await }))
+            }
         }
     }
 
@@ -197,7 +199,7 @@ fn count_and_charge(
         key => broker.metrics().api(key),
     };
     if let Some(api) = api {
-        api.answered_with(|each| response.error_codes(each));
+        api.count_error_codes(|each| response.error_codes(each));
     }
     response.throttle(header, usage?)
 }

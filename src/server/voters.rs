@@ -16,7 +16,7 @@ use std::{
 use config::{Config, Sasl};
 use controller::quorum::{network::KEYS, voters::Voters};
 use network::{clock, stream::Stream, task};
-use protocol::frame::Inbox;
+use protocol::frame::FrameBuffer;
 use security::acl::authorizer::Authorizer;
 use tokio::{
     io::AsyncReadExt,
@@ -47,7 +47,7 @@ const FRAME_MAX: usize = 16 << 20;
 const EARLY_CONNECTIONS_MAX: usize = 1000;
 
 /// Whether the peer is another controller, judged by the API key of its first request. The bytes that are read stay in `inbox`.
-pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut Inbox) -> bool {
+pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut FrameBuffer) -> bool {
     let reading = async {
         while inbox.arrived().len() < HEAD_SIZE {
             if stream.read_buf(&mut inbox.room()).await? == 0 {
@@ -88,7 +88,7 @@ impl VoterAuthorization<'_> {
 /// Serves another controller until it disconnects or loses its authorization, or until this controller leaves the quorum.
 pub(super) async fn serve(
     mut stream: Stream,
-    inbox: Inbox,
+    inbox: FrameBuffer,
     voters: &Voters,
     authorization: VoterAuthorization<'_>,
 ) {
@@ -107,7 +107,7 @@ pub(super) async fn serve(
 
 async fn serve_requests(
     stream: &mut Stream,
-    mut inbox: Inbox,
+    mut inbox: FrameBuffer,
     voters: &Voters,
     authorization: VoterAuthorization<'_>,
 ) -> io::Result<()> {
@@ -182,13 +182,12 @@ impl EarlyAuthenticator {
 }
 
 /// The controller listeners during startup, when they serve only other controllers.
-// RENAME: EarlyListeners
-pub(crate) struct Early {
+pub(crate) struct EarlyListeners {
     should_stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<Listener>>,
 }
 
-impl Early {
+impl EarlyListeners {
     pub(crate) fn serve(listeners: Vec<Listener>, voters: &Voters, config: &Config) -> Self {
         let should_stop = watch::Sender::new(false);
         let tasks = listeners.into_iter().map(|listener| {
@@ -216,7 +215,7 @@ impl Early {
     }
 }
 
-impl Drop for Early {
+impl Drop for EarlyListeners {
     /// Closes the listeners and all their connections, if the node's start has failed.
     fn drop(&mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
@@ -246,7 +245,7 @@ async fn accept(
             let Ok(mut pending) = accepted else {
                 return;
             };
-            let mut inbox = Inbox::default();
+            let mut inbox = FrameBuffer::default();
             if let Some(authorization) = authenticator.admit(&mut pending).await
                 && is_voter(&mut pending.stream, &mut inbox).await
             {

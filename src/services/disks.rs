@@ -13,7 +13,7 @@ use std::sync::{
 };
 
 use balancer::load::Stray;
-use controller::decisions::disks::Report;
+use controller::decisions::disks::DiskHealthReport;
 use storage::directory::Directory;
 use tokio::sync::{Notify, watch};
 
@@ -22,7 +22,7 @@ use crate::host::Host;
 pub(crate) struct Disks {
     host: Arc<Host>,
     /// The hung and full directories, for the heartbeats.
-    report: watch::Sender<Report>,
+    report: watch::Sender<DiskHealthReport>,
     /// Changes whenever a directory begins to hang.
     hang_began: watch::Sender<()>,
     /// The active controller's newest metadata, by its last response to a heartbeat.
@@ -55,11 +55,11 @@ impl Disks {
         directories.iter().chain(separate)
     }
 
-    pub(crate) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> DiskHealthReport {
         self.report.borrow().clone()
     }
 
-    pub(crate) fn watch_report(&self) -> watch::Receiver<Report> {
+    pub(crate) fn watch_report(&self) -> watch::Receiver<DiskHealthReport> {
         self.report.subscribe()
     }
 

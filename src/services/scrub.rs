@@ -28,10 +28,10 @@ use network::{clock, task};
 use replication::partition::Partition;
 use serde::{Deserialize, Serialize};
 use storage::{
-    compaction::{Flow, Pace},
-    directory::{Directory, space::Purpose},
+    compaction::{PaceCallback, PaceDecision},
+    directory::{Directory, space::WritePurpose},
     error::Error,
-    log::Findings,
+    log::SegmentFindings,
 };
 use tokio::sync::Notify;
 use tracing::{error, warn};
@@ -150,7 +150,7 @@ impl Scrubber {
         let note = self.directory.scrub_note().and_then(|it| serde_json::from_slice(&it).ok());
         let note: Note = note.unwrap_or_default();
         for &id in &note.damaged {
-            self.partition(id).inspect(|it| it.log().suspect(id.2));
+            self.partition(id).inspect(|it| it.log().mark_suspect(id.2));
         }
         self.state().note = note;
     }
@@ -160,13 +160,13 @@ impl Scrubber {
         &self,
         partition: &Partition,
         base_offset: i64,
-        pace: Pace<'_>,
-    ) -> Result<Option<Arc<Findings>>, Error> {
+        pace: PaceCallback<'_>,
+    ) -> Result<Option<Arc<SegmentFindings>>, Error> {
         let mut pace = |bytes| {
             self.state().checked_bytes += bytes as u64;
-            if self.flow() == Flow::Stop { Flow::Stop } else { pace(bytes) }
+            if self.flow() == PaceDecision::Stop { PaceDecision::Stop } else { pace(bytes) }
         };
-        let findings = match partition.log().check(base_offset, clock::now(), &mut pace) {
+        let findings = match partition.log().scrub_segment(base_offset, clock::now(), &mut pace) {
             Ok(Some(findings)) => Arc::new(findings),
             Ok(None) | Err(Error::Gone { .. }) => return Ok(None),
             Err(err) => {
@@ -195,7 +195,7 @@ impl Scrubber {
         state.note.damaged = state.repairs.keys().copied().collect();
         let note = serde_json::to_vec(&state.note).expect("it has no map");
         drop(state);
-        if !self.directory.is_hung() && self.directory.fits(Purpose::Produce, 0) {
+        if !self.directory.is_hung() && self.directory.fits(WritePurpose::Produce, 0) {
             // A failure takes the directory offline, which is logged.
             let _ = self.directory.set_scrub_note(&note);
         }
@@ -217,11 +217,11 @@ impl Scrubber {
         Arc::ptr_eq(&partition.home().directory, &self.directory)
     }
 
-    fn flow(&self) -> Flow {
+    fn flow(&self) -> PaceDecision {
         if self.host.is_stopping() || self.directory.is_hung() || self.directory.is_offline() {
-            Flow::Stop
+            PaceDecision::Stop
         } else {
-            Flow::Continue
+            PaceDecision::Continue
         }
     }
 

@@ -46,7 +46,7 @@ use coordinator::{
 use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::{
-    partition::{Isolation, Partition},
+    partition::{FetchIsolation, Partition},
     watermark::{Waiter, Watermark},
 };
 use tokio::sync::{Mutex as AsyncMutex, Notify};
@@ -350,7 +350,7 @@ impl Share {
     /// Wakes `waiter` when records are released or appended, until the result is dropped.
     pub(crate) fn listen(
         self: &Arc<Self>,
-        isolation: Isolation,
+        isolation: FetchIsolation,
         waiter: &Arc<Waiter>,
     ) -> WaiterRegistration {
         self.changes.register(waiter);
@@ -442,7 +442,7 @@ impl Share {
 
 /// Registers a waiter with a share as long as it lives.
 pub(crate) struct WaiterRegistration {
-    _records: replication::partition::Listening,
+    _records: replication::partition::WatermarkRegistration,
     share: Arc<Share>,
     waiter: Arc<Waiter>,
 }
@@ -581,7 +581,7 @@ async fn offset_since(
     match offset_for_timestamp(shares.tiering.as_ref(), partition, timestamp).await {
         Ok(found) => Ok(found.ok_or(ErrorCode::OffsetNotAvailable)?.offset),
         Err(err) => {
-            if err.is_ours() {
+            if err.is_broker_fault() {
                 error!(target: LOG, %err, "cannot find where a share group begins");
             }
             Err(ErrorCode::KafkaStorageError)

@@ -47,7 +47,7 @@ use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 use config::TieringConfig;
 use network::{clock, task};
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 use replication::partition::{self, Partition};
 use storage::log::Log;
 use tiered::{
@@ -355,14 +355,14 @@ impl Tiering {
 }
 
 pub(crate) fn id_of(partition: &Partition) -> PartitionId {
-    let partition::Name { topic_id, index, .. } = *partition.name();
+    let partition::PartitionName { topic_id, index, .. } = *partition.name();
     PartitionId { topic_id, index }
 }
 
 /// The header of the local batch that holds `offset` or follows it. `None` if it cannot be read. Blocks.
-fn batch_at(log: &Log, offset: i64) -> Option<Header> {
+fn batch_at(log: &Log, offset: i64) -> Option<BatchHeader> {
     let bytes = log.read(offset, 1, true, log.end_offset()).and_then(|it| it.read());
-    Header::parse(&bytes.ok()?).ok()
+    BatchHeader::parse(&bytes.ok()?).ok()
 }
 
 fn lineage_of(log: &Log) -> Lineage {

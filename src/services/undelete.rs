@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     Refusal,
-    undelete::{Decisions, DeletedTopic, Undeleted},
+    undelete::{Decisions, DeletedTopic, UndeletedTopic},
 };
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
@@ -88,7 +88,7 @@ impl Undelete {
         topic_id: Option<Uuid>,
         decisions: &Decisions,
         timeout_ms: i32,
-    ) -> Result<Undeleted, Refusal> {
+    ) -> Result<UndeletedTopic, Refusal> {
         let host = &self.host;
         let image = ctx.within(timeout_ms, host.current_image()).await.ok().flatten();
         let image = image.ok_or_else(|| {
@@ -125,7 +125,7 @@ impl Undelete {
             partial: choices.iter().filter(|it| it.loss.is_some()).map(|it| it.index).collect(),
         };
         let decided = nodes::decide(host, plan).await;
-        let undeleted = Undeleted {
+        let undeleted = UndeletedTopic {
             partition_count: choices.len(),
             record_count: record_count(&choices),
             warnings,
@@ -149,7 +149,7 @@ impl Undelete {
         let is_back = |image: &ClusterImage| {
             image.undeleted(deletion.topic_id).is_some_and(|it| deletion.offset <= it.offset)
         };
-        let _ = ctx.within(timeout_ms, host.partitions().applied_so(is_back)).await;
+        let _ = ctx.within(timeout_ms, host.partitions().wait_for_image(is_back)).await;
         Ok(undeleted)
     }
 
@@ -315,5 +315,5 @@ fn record_count(choices: &[Choice]) -> i64 {
 
 pub(crate) fn refusal(err: impl Into<Error>) -> Refusal {
     let err = err.into();
-    Refusal { code: err.code(), message: err.explained() }
+    Refusal { code: err.code(), message: err.message_or_default() }
 }

@@ -7,8 +7,8 @@ use std::{os::unix::fs::FileExt, path::PathBuf, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use nix::sys::resource::{UsageWho, getrusage};
-use protocol::batch::{Batch, Builder};
-use storage::{config::Config, directory::Directory, disk, log::Log, properties::Identity};
+use protocol::batch::{Batch, BatchBuilder};
+use storage::{config::Config, directory::Directory, disk, log::Log, properties::NodeIdentity};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -95,7 +95,7 @@ fn many(dir: &std::path::Path, batch: &Batch, count: u64) {
 }
 
 fn open(dir: &std::path::Path) -> Directory {
-    let identity = Identity { cluster_id: "bench".to_owned(), node_id: 1 };
+    let identity = NodeIdentity { cluster_id: "bench".to_owned(), node_id: 1 };
     Directory::open(disk::real(), dir, &identity, 5000, NOW).expect("a log directory")
 }
 
@@ -106,7 +106,7 @@ fn append(log: &Log, batch: &Batch) {
 
 fn batch(size: usize) -> Batch {
     let value = Bytes::from(vec![7; 1000]);
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     while builder.size() < size {
         builder.push(NOW, None, Some(&value), &[]);
     }

@@ -11,18 +11,18 @@
 
 use std::io;
 
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 
+pub use crate::released::aborted::*;
 use crate::{
     disk::File,
     error::Error,
-    producers::{Completed, Marker, Producers},
+    producers::{CompletedTxn, ProducerTable, TransactionMarker},
 };
 
 /// One aborted transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: AbortedTxn released
-pub struct Aborted {
+pub struct AbortedTxn {
     pub producer_id: i64,
     pub first_offset: i64,
     /// The offset of the abort marker.
@@ -31,9 +31,9 @@ pub struct Aborted {
     pub last_stable_offset: i64,
 }
 
-impl From<Completed> for Aborted {
-    fn from(completed: Completed) -> Aborted {
-        Aborted {
+impl From<CompletedTxn> for AbortedTxn {
+    fn from(completed: CompletedTxn) -> AbortedTxn {
+        AbortedTxn {
             producer_id: completed.producer_id,
             first_offset: completed.first_offset,
             last_offset: completed.last_offset,
@@ -43,37 +43,37 @@ impl From<Completed> for Aborted {
 }
 
 /// Derives the index entries from the batches of a log.
-// RENAME: AbortedTxnCollector
-pub(crate) struct Aborts {
-    pub(crate) producers: Producers,
-    found: Vec<Aborted>,
+pub(crate) struct AbortedTxnCollector {
+    pub(crate) producers: ProducerTable,
+    found: Vec<AbortedTxn>,
 }
 
-impl Aborts {
-    pub(crate) fn after(producers: Producers) -> Self {
+impl AbortedTxnCollector {
+    pub(crate) fn after(producers: ProducerTable) -> Self {
         Self { producers, found: Vec::new() }
     }
 
     /// Applies the next batch. Calls `bytes` for the whole batch only if it is a marker.
     pub(crate) fn add<'a>(
         &mut self,
-        header: &Header,
+        header: &BatchHeader,
         bytes: impl FnOnce() -> Result<&'a [u8], Error>,
     ) -> Result<(), Error> {
         if !header.is_transactional() || !header.has_producer() {
             return Ok(());
         }
         let marker = if header.is_control() {
-            Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |batch| Marker::of(&batch))?
+            Batch::parse(bytes()?.to_vec().into())
+                .map_or(Ok(None), |batch| TransactionMarker::of(&batch))?
         } else {
             None
         };
         let completed = self.producers.apply(header, header.base_offset, marker.as_ref(), 0);
-        self.found.extend(completed.filter(|txn| !txn.commit).map(Aborted::from));
+        self.found.extend(completed.filter(|txn| !txn.commit).map(AbortedTxn::from));
         Ok(())
     }
 
-    pub(crate) fn take(&mut self) -> Vec<Aborted> {
+    pub(crate) fn take(&mut self) -> Vec<AbortedTxn> {
         std::mem::take(&mut self.found)
     }
 }
@@ -84,7 +84,7 @@ const VERSION: i16 = 0;
 /// The number of entries that one read takes from the file. They fill a page.
 const CHUNK_ENTRIES: usize = 120;
 
-impl Aborted {
+impl AbortedTxn {
     pub fn encode(&self) -> [u8; ENTRY_SIZE] {
         let mut bytes = [0; ENTRY_SIZE];
         bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
@@ -95,14 +95,14 @@ impl Aborted {
         bytes
     }
 
-    pub fn decode(bytes: &[u8; ENTRY_SIZE]) -> Option<Aborted> {
+    pub fn decode(bytes: &[u8; ENTRY_SIZE]) -> Option<AbortedTxn> {
         let number = |at: usize| {
             let mut number = [0; 8];
             number.copy_from_slice(&bytes[at..at + 8]);
             i64::from_be_bytes(number)
         };
         let version = i16::from_be_bytes([bytes[0], bytes[1]]);
-        (version == VERSION).then(|| Aborted {
+        (version == VERSION).then(|| AbortedTxn {
             producer_id: number(2),
             first_offset: number(10),
             last_offset: number(18),
@@ -112,10 +112,10 @@ impl Aborted {
 }
 
 /// Decodes the entries of a whole file. An end that a crash has cut off or left unwritten is ignored.
-pub fn decode_all(bytes: &[u8]) -> Vec<Aborted> {
+pub fn decode_all(bytes: &[u8]) -> Vec<AbortedTxn> {
     let (chunks, _) = bytes.as_chunks();
-    let mut entries: Vec<Aborted> = Vec::new();
-    for entry in chunks.iter().map_while(Aborted::decode) {
+    let mut entries: Vec<AbortedTxn> = Vec::new();
+    for entry in chunks.iter().map_while(AbortedTxn::decode) {
         // A marker follows the first record of its transaction. An entry of zeros fails this check.
         let ascends = entries.last().is_none_or(|last| last.last_offset < entry.last_offset);
         if entry.first_offset >= entry.last_offset || !ascends {
@@ -147,7 +147,7 @@ pub(crate) fn collect_within(
     checksums: Option<&dyn File>,
     from: i64,
     to: i64,
-    found: &mut Vec<Aborted>,
+    found: &mut Vec<AbortedTxn>,
 ) -> io::Result<Option<bool>> {
     // The binary search was right if the entries on both sides of its result are intact.
     let mut at = first_ending_at(file, from)?.saturating_sub(1);
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn an_entry_is_34_bytes_and_comes_back() {
         let entry =
-            Aborted { producer_id: 1, first_offset: 2, last_offset: 3, last_stable_offset: 4 };
+            AbortedTxn { producer_id: 1, first_offset: 2, last_offset: 3, last_stable_offset: 4 };
         let mut bytes = entry.encode().to_vec();
         assert_eq!(bytes.len(), 34);
         assert_eq!(bytes[9], 1);

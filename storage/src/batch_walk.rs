@@ -4,10 +4,10 @@ mod checks;
 
 use std::sync::Arc;
 
-use protocol::batch::{HEADER_SIZE, Header};
+use protocol::batch::{BatchHeader, HEADER_SIZE};
 
-pub(crate) use self::checks::{Damage, Expected, Part};
-use crate::{error::Error, files::Open, mutex::lock, segment::Segment};
+pub(crate) use self::checks::{BatchConstraints, DamagedRange, SegmentPart};
+use crate::{error::Error, files::OpenFile, mutex::lock, segment::Segment};
 
 /// The number of bytes that are read at a time to check a batch's CRC, or to search for the next intact batch.
 const CHUNK_SIZE: usize = 1 << 20;
@@ -22,11 +22,10 @@ const MAGIC: u8 = 2;
 /// An iterator over the batch headers of a segment, which skips the records.
 ///
 /// It reads ahead by `chunk_size` bytes, so that small batches cost less than one system call each.
-// RENAME: BatchWalk
-pub(crate) struct Walk<'a> {
+pub(crate) struct BatchWalk<'a> {
     segment: &'a Segment,
     /// The segment's file, or `None` if the walk bypasses the page cache.
-    file: Option<Arc<Open>>,
+    file: Option<Arc<OpenFile>>,
     chunk_size: usize,
     /// The walk does not read ahead beyond this position.
     ahead_end: u64,
@@ -39,30 +38,30 @@ pub(crate) struct Walk<'a> {
     preread: &'a [u8],
     preread_position: u64,
     /// The position and the header of the batch before `position`.
-    last: Option<(u64, Header)>,
+    last: Option<(u64, BatchHeader)>,
     /// The lowest base offset that `last` could have.
     floor: i64,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> BatchWalk<'a> {
     pub(crate) fn new(
         segment: &'a Segment,
         from: u64,
         end: u64,
         chunk_size: usize,
-    ) -> Result<Walk<'a>, Error> {
-        Ok(Walk {
-            file: Some(segment.log.get(&segment.place)?),
+    ) -> Result<BatchWalk<'a>, Error> {
+        Ok(BatchWalk {
+            file: Some(segment.log.open(&segment.folder)?),
             chunk_size,
             position: from,
             preread_position: from,
-            ..Walk::past_cache(segment, end)
+            ..BatchWalk::past_cache(segment, end)
         })
     }
 
     /// Creates a walk from the segment's start that bypasses the page cache. Bytes that cannot be read count as zeros.
-    pub(crate) fn past_cache(segment: &'a Segment, end: u64) -> Walk<'a> {
-        Walk {
+    pub(crate) fn past_cache(segment: &'a Segment, end: u64) -> BatchWalk<'a> {
+        BatchWalk {
             segment,
             file: None,
             chunk_size: CHUNK_SIZE,
@@ -79,14 +78,13 @@ impl<'a> Walk<'a> {
     }
 
     /// Lets the walk use bytes that the caller has already read from its start, and limits the read-ahead to `ahead_end`.
-    // RENAME: with_preread
-    pub(crate) fn holding(self, preread: &'a [u8], ahead_end: u64) -> Walk<'a> {
-        Walk { preread, ahead_end, ..self }
+    pub(crate) fn with_preread(self, preread: &'a [u8], ahead_end: u64) -> BatchWalk<'a> {
+        BatchWalk { preread, ahead_end, ..self }
     }
 
     /// Sets the end offset of the batch before the walk's first one.
-    pub(crate) fn after(self, floor: i64) -> Walk<'a> {
-        Walk { floor, ..self }
+    pub(crate) fn after(self, floor: i64) -> BatchWalk<'a> {
+        BatchWalk { floor, ..self }
     }
 
     /// Returns the lowest base offset that the last batch could have.
@@ -98,12 +96,12 @@ impl<'a> Walk<'a> {
     ///
     /// # Errors
     /// [`Error::Corrupt`] if there is no batch, or one that does not follow the last. The walk then stays there: see [`Self::skip_damage`].
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, Header)>, Error> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, BatchHeader)>, Error> {
         if self.position >= self.end {
             return Ok(None);
         }
         let at = self.position;
-        let parsed = Header::parse(self.bytes(at, HEADER_SIZE)?);
+        let parsed = BatchHeader::parse(self.bytes(at, HEADER_SIZE)?);
         let header = parsed.map_err(|_| self.segment.corrupt(at, "not a batch header"))?;
         let next = at + header.size as u64;
         if next > self.end {
@@ -121,11 +119,10 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the next batch like [`Self::next`], but skips damage.
-    // RENAME: next_skipping_damage
-    pub(crate) fn next_whole(&mut self) -> Result<Option<(u64, Header)>, Error> {
+    pub(crate) fn next_skipping_damage(&mut self) -> Result<Option<(u64, BatchHeader)>, Error> {
         match self.next() {
             Err(Error::Corrupt { .. }) => {
-                self.pass_damage()?;
+                self.skip_damage()?;
                 self.next()
             }
             next => next,
@@ -150,8 +147,7 @@ impl<'a> Walk<'a> {
 
     /// Skips damage, after [`Self::next`] has failed or has returned a batch that turned out to be damaged. The walk continues at the next
     /// batch with a valid CRC, or at the end if there is none. Returns the position at which the damage begins.
-    // RENAME: skip_damage
-    pub(crate) fn pass_damage(&mut self) -> Result<u64, Error> {
+    pub(crate) fn skip_damage(&mut self) -> Result<u64, Error> {
         let (begin, next) = self.find_damage()?;
         self.resume(next)?;
         Ok(begin)
@@ -171,7 +167,7 @@ impl<'a> Walk<'a> {
         let Some((at, last)) = self.last else {
             return Ok((here, here + 1));
         };
-        if !self.is_whole(at, last.size)? {
+        if !self.has_valid_crc(at, last.size)? {
             self.last = None;
             return Ok((at, at + 1));
         }
@@ -209,9 +205,9 @@ impl<'a> Walk<'a> {
         Ok(true)
     }
 
-    pub(crate) fn header_at(&mut self, at: u64) -> Result<Option<Header>, Error> {
+    pub(crate) fn header_at(&mut self, at: u64) -> Result<Option<BatchHeader>, Error> {
         match self.bytes(at, HEADER_SIZE) {
-            Ok(bytes) => Ok(Header::parse(bytes).ok()),
+            Ok(bytes) => Ok(BatchHeader::parse(bytes).ok()),
             Err(Error::Corrupt { .. }) => Ok(None),
             Err(err) => Err(err),
         }
@@ -246,13 +242,13 @@ impl<'a> Walk<'a> {
                 if bytes[MAGIC_POSITION] != MAGIC {
                     continue;
                 }
-                let Ok(header) = Header::parse(bytes) else {
+                let Ok(header) = BatchHeader::parse(bytes) else {
                     continue;
                 };
                 let start = at + start as u64;
                 if (min_offset..=most).contains(&header.base_offset)
                     && start + header.size as u64 <= self.end
-                    && self.is_whole(start, header.size)?
+                    && self.has_valid_crc(start, header.size)?
                 {
                     return Ok(Some(start));
                 }
@@ -268,8 +264,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Whether the batch of `size` bytes at `at` has a valid CRC. At most one chunk of it is in memory at a time.
-    // RENAME: has_valid_crc
-    pub(crate) fn is_whole(&mut self, at: u64, size: usize) -> Result<bool, Error> {
+    pub(crate) fn has_valid_crc(&mut self, at: u64, size: usize) -> Result<bool, Error> {
         let is_huge = 16 * CHUNK_SIZE < size && self.file.is_some();
         if is_huge && *lock(&self.segment.huge_damaged) == (at, size) {
             return Ok(false);
@@ -337,7 +332,7 @@ impl<'a> Walk<'a> {
             _ if buffer.is_empty() => Ok(0),
             Some(file) => self.segment.read_at(file, buffer, at),
             None => {
-                Ok(log.read_past_cache(&self.segment.place, buffer, at)?.unwrap_or_else(|| {
+                Ok(log.read_past_cache(&self.segment.folder, buffer, at)?.unwrap_or_else(|| {
                     buffer.fill(0);
                     buffer.len()
                 }))
@@ -347,7 +342,9 @@ impl<'a> Walk<'a> {
 
     fn next_data(&self, at: u64) -> Result<Option<u64>, Error> {
         match &self.file {
-            Some(file) => self.segment.log.done(&self.segment.place, "read", file.next_data(at)),
+            Some(file) => {
+                self.segment.log.check_io(&self.segment.folder, "read", file.next_data(at))
+            }
             None => Ok((at < self.end).then_some(at)),
         }
     }

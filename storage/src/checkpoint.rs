@@ -15,15 +15,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub use crate::released::checkpoint::*;
 use crate::{
-    disk::{Disk, Mode, write_all},
+    disk::{Disk, OpenMode, write_all},
     files::read_small,
 };
 
 /// Replaces the file at `path` atomically. After a crash, it has either the old content or the new one.
 pub fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let tmp = temporary_path(path);
-    let file = disk.open(&tmp, Mode::Replace)?;
+    let file = disk.open(&tmp, OpenMode::Replace)?;
     write_all(&*file, &mut [IoSlice::new(content)], 0)?;
     file.sync()?;
     drop(file);
@@ -45,7 +46,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
 /// Replaces the file like [`replace`], but syncs nothing. The content survives a crash of the process, but perhaps not a power cut.
 pub(crate) fn replace_unsynced(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let tmp = temporary_path(path);
-    let file = disk.open(&tmp, Mode::Replace)?;
+    let file = disk.open(&tmp, OpenMode::Replace)?;
     write_all(&*file, &mut [IoSlice::new(content)], 0)?;
     disk.rename(&tmp, path)
 }
@@ -57,14 +58,13 @@ fn temporary_path(path: &Path) -> PathBuf {
 }
 
 /// Offsets by partition directory name (`topic-partition`).
-// RENAME: OffsetsByLog released
-pub type Offsets = BTreeMap<String, i64>;
+pub type OffsetsByLog = BTreeMap<String, i64>;
 
 /// Reads a checkpoint of offsets. A missing file has no offsets, and neither has an empty one: Apache Kafka creates the file before it has
 /// anything to write.
-pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
+pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<OffsetsByLog> {
     let Some(content) = read_small(disk, path)?.filter(|content| !content.is_empty()) else {
-        return Ok(Offsets::new());
+        return Ok(OffsetsByLog::new());
     };
     parse(&content, |words| match words {
         [topic, partition, offset] => {
@@ -75,7 +75,7 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
     })
 }
 
-pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> io::Result<()> {
+pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &OffsetsByLog) -> io::Result<()> {
     let lines = offsets.iter().filter_map(|(name, offset)| {
         // A folder that is being deleted or moved has a suffix, and gets no line in the file.
         let (topic, partition) = name.rsplit_once('-')?;
@@ -157,7 +157,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("recovery-point-offset-checkpoint");
         let disk = disk::real();
-        let offsets = Offsets::from([
+        let offsets = OffsetsByLog::from([
             ("a-b-0".to_owned(), 7),
             ("orders-11".to_owned(), 0),
             ("gone-0.0123-delete".to_owned(), 3),

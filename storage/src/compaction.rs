@@ -28,12 +28,13 @@ pub(crate) mod offsets;
 pub(crate) mod plan;
 pub(crate) mod transactions;
 
-pub use plan::Dirty;
+pub use plan::DirtyRange;
+
+pub use crate::released::compaction::*;
 
 /// The memory limits of a compaction.
 #[derive(Debug, Clone, Copy)]
-// RENAME: CompactionSettings released
-pub struct Settings {
+pub struct CompactionSettings {
     /// The size of the table that holds the newest offset of each key.
     pub map_bytes: u64,
     pub map_load_factor: f64,
@@ -45,20 +46,17 @@ pub struct Settings {
 
 /// Throttles a compaction, and decides whether it continues. It is called at least once for each buffer, with the number of bytes read or
 /// written since the last call, and it may sleep.
-// RENAME: PaceCallback released
-pub type Pace<'a> = &'a mut dyn FnMut(usize) -> Flow;
+pub type PaceCallback<'a> = &'a mut dyn FnMut(usize) -> PaceDecision;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: PaceDecision released
-pub enum Flow {
+pub enum PaceDecision {
     Continue,
     Stop,
 }
 
 /// The result of a compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-// RENAME: CompactionStats released
-pub struct Compacted {
+pub struct CompactionStats {
     /// The offset at which the next compaction begins. `None` if this one was stopped, or if the log has changed meanwhile.
     pub cleaned: Option<i64>,
     pub map_bytes_read: u64,

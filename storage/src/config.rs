@@ -56,8 +56,7 @@ pub struct Tiering {
 
 impl Config {
     /// Whether `flush.messages` or `flush.ms` is set.
-    // RENAME: has_flush_policy
-    pub(crate) fn flushes(&self) -> bool {
+    pub(crate) fn has_flush_policy(&self) -> bool {
         self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
     }
 

@@ -62,14 +62,14 @@ use std::{
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::deleted::Returning;
+pub use self::deleted::RestorableLog;
 #[doc(hidden)]
 pub use self::unopened::{has_blank_meta, has_journal, node_id};
 pub use self::{
-    call_counters::Progress,
-    flusher::Flushed,
-    names::{Found, State},
-    registration::Registration,
+    call_counters::CallProgress,
+    flusher::FlushCallback,
+    names::{FolderEntry, FolderState},
+    registration::StoredRegistration,
     unopened::{cluster_id, create, format, id, is_in_use},
 };
 use self::{
@@ -79,18 +79,19 @@ use self::{
     volume::{NO_NOTE, OpenedLog},
 };
 pub(crate) use self::{
-    group_commit::{ENTRY_MAX, Frame},
+    group_commit::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX},
     volume::Volume,
 };
+pub use crate::released::directory::*;
 use crate::{
-    checkpoint::{self, Offsets},
+    checkpoint::{self, OffsetsByLog},
     config::Config,
-    disk::{Disk, Lock, Space},
+    disk::{DirectoryLock, Disk, DiskSpace},
     error::Error,
     files::{SWAP, read_small},
-    log::{Log, Shutdown, Start},
+    log::{Log, RecoveryInput, ShutdownKind},
     mutex::lock,
-    properties::{self, Identity},
+    properties::{self, NodeIdentity},
 };
 
 const LOCK: &str = ".lock";
@@ -106,7 +107,7 @@ pub struct Directory {
     id: Uuid,
     may_be_replacement: bool,
     ignores_case: bool,
-    shutdown: Shutdown,
+    shutdown: ShutdownKind,
     /// Every log that an unclean shutdown may have damaged has been recovered since.
     is_recovered: AtomicBool,
     previous_broker_epoch: Option<i64>,
@@ -116,7 +117,7 @@ pub struct Directory {
     strays: Mutex<BTreeMap<String, Option<u64>>>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// This field is the last, so that the lock is released after all others are dropped.
-    lock: Arc<dyn Lock>,
+    lock: Arc<dyn DirectoryLock>,
 }
 
 impl Directory {
@@ -126,7 +127,7 @@ impl Directory {
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
-        identity: &Identity,
+        identity: &NodeIdentity,
         files_max: usize,
         now: i64,
     ) -> Result<Directory, Error> {
@@ -137,39 +138,40 @@ impl Directory {
                 let dir = path.to_owned();
                 return Err(Error::InUse { dir });
             }
-            locked => volume.done("lock", &path.join(LOCK), locked)?,
+            locked => volume.check_io("lock", &path.join(LOCK), locked)?,
         };
-        let lock: Arc<dyn Lock> = Arc::from(lock);
+        let lock: Arc<dyn DirectoryLock> = Arc::from(lock);
         volume.set_lock(&lock);
         let id = volume.read_or_create_id(identity, now)?;
 
         let given_path = path.join(GIVEN_ID);
-        let given = volume.done("read", &given_path, read_small(disk, &given_path))?;
+        let given = volume.check_io("read", &given_path, read_small(disk, &given_path))?;
 
         let clean_path = path.join(CLEAN_SHUTDOWN);
-        let clean = volume.done("read", &clean_path, read_small(disk, &clean_path))?;
+        let clean = volume.check_io("read", &clean_path, read_small(disk, &clean_path))?;
         let page_cache_id = disk
             .boot_id()
             .map(|boot_id| format!("{boot_id} {}", disk.incarnation(&path.join(LOCK))))
             .unwrap_or_default();
         // If this process is killed before it has recovered the logs, the next one must recover them.
-        let last_note = volume.done("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
+        let last_note = volume.check_io("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
         let shutdown = if clean.is_some() {
-            Shutdown::Clean
+            ShutdownKind::Clean
         } else if !page_cache_id.is_empty() && page_cache_id == last_note {
-            Shutdown::Killed
+            ShutdownKind::Killed
         } else {
-            Shutdown::PowerLost
+            ShutdownKind::PowerLost
         };
         let shutdown = group_commit::replay::recover(&volume, &*lock, shutdown, now)?;
         let starting_path = path.join(STARTING);
         if clean.is_some() {
             let renamed = disk.rename(&clean_path, &starting_path);
-            volume.done("rename", &clean_path, renamed)?;
+            volume.check_io("rename", &clean_path, renamed)?;
             // Without this sync, a power cut could bring the marker back although the logs are no longer clean.
-            volume.done("fsync", path, disk.sync_dir(path))?;
+            volume.check_io("fsync", path, disk.sync_dir(path))?;
         }
-        let last_clean = volume.done("read", &starting_path, read_small(disk, &starting_path))?;
+        let last_clean =
+            volume.check_io("read", &starting_path, read_small(disk, &starting_path))?;
         volume.read_positions()?;
         let volume = Arc::new(volume);
         let start = |name: &str, work: fn(&Volume)| {
@@ -177,7 +179,7 @@ impl Directory {
                 let volume = Arc::clone(&volume);
                 thread::Builder::new().name(name.to_owned()).spawn(move || work(&volume))
             };
-            volume.done("start a thread for", path, thread)
+            volume.check_io("start a thread for", path, thread)
         };
         let threads = vec![
             start("flusher", Volume::run_flusher)?,
@@ -189,7 +191,7 @@ impl Directory {
             may_be_replacement: given.is_some(),
             ignores_case: volume.disk.size(&path.join(META.to_uppercase())).is_ok(),
             shutdown,
-            is_recovered: AtomicBool::new(shutdown == Shutdown::Clean),
+            is_recovered: AtomicBool::new(shutdown == ShutdownKind::Clean),
             page_cache_id,
             previous_broker_epoch: last_clean.as_deref().and_then(properties::broker_epoch),
             strays: Mutex::default(),
@@ -198,14 +200,14 @@ impl Directory {
             lock,
         };
         let logs = directory.logs()?;
-        for stray in logs.iter().filter(|folder| folder.state == State::Stray) {
+        for stray in logs.iter().filter(|folder| folder.state == FolderState::Stray) {
             directory.note_stray(&stray.name);
         }
         // A directory with a registration may have had logs that a power cut has removed.
         if logs.is_empty() && directory.registration().is_none() {
             directory.is_recovered.store(true, Ordering::Relaxed);
             directory.leave_note()?;
-        } else if shutdown != Shutdown::PowerLost {
+        } else if shutdown != ShutdownKind::PowerLost {
             directory.leave_note()?;
         }
         Ok(directory)
@@ -220,15 +222,15 @@ impl Directory {
             let _ = self.volume.disk.remove_file(&self.path().join(STARTING));
         }
         match self.shutdown {
-            Shutdown::PowerLost => self.leave_note(),
-            Shutdown::Clean | Shutdown::Killed => Ok(()),
+            ShutdownKind::PowerLost => self.leave_note(),
+            ShutdownKind::Clean | ShutdownKind::Killed => Ok(()),
         }
     }
 
     fn leave_note(&self) -> Result<(), Error> {
-        self.volume.check()?;
+        self.volume.check_online()?;
         let left = self.lock.leave_note(&self.page_cache_id);
-        self.volume.done("write", &self.path().join(LOCK), left)?;
+        self.volume.check_io("write", &self.path().join(LOCK), left)?;
         if self.is_offline() {
             // The directory has failed since the check above, so the note must be erased again.
             self.volume.distrust_page_cache();
@@ -265,11 +267,11 @@ impl Directory {
         }
         let path = self.path().join(GIVEN_ID);
         let removed = self.volume.disk.remove_file(&path);
-        self.volume.done("remove", &path, removed)
+        self.volume.check_io("remove", &path, removed)
     }
 
     /// Returns how the previous process left the directory.
-    pub fn shutdown(&self) -> Shutdown {
+    pub fn shutdown(&self) -> ShutdownKind {
         self.shutdown
     }
 
@@ -283,7 +285,7 @@ impl Directory {
 
     /// Whether a failure has taken the directory offline.
     pub fn is_offline(&self) -> bool {
-        self.volume.check().is_err()
+        self.volume.check_online().is_err()
     }
 
     /// Registers `wake`, which is called when a failure takes the directory offline, or at once if it is offline already. Only the first
@@ -297,9 +299,9 @@ impl Directory {
         self.volume.take_longest_append()
     }
 
-    pub fn space(&self) -> Result<Space, Error> {
+    pub fn space(&self) -> Result<DiskSpace, Error> {
         let space = self.volume.disk.space(&self.volume.root);
-        self.volume.done("stat", &self.volume.root, space)
+        self.volume.check_io("stat", &self.volume.root, space)
     }
 
     /// Returns the account of the free space, which can be read without a system call. The directories of a running node have one.
@@ -310,20 +312,20 @@ impl Directory {
 
     /// Estimates [`Self::space`] from the last measurement and the writes since. Never waits for the disk.
     #[doc(hidden)]
-    pub fn known_space(&self) -> Option<Space> {
+    pub fn known_space(&self) -> Option<DiskSpace> {
         self.file_system()?.space()
     }
 
     /// Whether there is room for `size` more bytes. Never waits for the disk.
     #[doc(hidden)]
-    pub fn fits(&self, purpose: space::Purpose, size: u64) -> bool {
+    pub fn fits(&self, purpose: space::WritePurpose, size: u64) -> bool {
         self.file_system().is_none_or(|file_system| file_system.fits(purpose, size))
     }
 
     /// Lists the folders of the logs in the directory.
-    pub fn logs(&self) -> Result<Vec<Found>, Error> {
+    pub fn logs(&self) -> Result<Vec<FolderEntry>, Error> {
         let root = &self.volume.root;
-        let entries = self.volume.done("list", root, self.volume.disk.list(root))?;
+        let entries = self.volume.check_io("list", root, self.volume.disk.list(root))?;
         let logs = entries.into_iter().filter(|entry| entry.is_dir);
         Ok(logs.filter_map(|entry| parse_folder_name(entry.name)).collect())
     }
@@ -344,13 +346,13 @@ impl Directory {
                 self.volume.admit_log(name)?;
                 self.volume.forget_on_disk(name)?;
                 let created = self.volume.disk.create_dir(&dir);
-                self.volume.done("create", &dir, created)?;
-                Start::clean()
+                self.volume.check_io("create", &dir, created)?;
+                RecoveryInput::clean()
             }
-            Err(err) => self.volume.done("stat", &dir, Err(err))?,
+            Err(err) => self.volume.check_io("stat", &dir, Err(err))?,
         };
-        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.shared();
-        let opened = OpenedLog { log: Arc::downgrade(&log), folder: Arc::downgrade(log.place()) };
+        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.into_shared();
+        let opened = OpenedLog { log: Arc::downgrade(&log), folder: Arc::downgrade(log.folder()) };
         self.volume.logs().insert(name, opened);
         Ok(log)
     }
@@ -358,16 +360,16 @@ impl Directory {
     /// Returns the logs for which [`Log::flush_due`] may become true, or [`Log::remove_deleted`] may have work, without a further append.
     /// Other logs add nothing to the cost of this call.
     pub fn pending_logs(&self) -> Vec<Arc<Log>> {
-        let listed = std::mem::take(&mut *self.volume.pending());
+        let listed = std::mem::take(&mut *self.volume.pending_logs());
         let logs = listed.iter().filter_map(|log| log.upgrade());
-        logs.filter(|log| log.stays_pending()).collect()
+        logs.filter(|log| log.relist_if_pending()).collect()
     }
 
     /// Reads the topic id in the log's `partition.metadata`.
     pub fn topic_id(&self, name: &str) -> Result<Option<Uuid>, Error> {
         let path = self.volume.root.join(name).join(PARTITION_METADATA);
         let read = read_small(&*self.volume.disk, &path);
-        let Some(bytes) = self.volume.done("read", &path, read)? else {
+        let Some(bytes) = self.volume.check_io("read", &path, read)? else {
             return Ok(None);
         };
         if properties::is_blank(&bytes) {
@@ -407,12 +409,12 @@ impl Directory {
         if !self.lock.reports_failed_writes() {
             return self.set_topic_id(name, topic_id);
         }
-        self.volume.check()?;
+        self.volume.check_online()?;
         let path = self.volume.root.join(name).join(PARTITION_METADATA);
         let content = properties::partition_metadata(topic_id);
         let disk = &*self.volume.disk;
         let done = checkpoint::replace_unsynced(disk, &path, content.as_bytes());
-        self.volume.done("write", &path, done)
+        self.volume.check_io("write", &path, done)
     }
 
     /// Makes all writes to the directory's logs durable.
@@ -426,9 +428,9 @@ impl Directory {
         logs: Vec<Arc<Log>>,
         sync_one: fn(&Log) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.volume.check()?;
+        self.volume.check_online()?;
         let synced = self.lock.sync_filesystem();
-        self.volume.done("sync", &self.volume.root, synced)?;
+        self.volume.check_io("sync", &self.volume.root, synced)?;
         if self.lock.reports_failed_writes() {
             return Ok(());
         }
@@ -442,15 +444,20 @@ impl Directory {
 
     /// Renames a log's folder to `name.<uuid>-delete`, `name.<uuid>-future` or `name.<uuid>-stray`, or back to `name`. The log stays
     /// readable.
-    pub fn rename(&self, log: &Log, name: &str, state: State) -> Result<String, Error> {
+    pub fn rename(&self, log: &Log, name: &str, state: FolderState) -> Result<String, Error> {
         self.rename_to(log, state.name_of(name), state)
     }
 
     /// Renames a log's folder like [`Self::rename`], to a name from [`FolderState::name_of`].
     #[doc(hidden)]
-    pub fn rename_to(&self, log: &Log, new_name: String, state: State) -> Result<String, Error> {
+    pub fn rename_to(
+        &self,
+        log: &Log,
+        new_name: String,
+        state: FolderState,
+    ) -> Result<String, Error> {
         let old_name = log.name();
-        if state == State::Live {
+        if state == FolderState::Live {
             self.volume.forget_on_disk(&new_name)?;
             // The checkpoints omit a log whose name has a suffix. Recovery needs its entries as soon as the folder has the new name.
             let flushed = log.flush()?;
@@ -463,10 +470,10 @@ impl Directory {
             logs.insert(&new_name, known);
         }
         drop(logs);
-        if state == State::Stray {
+        if state == FolderState::Stray {
             self.note_stray(&new_name);
         }
-        if matches!(state, State::Deleted | State::Stray) {
+        if matches!(state, FolderState::Deleted | FolderState::Stray) {
             self.volume.forget(&old_name);
         } else {
             self.volume.move_positions(&old_name, &new_name);
@@ -476,7 +483,7 @@ impl Directory {
 
     /// Forgets a log that is not open. If its folder exists, renames it to a stray log and returns the new name.
     pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
-        self.volume.check()?;
+        self.volume.check_online()?;
         self.volume.leave_journal(name)?;
         self.volume.forget(name);
         // The name may lead to the folder of another topic.
@@ -484,11 +491,11 @@ impl Directory {
             return Ok(None);
         }
         let dir = self.path().join(name);
-        let stray = State::Stray.name_of(name);
+        let stray = FolderState::Stray.name_of(name);
         match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
             renamed => {
-                self.volume.done("rename", &dir, renamed)?;
+                self.volume.check_io("rename", &dir, renamed)?;
                 self.note_stray(&stray);
                 Ok(Some(stray))
             }
@@ -497,9 +504,9 @@ impl Directory {
 
     /// Makes earlier renames of log folders durable.
     pub fn sync_names(&self) -> Result<(), Error> {
-        self.volume.check()?;
+        self.volume.check_online()?;
         let root = &self.volume.root;
-        self.volume.done("fsync", root, self.volume.disk.sync_dir(root))
+        self.volume.check_io("fsync", root, self.volume.disk.sync_dir(root))
     }
 
     /// Removes a log's folder with all its files, permanently.
@@ -514,7 +521,7 @@ impl Directory {
             Err(source) if is_refusal(&source) => {
                 Err(Error::Io { op: "remove all files of", path: dir, source })
             }
-            removed => self.volume.done("remove", &dir, removed),
+            removed => self.volume.check_io("remove", &dir, removed),
         }
     }
 
@@ -554,7 +561,7 @@ impl Directory {
     }
 
     /// Writes the high watermarks of all logs, by name, if they have changed.
-    pub fn write_committed(&self, current: impl FnOnce() -> Offsets) -> Result<(), Error> {
+    pub fn write_committed(&self, current: impl FnOnce() -> OffsetsByLog) -> Result<(), Error> {
         self.volume.write_committed(current)
     }
 
@@ -583,18 +590,21 @@ impl Directory {
     /// Writes the checkpoint of log start offsets, if they have changed. Call it periodically, and before a client is told that its records
     /// are deleted. A log that starts beyond its flushed offset is synced first.
     pub fn checkpoint_start_offsets(&self) -> Result<(), Error> {
-        flusher::sync_each(self.volume.logs_with_unflushed_starts(), Log::sync_start)?;
+        flusher::sync_each(self.volume.logs_with_unflushed_starts(), Log::sync_start_offset)?;
         self.volume.write_start_offsets()
     }
 
     /// Requests a flush of the log up to the offset `upto`. The thread that syncs then calls `done`.
-    pub fn flush_then(&self, log: &Arc<Log>, upto: i64, done: Flushed) {
+    pub fn flush_then(&self, log: &Arc<Log>, upto: i64, done: FlushCallback) {
         self.flush_all_then([(Arc::clone(log), upto, done)]);
     }
 
     /// Requests several flushes like [`Self::flush_then`], so that they can share one sync.
     #[doc(hidden)]
-    pub fn flush_all_then(&self, flushes: impl IntoIterator<Item = (Arc<Log>, i64, Flushed)>) {
+    pub fn flush_all_then(
+        &self,
+        flushes: impl IntoIterator<Item = (Arc<Log>, i64, FlushCallback)>,
+    ) {
         let requests =
             flushes.into_iter().map(|(log, upto, done)| FlushRequest { log, upto, done });
         self.volume.request_flushes(requests);
@@ -623,7 +633,7 @@ impl Directory {
         self.stop_threads();
         let mut changed = Vec::new();
         for log in &logs {
-            match log.complete() {
+            match log.complete_files() {
                 Ok(false) => (),
                 Ok(true) => changed.push(Arc::clone(log)),
                 // The log was removed after the list was made.
@@ -635,7 +645,7 @@ impl Directory {
             self.sync_logs(changed, Log::sync_files)?;
         }
         self.volume.remove_journal()?;
-        logs.iter().for_each(|log| log.closed());
+        logs.iter().for_each(|log| log.mark_closed());
         self.volume.write_positions()?;
         if !self.is_recovered.load(Ordering::Relaxed) {
             return Ok(());

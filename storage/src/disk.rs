@@ -21,15 +21,15 @@ use std::{
 use nix::{errno::Errno, libc};
 use platform::{file_system, page_cache, process::kernel_file};
 
+pub use crate::released::disk::*;
 use crate::{
-    directory::space::{Class, FileSystem},
+    directory::space::{FileSystem, LogClass},
     mutex::lock,
 };
 
 /// The way in which a file is opened. Every mode allows reading and writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: OpenMode released
-pub enum Mode {
+pub enum OpenMode {
     /// The file must exist.
     Open,
     /// A missing file is created, and an existing one keeps its content.
@@ -40,21 +40,19 @@ pub enum Mode {
 
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: DirEntry released
-pub struct Entry {
+pub struct DirEntry {
     pub name: String,
     pub is_dir: bool,
 }
 
 /// Space on the file system of a path, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: DiskSpace released
-pub struct Space {
+pub struct DiskSpace {
     pub total: u64,
     pub usable: u64,
 }
 
-impl Space {
+impl DiskSpace {
     fn of_blocks(total: u64, usable: u64, block_size: u64) -> Self {
         // A full XFS sometimes reports a negative count.
         let usable = usable.cast_signed().max(0).unsigned_abs();
@@ -67,8 +65,7 @@ impl Space {
 }
 
 /// The lock that a process holds while it may write to a directory. It is released on drop.
-// RENAME: DirectoryLock released
-pub trait Lock: Send + Sync + fmt::Debug {
+pub trait DirectoryLock: Send + Sync + fmt::Debug {
     /// Leaves a note in the lock file for the next holder, and returns the previous note.
     fn leave_note(&self, note: &str) -> io::Result<String>;
 
@@ -84,11 +81,11 @@ pub trait Lock: Send + Sync + fmt::Debug {
 }
 
 pub trait Disk: Send + Sync + fmt::Debug {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>>;
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
     /// Opens a file that exists, and that may be read-only, as Apache Kafka's metadata snapshots are.
     #[doc(hidden)]
     fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        self.open(path, Mode::Open)
+        self.open(path, OpenMode::Open)
     }
     /// Reads like [`File::read_at`], but from the device and without filling the page cache, where the file system allows that.
     #[doc(hidden)]
@@ -96,7 +93,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
         self.open_to_read(path)?.read_at(buffer, position)
     }
     /// Lists a directory in no particular order. Names that are not UTF-8 are omitted, because no log has one.
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
     fn size(&self, path: &Path) -> io::Result<u64>;
     /// Returns the time of the last change, in milliseconds since the epoch.
     fn modified(&self, path: &Path) -> io::Result<i64>;
@@ -107,8 +104,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Makes the creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Locks a file exclusively, and creates it if it is missing. Fails with `WouldBlock` if the lock is taken.
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
-    fn space(&self, path: &Path) -> io::Result<Space>;
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>>;
+    fn space(&self, path: &Path) -> io::Result<DiskSpace>;
     /// Counts the bytes that the file system has given to the segments of a log directory beyond their ends, and that it takes back before
     /// it refuses a write. [`Self::space`] counts them as used. This may cost a system call for each segment, so use it only through
     /// [`preallocation`](crate::directory::space::preallocation).
@@ -137,8 +134,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
     /// Returns the class of the log with this name, for [`Self::file_system`].
     #[doc(hidden)]
-    fn class_of(&self, _log: &str) -> Class {
-        Class::Records
+    fn class_of(&self, _log: &str) -> LogClass {
+        LogClass::Records
     }
 }
 
@@ -215,12 +212,12 @@ pub fn real() -> Arc<dyn Disk> {
 struct RealDisk;
 
 impl Disk for RealDisk {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let file = fs::OpenOptions::new()
             .read(true)
             .write(true)
-            .create(mode != Mode::Open)
-            .truncate(mode == Mode::Replace)
+            .create(mode != OpenMode::Open)
+            .truncate(mode == OpenMode::Replace)
             .open(path)?;
         Ok(Box::new(RealFile(file)))
     }
@@ -243,7 +240,7 @@ impl Disk for RealDisk {
         }
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
@@ -251,7 +248,7 @@ impl Disk for RealDisk {
                 let kind = entry.file_type()?;
                 // Operators move a log to another disk and leave a link, which Apache Kafka follows.
                 let is_dir = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
-                entries.push(Entry { name, is_dir });
+                entries.push(DirEntry { name, is_dir });
             }
         }
         Ok(entries)
@@ -286,16 +283,16 @@ impl Disk for RealDisk {
         fs::File::open(path)?.sync_all()
     }
 
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        RealLock::take(path).map(|lock| Box::new(lock) as Box<dyn Lock>)
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
+        RealLock::take(path).map(|lock| Box::new(lock) as Box<dyn DirectoryLock>)
     }
 
     #[allow(clippy::useless_conversion, reason = "macOS counts blocks in 32 bits")]
-    fn space(&self, path: &Path) -> io::Result<Space> {
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         let stat = nix::sys::statvfs::statvfs(path)?;
         let total = stat.blocks().into();
         let usable = stat.blocks_available().into();
-        Ok(Space::of_blocks(total, usable, stat.fragment_size()))
+        Ok(DiskSpace::of_blocks(total, usable, stat.fragment_size()))
     }
 
     fn preallocated_bytes(&self, root: &Path) -> u64 {
@@ -472,7 +469,7 @@ impl RealLock {
     }
 }
 
-impl Lock for RealLock {
+impl DirectoryLock for RealLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         const NOTE_MAX: usize = 256;
         let Some(file) = &self.file else {
@@ -516,8 +513,8 @@ mod tests {
 
     #[test]
     fn any_count_of_blocks_gives_a_size() {
-        assert_eq!(Space::of_blocks(10, 3, 4096).usable, 3 * 4096);
-        assert_eq!(Space::of_blocks(10, (-2_i64).cast_unsigned(), 4096).usable, 0);
-        assert_eq!(Space::of_blocks(1 << 60, 1 << 60, 4096).total, u64::MAX);
+        assert_eq!(DiskSpace::of_blocks(10, 3, 4096).usable, 3 * 4096);
+        assert_eq!(DiskSpace::of_blocks(10, (-2_i64).cast_unsigned(), 4096).usable, 0);
+        assert_eq!(DiskSpace::of_blocks(1 << 60, 1 << 60, 4096).total, u64::MAX);
     }
 }

@@ -13,20 +13,21 @@
 
 use std::{ops::Range, sync::Arc};
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
+
+pub use crate::released::epochs::*;
 
 /// The leader epochs of a log with their first offsets, both ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME: LeaderEpochCache released
-pub struct Epochs {
+pub struct LeaderEpochCache {
     /// The entries are shared, because each read clones the cache.
     entries: Arc<Vec<(i32, i64)>>,
 }
 
-impl Epochs {
+impl LeaderEpochCache {
     /// Creates the cache from a checkpoint's entries. Like Kafka, it drops entries that do not ascend.
-    pub fn new(entries: Vec<(i32, i64)>) -> Epochs {
-        let mut epochs = Epochs::default();
+    pub fn new(entries: Vec<(i32, i64)>) -> LeaderEpochCache {
+        let mut epochs = LeaderEpochCache::default();
         for (epoch, start) in entries {
             epochs.assign(epoch, start);
         }
@@ -63,26 +64,24 @@ impl Epochs {
     }
 
     /// Returns the epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
-    // RENAME: epoch_of
-    pub(crate) fn of(&self, batch: &Header) -> Option<i32> {
+    pub(crate) fn epoch_of(&self, batch: &BatchHeader) -> Option<i32> {
         self.at(batch.base_offset).or_else(|| self.at(batch.last_offset()))
     }
 
     /// Whether the batch has another epoch than the cache has for its offset. A batch with the epoch -1 contradicts nothing.
-    // RENAME: contradicts
-    pub(crate) fn contradict(&self, batch: &Header) -> bool {
-        batch.leader_epoch != -1 && self.of(batch).is_some_and(|epoch| epoch != batch.leader_epoch)
+    pub(crate) fn contradicts(&self, batch: &BatchHeader) -> bool {
+        batch.leader_epoch != -1
+            && self.epoch_of(batch).is_some_and(|epoch| epoch != batch.leader_epoch)
     }
 
     /// Whether the batch can belong to this log's history. A follower learns of an epoch only from the first batch that compaction has left
     /// of it, so the next epoch may have begun earlier than the cache says.
-    // RENAME: allows
-    pub(crate) fn allow(&self, batch: &Header) -> bool {
+    pub(crate) fn allows(&self, batch: &BatchHeader) -> bool {
         let next = self.entries.partition_point(|(_, first)| *first <= batch.base_offset);
         let is_between = |(next, _): &(i32, i64)| {
             self.at(batch.base_offset) < Some(batch.leader_epoch) && batch.leader_epoch <= *next
         };
-        !self.contradict(batch) || self.entries.get(next).is_some_and(is_between)
+        !self.contradicts(batch) || self.entries.get(next).is_some_and(is_between)
     }
 
     /// Returns a copy in which `found` replaces the entries for these offsets.
@@ -91,14 +90,14 @@ impl Epochs {
         offsets: &Range<i64>,
         found: &[(i32, i64)],
         log_end: i64,
-    ) -> Epochs {
+    ) -> LeaderEpochCache {
         let before = self.entries.iter().filter(|(_, first)| *first < offsets.start);
         let continued =
             self.at(offsets.end).map(|epoch| (epoch, offsets.end)).filter(|(epoch, _)| {
                 offsets.end < log_end && found.last().is_none_or(|(last, _)| last < epoch)
             });
         let after = self.entries.iter().filter(|(_, first)| offsets.end <= *first);
-        Epochs::new(before.chain(found).chain(&continued).chain(after).copied().collect())
+        LeaderEpochCache::new(before.chain(found).chain(&continued).chain(after).copied().collect())
     }
 
     /// Returns the largest known epoch that is not above `epoch`, and its end offset, as OffsetsForLeaderEpoch reports them. `None` for an
@@ -163,8 +162,8 @@ impl Epochs {
 mod tests {
     use super::*;
 
-    fn epochs() -> Epochs {
-        Epochs::new(vec![(1, 0), (3, 10), (4, 25)])
+    fn epochs() -> LeaderEpochCache {
+        LeaderEpochCache::new(vec![(1, 0), (3, 10), (4, 25)])
     }
 
     #[test]
@@ -186,8 +185,8 @@ mod tests {
         assert_eq!(epochs.at(9), Some(1));
         assert_eq!(epochs.at(10), Some(3));
         assert_eq!(epochs.at(1000), Some(4));
-        assert_eq!(Epochs::default().at(0), None);
-        assert_eq!(Epochs::new(vec![(7, 5)]).at(4), None);
+        assert_eq!(LeaderEpochCache::default().at(0), None);
+        assert_eq!(LeaderEpochCache::new(vec![(7, 5)]).at(4), None);
     }
 
     #[test]

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub use crate::released::error::*;
+
 /// This reason and the next belong to an [`Error::Corrupt`] that has lost no record.
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
 pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksum";
@@ -93,8 +95,7 @@ pub enum Error {
 /// The classes of errors that callers treat differently. Unlike [`Error`], this enum can grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-// RENAME: ErrorClass released
-pub enum Kind {
+pub enum ErrorClass {
     /// A write was refused for lack of space. Nothing of it is in the log, and the directory stays online.
     NoRoom,
     /// The log directory hangs. It has not failed.
@@ -107,18 +108,18 @@ pub enum Kind {
 /// The source of an [`Error::Io`] that no system call has returned.
 #[derive(Debug, thiserror::Error)]
 #[error("{1}")]
-struct SyntheticCause(Kind, &'static str);
+struct SyntheticCause(ErrorClass, &'static str);
 
 impl Error {
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> ErrorClass {
         match self {
             Self::Io { source, .. } => {
                 let cause =
                     source.get_ref().and_then(|inner| inner.downcast_ref::<SyntheticCause>());
-                cause.map_or(Kind::Other, |cause| cause.0)
+                cause.map_or(ErrorClass::Other, |cause| cause.0)
             }
-            Self::Corrupt { .. } => Kind::Corrupt,
-            _ => Kind::Other,
+            Self::Corrupt { .. } => ErrorClass::Corrupt,
+            _ => ErrorClass::Other,
         }
     }
 }
@@ -131,7 +132,7 @@ impl Error {
     }
 
     pub fn no_room(dir: &Path) -> Self {
-        let cause = SyntheticCause(Kind::NoRoom, "the disk is full");
+        let cause = SyntheticCause(ErrorClass::NoRoom, "the disk is full");
         Self::Io {
             op: "find room in",
             path: dir.to_owned(),
@@ -141,7 +142,7 @@ impl Error {
 
     #[cold]
     pub fn hung(dir: &Path) -> Self {
-        let cause = SyntheticCause(Kind::Hung, "the log directory hangs");
+        let cause = SyntheticCause(ErrorClass::Hung, "the log directory hangs");
         Self::Io {
             op: "use the hung log directory",
             path: dir.to_owned(),

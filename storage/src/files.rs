@@ -18,7 +18,7 @@ use std::{
 
 use crate::{
     directory::Volume,
-    disk::{Disk, File, Mode},
+    disk::{Disk, File, OpenMode},
     error::Error,
     mutex::{lock, read_lock, write_lock},
 };
@@ -31,13 +31,12 @@ const RENAME_PAUSE: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(crate) struct FileCache {
     limit: usize,
-    open: Mutex<VecDeque<Arc<Open>>>,
+    open: Mutex<VecDeque<Arc<OpenFile>>>,
 }
 
 /// An open file. It is closed when the cache has evicted it and no call uses it any more.
 #[derive(Debug)]
-// RENAME: OpenFile
-pub(crate) struct Open {
+pub(crate) struct OpenFile {
     file: Box<dyn File>,
     /// The file's log is removed, or about to be: see [`LogFolder::abandon`].
     abandoned: Arc<AtomicBool>,
@@ -46,7 +45,7 @@ pub(crate) struct Open {
     was_used: AtomicBool,
 }
 
-impl Deref for Open {
+impl Deref for OpenFile {
     type Target = dyn File;
 
     fn deref(&self) -> &(dyn File + 'static) {
@@ -59,7 +58,7 @@ impl FileCache {
         FileCache { limit: limit.max(1), open: Mutex::default() }
     }
 
-    fn insert(&self, file: Arc<Open>) {
+    fn insert(&self, file: Arc<OpenFile>) {
         let mut open = lock(&self.open);
         // The flag is read under the lock, so either this call sees it or `close_abandoned` finds the file.
         if file.abandoned.load(Ordering::Acquire) {
@@ -83,13 +82,13 @@ impl FileCache {
         open.drain(..half);
     }
 
-    fn forget(&self, file: &Arc<Open>) {
+    fn forget(&self, file: &Arc<OpenFile>) {
         let mut open = lock(&self.open);
         open.retain(|other| !Arc::ptr_eq(other, file));
     }
 
     /// Closes the files of one log, each as soon as no call uses it.
-    fn close_all_of(&self, folder: &Place) {
+    fn close_all_of(&self, folder: &LogFolder) {
         let mut open = lock(&self.open);
         open.retain(|file| !Arc::ptr_eq(&file.abandoned, &folder.abandoned));
     }
@@ -104,8 +103,7 @@ impl FileCache {
 
 /// The folder of a log on its volume. The folder may be renamed while the log is open.
 #[derive(Debug)]
-// RENAME: LogFolder
-pub(crate) struct Place {
+pub(crate) struct LogFolder {
     pub(crate) volume: Arc<Volume>,
     dir: RwLock<PathBuf>,
     /// The log's files are removed, or about to be.
@@ -114,9 +112,9 @@ pub(crate) struct Place {
     pub(crate) suspects: Mutex<BTreeSet<i64>>,
 }
 
-impl Place {
-    pub(crate) fn new(volume: Arc<Volume>, dir: PathBuf) -> Place {
-        Place {
+impl LogFolder {
+    pub(crate) fn new(volume: Arc<Volume>, dir: PathBuf) -> LogFolder {
+        LogFolder {
             volume,
             dir: RwLock::new(dir),
             abandoned: Arc::default(),
@@ -125,8 +123,7 @@ impl Place {
     }
 
     #[cold]
-    // RENAME: mark_suspect
-    pub(crate) fn suspect(&self, base_offset: i64) {
+    pub(crate) fn mark_suspect(&self, base_offset: i64) {
         lock(&self.suspects).insert(base_offset);
         if let Some(wake) = self.volume.on_suspect.get() {
             wake();
@@ -168,7 +165,7 @@ impl Place {
                 renamed = self.disk().rename(&dir, &to);
             }
             if !renamed.as_ref().is_err_and(is_in_use) || retries.next().is_none() {
-                self.volume.done("rename", &dir, renamed)?;
+                self.volume.check_io("rename", &dir, renamed)?;
                 *dir = to;
                 return Ok(());
             }
@@ -179,13 +176,12 @@ impl Place {
     }
 
     pub(crate) fn sync_dir(&self) -> Result<(), Error> {
-        self.at("fsync", "", |dir| self.disk().sync_dir(dir))
+        self.with_path("fsync", "", |dir| self.disk().sync_dir(dir))
     }
 
     /// Makes a call on the path of a file in the folder. It holds the lock, so that the folder is not renamed before the call. Otherwise
     /// the call would find nothing, or a file of another log that now has the name.
-    // RENAME: with_path
-    pub(crate) fn at<T>(
+    pub(crate) fn with_path<T>(
         &self,
         op: &'static str,
         name: &str,
@@ -195,21 +191,23 @@ impl Place {
         let path = dir.join(name);
         match call(&path) {
             Err(err) if is_missing(&err) && self.is_abandoned() => Err(Error::Gone { path }),
-            done => self.volume.done(op, &path, done),
+            done => self.volume.check_io(op, &path, done),
         }
     }
 
     /// Renames a file in the folder, if it exists.
     pub(crate) fn rename_file(&self, from: &str, to: &str) -> Result<(), Error> {
-        self.at("rename", from, |path| match self.disk().rename(path, &path.with_file_name(to)) {
-            Err(err) if is_missing(&err) => Ok(()),
-            renamed => renamed,
+        self.with_path("rename", from, |path| {
+            match self.disk().rename(path, &path.with_file_name(to)) {
+                Err(err) if is_missing(&err) => Ok(()),
+                renamed => renamed,
+            }
         })
     }
 
     /// Removes a file that may already be gone.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Error> {
-        self.at("remove", name, |path| match self.disk().remove_file(path) {
+        self.with_path("remove", name, |path| match self.disk().remove_file(path) {
             Err(err) if is_missing(&err) => Ok(()),
             removed => removed,
         })
@@ -226,8 +224,7 @@ fn is_missing(err: &io::Error) -> bool {
 
 /// The kinds of files that a segment has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: FileKind
-pub(crate) enum Kind {
+pub(crate) enum FileKind {
     Log,
     OffsetIndex,
     TimeIndex,
@@ -235,17 +232,22 @@ pub(crate) enum Kind {
     TxnChecksums,
 }
 
-impl Kind {
-    pub(crate) const ALL: [Kind; 5] =
-        [Kind::Log, Kind::OffsetIndex, Kind::TimeIndex, Kind::TxnIndex, Kind::TxnChecksums];
+impl FileKind {
+    pub(crate) const ALL: [FileKind; 5] = [
+        FileKind::Log,
+        FileKind::OffsetIndex,
+        FileKind::TimeIndex,
+        FileKind::TxnIndex,
+        FileKind::TxnChecksums,
+    ];
 
     pub(crate) fn suffix(self) -> &'static str {
         match self {
-            Kind::Log => "log",
-            Kind::OffsetIndex => "index",
-            Kind::TimeIndex => "timeindex",
-            Kind::TxnIndex => "txnindex",
-            Kind::TxnChecksums => "txncrc",
+            FileKind::Log => "log",
+            FileKind::OffsetIndex => "index",
+            FileKind::TimeIndex => "timeindex",
+            FileKind::TxnIndex => "txnindex",
+            FileKind::TxnChecksums => "txncrc",
         }
     }
 }
@@ -256,8 +258,7 @@ pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
 
 /// The stage in the life of a segment's file. Its suffix tells recovery, by Kafka's rules, what to do with the file after a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: FileStage
-pub(crate) enum Stage {
+pub(crate) enum FileStage {
     Live,
     /// Compaction is still writing the file, so recovery discards it.
     Cleaned,
@@ -267,52 +268,52 @@ pub(crate) enum Stage {
     Deleted,
 }
 
-impl Stage {
-    const ALL: [Stage; 4] = [Stage::Live, Stage::Cleaned, Stage::Swap, Stage::Deleted];
+impl FileStage {
+    const ALL: [FileStage; 4] =
+        [FileStage::Live, FileStage::Cleaned, FileStage::Swap, FileStage::Deleted];
 
     fn suffix(self) -> &'static str {
         match self {
-            Stage::Live => "",
-            Stage::Cleaned => CLEANED,
-            Stage::Swap => SWAP,
-            Stage::Deleted => DELETED,
+            FileStage::Live => "",
+            FileStage::Cleaned => CLEANED,
+            FileStage::Swap => SWAP,
+            FileStage::Deleted => DELETED,
         }
     }
 }
 
 /// A file of a segment, which may be open or closed.
-// RENAME: FileHandle
-pub(crate) struct Handle {
+pub(crate) struct FileHandle {
     base_offset: i64,
-    kind: Kind,
+    kind: FileKind,
     /// A [`FileStage`], as its index in [`FileStage::ALL`].
     stage: AtomicU8,
     /// The file was removed permanently. Another file may have its name by now, because one compaction replaces the result of the previous
     /// one.
     removed: AtomicBool,
-    open: Mutex<Weak<Open>>,
+    open: Mutex<Weak<OpenFile>>,
 }
 
-impl fmt::Debug for Handle {
+impl fmt::Debug for FileHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name())
     }
 }
 
-impl Handle {
-    pub(crate) fn new(base_offset: i64, kind: Kind) -> Handle {
-        Handle {
+impl FileHandle {
+    pub(crate) fn new(base_offset: i64, kind: FileKind) -> FileHandle {
+        FileHandle {
             base_offset,
             kind,
-            stage: AtomicU8::new(Stage::Live as u8),
+            stage: AtomicU8::new(FileStage::Live as u8),
             removed: AtomicBool::new(false),
             open: Mutex::new(Weak::new()),
         }
     }
 
-    fn stage(&self) -> Stage {
+    fn stage(&self) -> FileStage {
         // Only valid stages are stored, so the index is in range.
-        Stage::ALL[usize::from(self.stage.load(Ordering::Acquire))]
+        FileStage::ALL[usize::from(self.stage.load(Ordering::Acquire))]
     }
 
     pub(crate) fn name(&self) -> String {
@@ -322,46 +323,44 @@ impl Handle {
     }
 
     /// Sets the stage of a file that does not exist yet.
-    pub(crate) fn set_initial_stage(&self, stage: Stage) {
+    pub(crate) fn set_initial_stage(&self, stage: FileStage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
 
-    pub(crate) fn path(&self, folder: &Place) -> PathBuf {
+    pub(crate) fn path(&self, folder: &LogFolder) -> PathBuf {
         folder.path(&self.name())
     }
 
     /// Checks the result of a call on this file, like [`Volume::check_io`]. The path is built only if the call has failed.
-    // RENAME: check_io
-    pub(crate) fn done<T>(
+    pub(crate) fn check_io<T>(
         &self,
-        folder: &Place,
+        folder: &LogFolder,
         op: &'static str,
         result: io::Result<T>,
     ) -> Result<T, Error> {
-        result.or_else(|err| folder.volume.done(op, &self.path(folder), Err(err)))
+        result.or_else(|err| folder.volume.check_io(op, &self.path(folder), Err(err)))
     }
 
     /// Returns the open file, and opens it first if necessary.
-    // RENAME: open
-    pub(crate) fn get(&self, folder: &Place) -> Result<Arc<Open>, Error> {
-        self.open_as(folder, Mode::Open)
+    pub(crate) fn open(&self, folder: &LogFolder) -> Result<Arc<OpenFile>, Error> {
+        self.open_as(folder, OpenMode::Open)
     }
 
-    pub(crate) fn create(&self, folder: &Place) -> Result<Arc<Open>, Error> {
-        self.open_as(folder, Mode::Create)
+    pub(crate) fn create(&self, folder: &LogFolder) -> Result<Arc<OpenFile>, Error> {
+        self.open_as(folder, OpenMode::Create)
     }
 
-    fn open_as(&self, folder: &Place, mode: Mode) -> Result<Arc<Open>, Error> {
+    fn open_as(&self, folder: &LogFolder, mode: OpenMode) -> Result<Arc<OpenFile>, Error> {
         let mut slot = lock(&self.open);
         if let Some(open) = slot.upgrade() {
             open.was_used.store(true, Ordering::Relaxed);
             return Ok(open);
         }
-        if mode != Mode::Open {
+        if mode != OpenMode::Open {
             self.removed.store(false, Ordering::Relaxed);
         }
-        let file = self.ask("open", folder, |path| folder.volume.open(path, mode))?;
-        let open = Arc::new(Open {
+        let file = self.with_path("open", folder, |path| folder.volume.open(path, mode))?;
+        let open = Arc::new(OpenFile {
             file,
             abandoned: Arc::clone(&folder.abandoned),
             was_used: AtomicBool::new(true),
@@ -373,11 +372,10 @@ impl Handle {
 
     /// Makes a call on the file's path. Fails with [`Error::Gone`] if the file was removed on purpose: with its log, or by retention or
     /// compaction.
-    // RENAME: with_path
-    pub(crate) fn ask<T>(
+    pub(crate) fn with_path<T>(
         &self,
         op: &'static str,
-        folder: &Place,
+        folder: &LogFolder,
         call: impl Fn(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
         loop {
@@ -386,7 +384,7 @@ impl Handle {
                 let path = folder.path(&name);
                 return Err(Error::Gone { path });
             }
-            let result = folder.at(op, &name, |path| match call(path) {
+            let result = folder.with_path(op, &name, |path| match call(path) {
                 // The file was renamed or removed after its name was read.
                 Err(err) if is_missing(&err) && self.may_be_gone(&name) => Ok(None),
                 done => done.map(Some),
@@ -406,7 +404,7 @@ impl Handle {
     /// directory offline: a bad sector that only the scrub reads would otherwise stop the node after each start.
     pub(crate) fn read_past_cache(
         &self,
-        folder: &Place,
+        folder: &LogFolder,
         buffer: &mut [u8],
         position: u64,
     ) -> Result<Option<usize>, Error> {
@@ -419,11 +417,11 @@ impl Handle {
     }
 
     fn may_be_gone(&self, name: &str) -> bool {
-        self.stage() == Stage::Deleted || self.name() != name
+        self.stage() == FileStage::Deleted || self.name() != name
     }
 
     /// Removes the file, if it exists.
-    pub(crate) fn remove(&self, folder: &Place) -> Result<(), Error> {
+    pub(crate) fn remove(&self, folder: &LogFolder) -> Result<(), Error> {
         self.close(folder);
         // The slot stays locked, so that no other thread opens the file meanwhile.
         let _slot = lock(&self.open);
@@ -432,7 +430,7 @@ impl Handle {
     }
 
     /// Drops the cached descriptor, so that the space of a removed file is freed.
-    pub(crate) fn close(&self, folder: &Place) {
+    pub(crate) fn close(&self, folder: &LogFolder) {
         let mut slot = lock(&self.open);
         if let Some(open) = std::mem::take(&mut *slot).upgrade() {
             folder.volume.files.forget(&open);
@@ -440,17 +438,17 @@ impl Handle {
     }
 
     /// Renames the file to a name that no segment has. Readers then treat it as deleted. A failure changes nothing.
-    pub(crate) fn rename_aside(&self, name: &str, folder: &Place) -> io::Result<()> {
+    pub(crate) fn rename_aside(&self, name: &str, folder: &LogFolder) -> io::Result<()> {
         // The slot stays locked, so that no other thread opens the old name meanwhile.
         let _slot = lock(&self.open);
         let from = self.path(folder);
-        let before = self.stage.swap(Stage::Deleted as u8, Ordering::AcqRel);
+        let before = self.stage.swap(FileStage::Deleted as u8, Ordering::AcqRel);
         let renamed = folder.disk().rename(&from, &from.with_file_name(name));
         renamed.inspect_err(|_| self.stage.store(before, Ordering::Release))
     }
 
     /// Renames the file for a new stage. A file that was never created, such as a `.txnindex` without aborts, is skipped.
-    pub(crate) fn rename_to(&self, stage: Stage, folder: &Place) -> Result<(), Error> {
+    pub(crate) fn rename_to(&self, stage: FileStage, folder: &LogFolder) -> Result<(), Error> {
         // The slot stays locked, so that no other thread opens the old name meanwhile.
         let _slot = lock(&self.open);
         let from = self.name();

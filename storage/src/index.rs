@@ -9,16 +9,16 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+pub use crate::released::index::*;
 use crate::{
     disk::write_all,
     error::Error,
-    files::{Handle, Kind, Open, Place, read_small},
+    files::{FileHandle, FileKind, LogFolder, OpenFile, read_small},
     mutex::lock,
 };
 
 /// One entry of an index file.
-// RENAME: IndexEntry released
-pub trait Entry: Copy + std::fmt::Debug {
+pub trait IndexEntry: Copy + std::fmt::Debug {
     const SIZE: usize;
     fn encode(self, into: &mut Vec<u8>);
     /// Decodes an entry from exactly [`IndexEntry::SIZE`] bytes.
@@ -36,7 +36,7 @@ pub struct OffsetEntry {
     pub position: i32,
 }
 
-impl Entry for OffsetEntry {
+impl IndexEntry for OffsetEntry {
     const SIZE: usize = 8;
 
     fn encode(self, into: &mut Vec<u8>) {
@@ -68,7 +68,7 @@ pub struct TimeEntry {
     pub relative_offset: i32,
 }
 
-impl Entry for TimeEntry {
+impl IndexEntry for TimeEntry {
     const SIZE: usize = 12;
 
     fn encode(self, into: &mut Vec<u8>) {
@@ -95,7 +95,7 @@ impl Entry for TimeEntry {
 
 /// Decodes the entries of a whole index file, as far as they ascend. Kafka's active files end in zeros up to their preallocated size, and a
 /// crash can leave zeros too.
-pub fn decode_ascending<E: Entry>(bytes: &[u8]) -> Vec<E> {
+pub fn decode_ascending<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
     let mut entries: Vec<E> = Vec::new();
     for entry in bytes.chunks_exact(E::SIZE).filter_map(E::decode) {
         match entries.last() {
@@ -112,7 +112,7 @@ const BUFFERED_ENTRIES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct SparseIndex<E> {
-    pub(crate) handle: Handle,
+    pub(crate) handle: FileHandle,
     state: Mutex<IndexState<E>>,
 }
 
@@ -126,20 +126,20 @@ struct IndexState<E> {
     last: Option<E>,
 }
 
-impl<E: Entry> SparseIndex<E> {
+impl<E: IndexEntry> SparseIndex<E> {
     /// Creates an index whose file will be created with its first entries.
-    pub(crate) fn empty(base_offset: i64, kind: Kind) -> SparseIndex<E> {
+    pub(crate) fn empty(base_offset: i64, kind: FileKind) -> SparseIndex<E> {
         SparseIndex::new(base_offset, kind, Some(0))
     }
 
     /// Creates an index for a file that exists.
-    pub(crate) fn existing(base_offset: i64, kind: Kind) -> SparseIndex<E> {
+    pub(crate) fn existing(base_offset: i64, kind: FileKind) -> SparseIndex<E> {
         SparseIndex::new(base_offset, kind, None)
     }
 
-    fn new(base_offset: i64, kind: Kind, written_count: Option<usize>) -> SparseIndex<E> {
+    fn new(base_offset: i64, kind: FileKind, written_count: Option<usize>) -> SparseIndex<E> {
         SparseIndex {
-            handle: Handle::new(base_offset, kind),
+            handle: FileHandle::new(base_offset, kind),
             state: Mutex::new(IndexState { written_count, buffered: Vec::new(), last: None }),
         }
     }
@@ -153,17 +153,17 @@ impl<E: Entry> SparseIndex<E> {
         lock(&self.state)
     }
 
-    fn written_count(&self, folder: &Place) -> Result<usize, Error> {
+    fn written_count(&self, folder: &LogFolder) -> Result<usize, Error> {
         if let Some(written_count) = self.state().written_count {
             return Ok(written_count);
         }
-        let size = self.handle.ask("stat", folder, |path| folder.disk().size(path))?;
+        let size = self.handle.with_path("stat", folder, |path| folder.disk().size(path))?;
         let written_count = usize::try_from(size).unwrap_or(usize::MAX) / E::SIZE;
         self.state().written_count = Some(written_count);
         Ok(written_count)
     }
 
-    pub(crate) fn count(&self, folder: &Place) -> Result<usize, Error> {
+    pub(crate) fn count(&self, folder: &LogFolder) -> Result<usize, Error> {
         let (written_count, buffered) = {
             let state = self.state();
             (state.written_count, state.buffered.len())
@@ -171,7 +171,7 @@ impl<E: Entry> SparseIndex<E> {
         Ok(written_count.map_or_else(|| self.written_count(folder), Ok)? + buffered)
     }
 
-    pub(crate) fn last(&self, folder: &Place) -> Result<Option<E>, Error> {
+    pub(crate) fn last(&self, folder: &LogFolder) -> Result<Option<E>, Error> {
         if let Some(last) = self.state().last {
             return Ok(Some(last));
         }
@@ -179,7 +179,7 @@ impl<E: Entry> SparseIndex<E> {
         if written_count == 0 {
             return Ok(None);
         }
-        let file = self.handle.get(folder)?;
+        let file = self.handle.open(folder)?;
         let last = self.read(folder, &file, written_count - 1, 1)?.pop();
         self.state().last = last;
         Ok(last)
@@ -188,7 +188,7 @@ impl<E: Entry> SparseIndex<E> {
     /// Buffers an entry, and writes the buffer to the file when it is full.
     ///
     /// Only the log's writer may call this method, [`Self::spill`], [`Self::resume`] and [`Self::truncate`].
-    pub(crate) fn push(&self, folder: &Place, entry: E) -> Result<(), Error> {
+    pub(crate) fn push(&self, folder: &LogFolder, entry: E) -> Result<(), Error> {
         let buffered_count = {
             let mut state = self.state();
             state.buffered.push(entry);
@@ -202,7 +202,7 @@ impl<E: Entry> SparseIndex<E> {
     }
 
     /// Writes the buffered entries to the file. Readers are not blocked: they find the entries in memory until the file has them.
-    pub(crate) fn spill(&self, folder: &Place) -> Result<(), Error> {
+    pub(crate) fn spill(&self, folder: &LogFolder) -> Result<(), Error> {
         let written_count = self.written_count(folder)?;
         let mut bytes = Vec::new();
         let count = {
@@ -218,7 +218,7 @@ impl<E: Entry> SparseIndex<E> {
         let file = self.handle.create(folder)?;
         let position = (written_count * E::SIZE) as u64;
         let done = write_all(&**file, &mut [IoSlice::new(&bytes)], position);
-        self.handle.done(folder, "write", done)?;
+        self.handle.check_io(folder, "write", done)?;
         let mut state = self.state();
         state.written_count = Some(written_count + count);
         state.buffered.drain(..count);
@@ -227,14 +227,14 @@ impl<E: Entry> SparseIndex<E> {
     }
 
     /// Truncates the file to `kept`, which must be its first entries, and drops all others.
-    pub(crate) fn resume(&self, folder: &Place, kept: &[E]) -> Result<(), Error> {
+    pub(crate) fn resume(&self, folder: &LogFolder, kept: &[E]) -> Result<(), Error> {
         let file = self.handle.create(folder)?;
         let size = (kept.len() * E::SIZE) as u64;
         // The truncation is synced before new entries are written. Old entries that a power cut brought back would look like new ones.
         let done = file.size().and_then(|found| {
             if found == size { Ok(()) } else { file.set_size(size).and_then(|()| file.sync()) }
         });
-        self.handle.done(folder, "truncate", done)?;
+        self.handle.check_io(folder, "truncate", done)?;
         let mut state = self.state();
         state.written_count = Some(kept.len());
         state.buffered = Vec::new();
@@ -244,20 +244,24 @@ impl<E: Entry> SparseIndex<E> {
 
     /// Removes the zeros up to the preallocated size from the end of a file that Kafka has written last. They would count as entries, and a
     /// full index rolls its segment.
-    pub(crate) fn trim(&self, folder: &Place) -> Result<(), Error> {
+    pub(crate) fn trim(&self, folder: &LogFolder) -> Result<(), Error> {
         // A single entry of zeros can be valid: it names the first record, with the timestamp 0.
         let ends_in_zeros =
-            self.last(folder)?.is_some_and(Entry::is_zero) && self.written_count(folder)? > 1;
+            self.last(folder)?.is_some_and(IndexEntry::is_zero) && self.written_count(folder)? > 1;
         if !ends_in_zeros {
             return Ok(());
         }
         let path = self.handle.path(folder);
-        let bytes = folder.volume.done("read", &path, read_small(folder.disk(), &path))?;
+        let bytes = folder.volume.check_io("read", &path, read_small(folder.disk(), &path))?;
         self.resume(folder, &decode_ascending(&bytes.unwrap_or_default()))
     }
 
     /// Drops the first entry for which `holds` is false, and all later ones.
-    pub(crate) fn truncate(&self, folder: &Place, holds: impl Fn(&E) -> bool) -> Result<(), Error> {
+    pub(crate) fn truncate(
+        &self,
+        folder: &LogFolder,
+        holds: impl Fn(&E) -> bool,
+    ) -> Result<(), Error> {
         self.spill(folder)?;
         let mut entries = self.entries(folder)?;
         entries.truncate(entries.partition_point(holds));
@@ -265,11 +269,11 @@ impl<E: Entry> SparseIndex<E> {
     }
 
     /// Returns all entries, from the file and from memory.
-    fn entries(&self, folder: &Place) -> Result<Vec<E>, Error> {
+    fn entries(&self, folder: &LogFolder) -> Result<Vec<E>, Error> {
         let written_count = self.written_count(folder)?;
         let mut entries = Vec::new();
         if written_count > 0 {
-            let file = self.handle.get(folder)?;
+            let file = self.handle.open(folder)?;
             entries = self.read(folder, &file, 0, written_count)?;
         }
         entries.extend_from_slice(&self.state().buffered);
@@ -279,7 +283,7 @@ impl<E: Entry> SparseIndex<E> {
     /// Returns the last entry for which `holds` is true. It must be true for a prefix of the entries.
     pub(crate) fn last_where(
         &self,
-        folder: &Place,
+        folder: &LogFolder,
         holds: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         {
@@ -297,7 +301,7 @@ impl<E: Entry> SparseIndex<E> {
     /// Returns the first entry for which `holds` is false. It must be true for a prefix of the entries.
     pub(crate) fn first_where_not(
         &self,
-        folder: &Place,
+        folder: &LogFolder,
         holds: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         let first_buffered = {
@@ -314,13 +318,13 @@ impl<E: Entry> SparseIndex<E> {
     }
 
     /// Reads the block of the file in which `holds` turns false, which a binary search finds.
-    fn block_where(&self, folder: &Place, holds: impl Fn(&E) -> bool) -> Result<Vec<E>, Error> {
+    fn block_where(&self, folder: &LogFolder, holds: impl Fn(&E) -> bool) -> Result<Vec<E>, Error> {
         const BLOCK_ENTRIES: usize = 256;
         let written_count = self.written_count(folder)?;
         if written_count == 0 {
             return Ok(Vec::new());
         }
-        let file = self.handle.get(folder)?;
+        let file = self.handle.open(folder)?;
         // Invariant: `holds` is true before `low` and false from `high` on.
         let mut low = 0;
         let mut high = written_count;
@@ -339,14 +343,14 @@ impl<E: Entry> SparseIndex<E> {
 
     fn read(
         &self,
-        folder: &Place,
-        file: &Arc<Open>,
+        folder: &LogFolder,
+        file: &Arc<OpenFile>,
         at: usize,
         count: usize,
     ) -> Result<Vec<E>, Error> {
         let mut bytes = vec![0; count * E::SIZE];
         let done = file.read_at(&mut bytes, (at * E::SIZE) as u64);
-        let read = self.handle.done(folder, "read", done)?;
+        let read = self.handle.check_io(folder, "read", done)?;
         Ok(bytes[..read].chunks_exact(E::SIZE).filter_map(E::decode).collect())
     }
 }

@@ -18,8 +18,9 @@ use std::{
     sync::Arc,
 };
 
+pub use crate::released::journal::*;
 use crate::{
-    disk::{Disk, File, Mode, write_all},
+    disk::{Disk, File, OpenMode, write_all},
     error::Error,
 };
 
@@ -39,13 +40,12 @@ pub struct Journal {
 
 /// The position and the size of a record in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: RecordLocation released
-pub struct Place {
+pub struct RecordLocation {
     position: u64,
     size: usize,
 }
 
-impl Place {
+impl RecordLocation {
     /// Returns the size of the record in bytes.
     pub fn size(&self) -> usize {
         self.size
@@ -53,8 +53,7 @@ impl Place {
 }
 
 /// A handle that syncs the records which were appended before it was taken.
-// RENAME: PendingSync released
-pub struct Appended {
+pub struct PendingSync {
     path: PathBuf,
     file: Arc<dyn File>,
     end: u64,
@@ -65,9 +64,9 @@ impl Journal {
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
-        mut visit: impl FnMut(Place, Vec<u8>),
+        mut visit: impl FnMut(RecordLocation, Vec<u8>),
     ) -> Result<Option<Journal>, Error> {
-        let file: Arc<dyn File> = match disk.open(path, Mode::Open) {
+        let file: Arc<dyn File> = match disk.open(path, OpenMode::Open) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(io_error("open", path))?.into(),
         };
@@ -107,10 +106,10 @@ impl Journal {
         disk: &dyn Disk,
         path: &Path,
         records: &[Vec<u8>],
-    ) -> Result<(Journal, Vec<Place>), Error> {
+    ) -> Result<(Journal, Vec<RecordLocation>), Error> {
         let new = with_suffix(path, ".new");
         let file: Arc<dyn File> =
-            disk.open(&new, Mode::Replace).map_err(io_error("create", &new))?.into();
+            disk.open(&new, OpenMode::Replace).map_err(io_error("create", &new))?.into();
         // The file gets its name only after it is synced, so all its frames can claim to be durable.
         let size: usize = records.iter().map(|record| frame_size(record)).sum();
         let mut journal =
@@ -132,7 +131,7 @@ impl Journal {
 
     /// Appends records. They can be read at once, and are durable after [`PendingSync::sync`]. After a failure, the journal refuses all
     /// further appends.
-    pub fn append(&mut self, records: &[Vec<u8>]) -> Result<Vec<Place>, Error> {
+    pub fn append(&mut self, records: &[Vec<u8>]) -> Result<Vec<RecordLocation>, Error> {
         if self.has_failed {
             let dir = self.path.parent().unwrap_or(&self.path).to_owned();
             return Err(Error::Offline { dir });
@@ -141,7 +140,7 @@ impl Journal {
         let mut bytes = Vec::with_capacity(size);
         let mut locations = Vec::with_capacity(records.len());
         for record in records {
-            locations.push(Place {
+            locations.push(RecordLocation {
                 position: self.end + (bytes.len() + PREFIX_SIZE + DURABLE_SIZE) as u64,
                 size: record.len(),
             });
@@ -154,7 +153,7 @@ impl Journal {
         Ok(locations)
     }
 
-    pub fn read(&self, place: Place) -> Result<Vec<u8>, Error> {
+    pub fn read(&self, place: RecordLocation) -> Result<Vec<u8>, Error> {
         let mut record = vec![0; place.size];
         let count =
             self.file.read_at(&mut record, place.position).map_err(io_error("read", &self.path))?;
@@ -169,18 +168,18 @@ impl Journal {
     }
 
     /// Returns a handle with which the caller can sync without holding the journal. Pass it to [`Journal::note_synced`] afterwards.
-    pub fn appended(&self) -> Appended {
-        Appended { path: self.path.clone(), file: self.file.clone(), end: self.end }
+    pub fn appended(&self) -> PendingSync {
+        PendingSync { path: self.path.clone(), file: self.file.clone(), end: self.end }
     }
 
-    pub fn note_synced(&mut self, appended: &Appended) {
+    pub fn note_synced(&mut self, appended: &PendingSync) {
         if Arc::ptr_eq(&self.file, &appended.file) {
             self.durable = self.durable.max(appended.end);
         }
     }
 }
 
-impl Appended {
+impl PendingSync {
     pub fn sync(&self) -> Result<(), Error> {
         self.file.sync().map_err(io_error("fsync", &self.path))
     }
@@ -230,8 +229,8 @@ impl JournalFrame {
         &self.0[DURABLE_SIZE..]
     }
 
-    fn place(&self, position: u64) -> Place {
-        Place {
+    fn place(&self, position: u64) -> RecordLocation {
+        RecordLocation {
             position: position + (PREFIX_SIZE + DURABLE_SIZE) as u64,
             size: self.record().len(),
         }
@@ -369,7 +368,7 @@ mod tests {
         assert_eq!(open(&path).unwrap().1, ["two", "three"]);
     }
 
-    fn create(path: &Path, records: &[&str]) -> (Journal, Vec<Place>) {
+    fn create(path: &Path, records: &[&str]) -> (Journal, Vec<RecordLocation>) {
         let records: Vec<Vec<u8>> = records.iter().map(|text| text.as_bytes().to_vec()).collect();
         Journal::create(&*disk::real(), path, &records).unwrap()
     }

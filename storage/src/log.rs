@@ -68,12 +68,12 @@ use std::{
 };
 
 pub use self::{
-    append::Appended,
-    purges::{Purges, first_gap},
-    repair::{Replica, Unrepaired},
-    retention::Postponed,
-    scrub::Findings,
-    slice::Slice,
+    append::LogAppendInfo,
+    purges::{PurgeState, first_gap},
+    repair::{RepairError, RepairSource},
+    retention::PostponedSegment,
+    scrub::SegmentFindings,
+    slice::LogSlice,
     tiered::{LocalSegment, LogState, SegmentFiles},
 };
 use self::{
@@ -96,17 +96,18 @@ use self::{
     view::LogView,
     writer::{LogWriter, WriterState},
 };
+pub use crate::released::log::*;
 use crate::{
     config::Config,
-    directory::{Volume, space::Class},
+    directory::{Volume, space::LogClass},
     disk::Disk,
     error::Error,
-    files::Place,
+    files::LogFolder,
     lock_order::{RankedGuard, RankedMutex, RankedRwLock},
-    recovery::{self, Opened},
+    recovery::{self, RecoveredLog},
 };
 pub use crate::{
-    recovery::{Shutdown, Start},
+    recovery::{RecoveryInput, ShutdownKind},
     segment::TimestampOffset,
 };
 
@@ -115,10 +116,10 @@ pub use crate::{
 pub struct Log {
     /// A number that is unique in the process. Unlike an address, it sorts logs the same way in each run of a simulation.
     pub(crate) serial: u64,
-    folder: Arc<Place>,
+    folder: Arc<LogFolder>,
     /// The log's entry for its directory's list of pending logs. It dangles unless the log is in a directory.
     weak_self: Weak<Log>,
-    class: Class,
+    class: LogClass,
     config: RankedRwLock<Arc<Config>, { lock_ranks::CONFIG }>,
 
     writer: RankedMutex<WriterState, { lock_ranks::WRITER }>,
@@ -146,14 +147,14 @@ impl Log {
         disk: Arc<dyn Disk>,
         dir: &Path,
         config: Config,
-        start: Start,
+        start: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
         let root = dir.parent().unwrap_or(dir).to_owned();
-        let volume = Arc::new(Volume::lone(disk, root));
+        let volume = Arc::new(Volume::standalone(disk, root));
         match volume.disk.create_dir(dir) {
             Err(err) if err.kind() == std::io::ErrorKind::AlreadyExists => (),
-            created => volume.done("create", dir, created)?,
+            created => volume.check_io("create", dir, created)?,
         }
         Log::open_in(volume, dir.to_owned(), config, start, now)
     }
@@ -162,14 +163,14 @@ impl Log {
         volume: Arc<Volume>,
         dir: PathBuf,
         config: Config,
-        start: Start,
+        start: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
-        volume.check()?;
+        volume.check_online()?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let class = volume.disk.class_of(&name);
-        let folder = Arc::new(Place::new(volume, dir));
-        let Opened {
+        let folder = Arc::new(LogFolder::new(volume, dir));
+        let RecoveredLog {
             segments,
             active,
             start_offset,
@@ -183,7 +184,7 @@ impl Log {
             is_damaged,
             has_marks,
         } = recovery::open(&folder, &config, start, now)?;
-        let has_changed = start.shutdown != Shutdown::Clean
+        let has_changed = start.shutdown != ShutdownKind::Clean
             || active.size == 0
             || !rewritten.is_empty()
             || is_damaged;
@@ -224,7 +225,7 @@ impl Log {
             damage: DamageCounters::default(),
         };
         HoleDetector::new(&log).report_lost_end(start.recovery_point)?;
-        if start.shutdown != Shutdown::Clean {
+        if start.shutdown != ShutdownKind::Clean {
             LogWriter::lock_unchecked(&log).adopt_unflushed_segments();
         }
         if log.config().tiering.is_some() {
@@ -242,8 +243,7 @@ impl Log {
     }
 
     /// Puts the log into an `Arc`. Only such a log can be on its directory's list of pending logs.
-    // RENAME: into_shared
-    pub(crate) fn shared(mut self) -> Arc<Log> {
+    pub(crate) fn into_shared(mut self) -> Arc<Log> {
         let log = Arc::new_cyclic(|weak_self| {
             self.weak_self = weak_self.clone();
             self
@@ -263,12 +263,11 @@ impl Log {
     }
 
     #[doc(hidden)]
-    pub fn class(&self) -> Class {
+    pub fn class(&self) -> LogClass {
         self.class
     }
 
-    // RENAME: folder
-    pub(crate) fn place(&self) -> &Arc<Place> {
+    pub(crate) fn folder(&self) -> &Arc<LogFolder> {
         &self.folder
     }
 
@@ -346,7 +345,7 @@ impl Log {
 
     /// Lists the log as pending, because records from before the current configuration may be due for a flush.
     fn list_if_flushing(&self) {
-        if self.config().flushes() {
+        if self.config().has_flush_policy() {
             LogWriter::lock_unchecked(self).list_as_pending();
         }
     }
@@ -383,7 +382,7 @@ impl Drop for Log {
     }
 }
 
-fn folder_name(folder: &Place) -> String {
+fn folder_name(folder: &LogFolder) -> String {
     folder.dir().file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 

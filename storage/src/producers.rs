@@ -22,7 +22,7 @@ mod snapshot;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use protocol::{
-    batch::{Batch, Header, TimestampType},
+    batch::{Batch, BatchHeader, TimestampType},
     records::control::ControlRecord,
 };
 
@@ -32,8 +32,7 @@ pub use crate::released::producers::*;
 
 /// The origin of an append, which decides what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: AppendOrigin released
-pub enum Origin {
+pub enum AppendOrigin {
     /// The batch comes from a producer, whose epoch and sequence are checked.
     Client,
     /// The batch comes from a producer in a transaction, which must include this partition.
@@ -54,16 +53,18 @@ pub enum Origin {
 /// The checks of an append.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
-// RENAME: AppendChecks
-pub struct Checks {
-    pub origin: Origin,
+pub struct AppendChecks {
+    pub origin: AppendOrigin,
     /// An unknown producer must begin with sequence 0.
     pub begins_at_zero: bool,
 }
 
-impl From<Origin> for Checks {
-    fn from(origin: Origin) -> Self {
-        Self { origin, begins_at_zero: matches!(origin, Origin::Transaction { bumps: true, .. }) }
+impl From<AppendOrigin> for AppendChecks {
+    fn from(origin: AppendOrigin) -> Self {
+        Self {
+            origin,
+            begins_at_zero: matches!(origin, AppendOrigin::Transaction { bumps: true, .. }),
+        }
     }
 }
 
@@ -84,15 +85,14 @@ pub enum VerificationGuard {
 
 /// The metadata of an appended batch, by which its retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: BatchMetadata released
-pub struct Remembered {
+pub struct BatchMetadata {
     pub last_sequence: i32,
     pub last_offset: i64,
     pub offset_delta: i32,
     pub timestamp: i64,
 }
 
-impl Remembered {
+impl BatchMetadata {
     pub fn first_offset(&self) -> i64 {
         self.last_offset - i64::from(self.offset_delta)
     }
@@ -110,8 +110,7 @@ const BATCHES_MAX: usize = 4 * BATCHES_IN_FLIGHT;
 
 /// The state of one producer in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: ProducerStateEntry released
-pub struct Producer {
+pub struct ProducerStateEntry {
     pub epoch: i16,
     /// The coordinator epoch of the producer's last marker, or -1 before the first.
     pub coordinator_epoch: i32,
@@ -122,12 +121,12 @@ pub struct Producer {
     pub last_seen: i64,
     pub current_txn_first_offset: Option<i64>,
     /// The batches of the current epoch that the producer may still retry, oldest first.
-    pub batches: VecDeque<Remembered>,
+    pub batches: VecDeque<BatchMetadata>,
 }
 
-impl Producer {
-    fn unknown() -> Producer {
-        Producer {
+impl ProducerStateEntry {
+    fn unknown() -> ProducerStateEntry {
+        ProducerStateEntry {
             epoch: NO_EPOCH,
             coordinator_epoch: -1,
             last_timestamp: -1,
@@ -141,7 +140,7 @@ impl Producer {
         self.batches.back().map_or(-1, |last| last.last_sequence)
     }
 
-    fn remember(&mut self, batch: Remembered, leader_epoch_start: i64) {
+    fn remember(&mut self, batch: BatchMetadata, leader_epoch_start: i64) {
         let acknowledged = self.batches.len().checked_sub(BATCHES_IN_FLIGHT);
         if let Some(at) = acknowledged
             && leader_epoch_start <= self.batches[at].last_offset
@@ -165,17 +164,16 @@ const NO_EPOCH: i16 = -1;
 
 /// The end of a transaction, as its control record describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: TransactionMarker released
-pub struct Marker {
+pub struct TransactionMarker {
     pub commit: bool,
     pub coordinator_epoch: i32,
     pub timestamp: i64,
 }
 
-impl Marker {
+impl TransactionMarker {
     /// Decodes the marker in a control batch. `None` for other control records, such as a leader change, and for a batch that compaction
     /// has emptied.
-    pub fn of(batch: &Batch) -> Result<Option<Marker>, Error> {
+    pub fn of(batch: &Batch) -> Result<Option<TransactionMarker>, Error> {
         const MALFORMED: Error =
             Error::InvalidRecord { reason: "a control record does not follow the format" };
         // A marker has a few dozen bytes, and is not compressed.
@@ -194,7 +192,7 @@ impl Marker {
             Ok(_) => return Ok(None),
             Err(_) => return Err(MALFORMED),
         };
-        Ok(Some(Marker {
+        Ok(Some(TransactionMarker {
             commit,
             coordinator_epoch: marker.coordinator_epoch,
             timestamp: record.timestamp,
@@ -204,17 +202,15 @@ impl Marker {
 
 /// Whether a batch is to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: AppendVerdict released
-pub enum Verdict {
+pub enum AppendVerdict {
     Append,
     /// The log already has the batch.
-    Duplicate(Remembered),
+    Duplicate(BatchMetadata),
 }
 
 /// A transaction that has just ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: CompletedTxn released
-pub struct Completed {
+pub struct CompletedTxn {
     pub producer_id: i64,
     pub first_offset: i64,
     /// The offset of the marker.
@@ -226,8 +222,7 @@ pub struct Completed {
 
 /// An open transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: OngoingTxn released
-pub struct Ongoing {
+pub struct OngoingTxn {
     pub first_offset: i64,
     /// The timestamp of the producer's last batch, in ms.
     pub last_timestamp: i64,
@@ -249,8 +244,7 @@ const ANNOUNCED_MAX: usize = 10_000;
 /// The state that requests in flight depend on. No snapshot has it and no replay restores it, so a log passes it on whenever its producer
 /// state is replaced.
 #[derive(Debug, Clone, Default)]
-// RENAME: InFlightState
-pub(crate) struct InFlight {
+pub(crate) struct InFlightState {
     announced: HashMap<i64, AnnouncedBatch>,
     /// The number of each producer's markers, for [`VerificationGuard`]. Only a change of the number has a meaning.
     marker_counts: HashMap<i64, u32>,
@@ -258,23 +252,22 @@ pub(crate) struct InFlight {
 
 /// The state of all producers of a partition, like Kafka's `ProducerStateManager`.
 #[derive(Debug, Clone, Default)]
-// RENAME: ProducerTable released
-pub struct Producers {
-    by_id: HashMap<i64, Producer>,
+pub struct ProducerTable {
+    by_id: HashMap<i64, ProducerStateEntry>,
     /// The producer id of each open transaction, by its first offset.
     ongoing: BTreeMap<i64, i64>,
-    pub(crate) in_flight: InFlight,
+    pub(crate) in_flight: InFlightState,
     /// The leader epoch of the last batch, and the offset of the first batch that was applied in it.
     leader_epoch: i32,
     leader_epoch_start: i64,
 }
 
-impl Producers {
-    pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
+impl ProducerTable {
+    pub fn iter(&self) -> impl Iterator<Item = (i64, &ProducerStateEntry)> {
         self.by_id.iter().map(|(id, producer)| (*id, producer))
     }
 
-    pub fn get(&self, producer_id: i64) -> Option<&Producer> {
+    pub fn get(&self, producer_id: i64) -> Option<&ProducerStateEntry> {
         self.by_id.get(&producer_id)
     }
 
@@ -287,10 +280,10 @@ impl Producers {
     }
 
     /// Returns the open transaction that began first.
-    pub fn oldest_ongoing(&self) -> Option<Ongoing> {
+    pub fn oldest_ongoing(&self) -> Option<OngoingTxn> {
         let (first_offset, producer_id) = self.ongoing.iter().next()?;
         let producer = self.by_id.get(producer_id)?;
-        Some(Ongoing { first_offset: *first_offset, last_timestamp: producer.last_timestamp })
+        Some(OngoingTxn { first_offset: *first_offset, last_timestamp: producer.last_timestamp })
     }
 
     /// Returns the guard for a transactional append. If it is [`VerificationGuard::Verified`], the caller must verify the partition with
@@ -309,7 +302,7 @@ impl Producers {
     /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
     /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump
     /// their epoch in each transaction do not need this, because they begin with sequence 0.
-    pub fn announce(&mut self, header: &Header, now: i64) {
+    pub fn announce(&mut self, header: &BatchHeader, now: i64) {
         let id = header.producer_id;
         if self.by_id.contains_key(&id) {
             return;
@@ -332,7 +325,7 @@ impl Producers {
     }
 
     /// Whether the batch would be written before one that its producer has sent earlier.
-    fn overtakes(&self, header: &Header) -> bool {
+    fn overtakes(&self, header: &BatchHeader) -> bool {
         self.in_flight.announced.get(&header.producer_id).is_some_and(|announced| {
             announced.epoch == header.producer_epoch
                 && announced.first_sequence < header.base_sequence
@@ -347,8 +340,8 @@ impl Producers {
     fn is_guard_valid(
         &self,
         guard: VerificationGuard,
-        header: &Header,
-        producer: &Producer,
+        header: &BatchHeader,
+        producer: &ProducerStateEntry,
     ) -> bool {
         match guard {
             VerificationGuard::Unverified => true,
@@ -365,25 +358,25 @@ impl Producers {
     /// Checks whether a producer's batch may be appended, or is a duplicate.
     pub fn check(
         &self,
-        header: &Header,
-        marker: Option<&Marker>,
-        checks: impl Into<Checks>,
-    ) -> Result<Verdict, Error> {
-        let Checks { origin, begins_at_zero } = checks.into();
-        if origin == Origin::Replication {
-            return Ok(Verdict::Append);
+        header: &BatchHeader,
+        marker: Option<&TransactionMarker>,
+        checks: impl Into<AppendChecks>,
+    ) -> Result<AppendVerdict, Error> {
+        let AppendChecks { origin, begins_at_zero } = checks.into();
+        if origin == AppendOrigin::Replication {
+            return Ok(AppendVerdict::Append);
         }
-        let unknown = Producer::unknown();
+        let unknown = ProducerStateEntry::unknown();
         let producer = self.by_id.get(&header.producer_id).unwrap_or(&unknown);
         if header.is_control() {
             return match marker {
                 Some(marker) => check_marker(producer, header, marker, origin),
-                None => Ok(Verdict::Append),
+                None => Ok(AppendVerdict::Append),
             };
         }
         let (guard, is_client) = match origin {
-            Origin::Transaction { standing, .. } => (standing, true),
-            Origin::Offsets { standing } => (standing, false),
+            AppendOrigin::Transaction { standing, .. } => (standing, true),
+            AppendOrigin::Offsets { standing } => (standing, false),
             _ => (VerificationGuard::Unverified, true),
         };
         // A batch is late if a marker has overtaken it since it arrived.
@@ -392,7 +385,7 @@ impl Producers {
             && let Some(original) = find_same_sequences(producer, header)
             && (is_late || is_retry(producer, header, &original, origin))
         {
-            return Ok(Verdict::Duplicate(original));
+            return Ok(AppendVerdict::Duplicate(original));
         }
         if is_late {
             return Err(Error::InvalidTxnState { producer_id: header.producer_id });
@@ -417,17 +410,17 @@ impl Producers {
         if producer.current_txn_first_offset.is_some() && !header.is_transactional() {
             return Err(Error::InvalidTxnState { producer_id: header.producer_id });
         }
-        Ok(Verdict::Append)
+        Ok(AppendVerdict::Append)
     }
 
     /// Records a batch that is in the log at `base_offset`. Returns the transaction that it completes, if any.
     pub fn apply(
         &mut self,
-        header: &Header,
+        header: &BatchHeader,
         base_offset: i64,
-        marker: Option<&Marker>,
+        marker: Option<&TransactionMarker>,
         now: i64,
-    ) -> Option<Completed> {
+    ) -> Option<CompletedTxn> {
         let last_offset = base_offset + i64::from(header.last_offset_delta);
         if !self.in_flight.announced.is_empty() {
             self.in_flight.announced.remove(&header.producer_id);
@@ -435,13 +428,14 @@ impl Producers {
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
         }
-        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
+        let producer =
+            self.by_id.entry(header.producer_id).or_insert_with(ProducerStateEntry::unknown);
         producer.set_epoch(header.producer_epoch);
         if self.leader_epoch != header.leader_epoch {
             self.leader_epoch = header.leader_epoch;
             self.leader_epoch_start = base_offset;
         }
-        let batch = Remembered {
+        let batch = BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset,
             offset_delta: header.last_offset_delta,
@@ -459,12 +453,13 @@ impl Producers {
 
     fn end_transaction(
         &mut self,
-        header: &Header,
+        header: &BatchHeader,
         last_offset: i64,
-        marker: &Marker,
+        marker: &TransactionMarker,
         now: i64,
-    ) -> Option<Completed> {
-        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
+    ) -> Option<CompletedTxn> {
+        let producer =
+            self.by_id.entry(header.producer_id).or_insert_with(ProducerStateEntry::unknown);
         let marker_counts = &mut self.in_flight.marker_counts;
         let marker_count = marker_counts.entry(header.producer_id).or_default();
         *marker_count = marker_count.wrapping_add(1);
@@ -475,7 +470,7 @@ impl Producers {
         // A marker without an open transaction is a retry of the coordinator, and changes nothing for consumers.
         let first_offset = producer.current_txn_first_offset.take()?;
         self.ongoing.remove(&first_offset);
-        Some(Completed {
+        Some(CompletedTxn {
             producer_id: header.producer_id,
             first_offset,
             last_offset,
@@ -493,7 +488,7 @@ impl Producers {
             let last = producer.last_timestamp.max(producer.last_seen);
             producer.current_txn_first_offset.is_some() || now.saturating_sub(last) < expiration_ms
         });
-        let InFlight { announced, marker_counts } = &mut self.in_flight;
+        let InFlightState { announced, marker_counts } = &mut self.in_flight;
         marker_counts.retain(|id, _| self.by_id.contains_key(id));
         announced.retain(|_, batch| now.saturating_sub(batch.announced_at_ms) < expiration_ms);
     }
@@ -510,11 +505,11 @@ impl Producers {
     }
 
     /// Whether a replica needs this header, which is below the last stable offset, to treat the producer's next batches as this state does.
-    pub(crate) fn depends_on(&self, header: &Header) -> bool {
+    pub(crate) fn depends_on(&self, header: &BatchHeader) -> bool {
         let Some(producer) = self.get(header.producer_id) else {
             return false;
         };
-        let is_same_batch = |batch: &Remembered| batch.last_offset == header.last_offset();
+        let is_same_batch = |batch: &BatchMetadata| batch.last_offset == header.last_offset();
         match producer.batches.back() {
             None => header.is_control() && producer.epoch == header.producer_epoch,
             // The transaction has ended, so its batches are not retried.
@@ -528,13 +523,13 @@ impl Producers {
     }
 
     /// Whether a transaction from before `offset` is open here, and not in `other`, which is the state at that offset.
-    pub(crate) fn has_ended_in(&self, other: &Producers, offset: i64) -> bool {
+    pub(crate) fn has_ended_in(&self, other: &ProducerTable, offset: i64) -> bool {
         self.ongoing.range(..offset).any(|(_, id)| !other.is_open(*id))
     }
 
     /// Returns the epoch, the last sequence and the last offset of each producer that has a batch.
     pub(crate) fn last_batches(&self) -> BTreeMap<i64, (i16, i32, i64)> {
-        let last = |producer: &Producer| {
+        let last = |producer: &ProducerStateEntry| {
             producer
                 .batches
                 .back()
@@ -544,7 +539,7 @@ impl Producers {
     }
 
     /// Forgets the open transactions of the producers that have none in `other`.
-    pub(crate) fn keep_transactions_of(&mut self, other: &Producers) {
+    pub(crate) fn keep_transactions_of(&mut self, other: &ProducerTable) {
         let is_open = |id: &i64| other.is_open(*id);
         self.ongoing.retain(|_, id| is_open(id));
         for (_, producer) in self.by_id.iter_mut().filter(|(id, _)| !is_open(id)) {
@@ -553,7 +548,7 @@ impl Producers {
     }
 
     /// Returns the state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
-    pub(crate) fn before(mut self, offset: i64) -> Producers {
+    pub(crate) fn before(mut self, offset: i64) -> ProducerTable {
         self.by_id.retain(|_, producer| {
             let has_only_markers = producer.batches.is_empty();
             producer.batches.retain(|batch| batch.last_offset < offset);
@@ -567,7 +562,10 @@ impl Producers {
     }
 }
 
-fn find_same_sequences(producer: &Producer, header: &Header) -> Option<Remembered> {
+fn find_same_sequences(
+    producer: &ProducerStateEntry,
+    header: &BatchHeader,
+) -> Option<BatchMetadata> {
     // Sequences wrap, so the next batch can have those of a batch under an earlier leader.
     if header.producer_epoch != producer.epoch || is_in_sequence(producer, header, false) {
         return None;
@@ -583,8 +581,13 @@ fn find_same_sequences(producer: &Producer, header: &Header) -> Option<Remembere
 
 /// Whether a batch with the sequences of `original` is its retry. In transactions, a new batch can have the sequences of an old one, and
 /// treating it as a duplicate would acknowledge and drop it.
-fn is_retry(producer: &Producer, header: &Header, original: &Remembered, origin: Origin) -> bool {
-    let Origin::Transaction { bumps, .. } = origin else {
+fn is_retry(
+    producer: &ProducerStateEntry,
+    header: &BatchHeader,
+    original: &BatchMetadata,
+    origin: AppendOrigin,
+) -> bool {
+    let AppendOrigin::Transaction { bumps, .. } = origin else {
         return true;
     };
     // librdkafka and franz-go reuse the sequences of a batch that was in doubt when they aborted.
@@ -596,11 +599,15 @@ fn is_retry(producer: &Producer, header: &Header, original: &Remembered, origin:
     is_same_transaction && (!keeps_time || original.timestamp == header.max_timestamp)
 }
 
-fn is_open(producer: &Producer, epoch: i16) -> bool {
+fn is_open(producer: &ProducerStateEntry, epoch: i16) -> bool {
     producer.current_txn_first_offset.is_some() && producer.epoch == epoch
 }
 
-fn is_in_sequence(producer: &Producer, header: &Header, begins_at_zero: bool) -> bool {
+fn is_in_sequence(
+    producer: &ProducerStateEntry,
+    header: &BatchHeader,
+    begins_at_zero: bool,
+) -> bool {
     let first = header.base_sequence;
     if producer.epoch == NO_EPOCH {
         return first == 0 || !begins_at_zero;
@@ -613,14 +620,14 @@ fn is_in_sequence(producer: &Producer, header: &Header, begins_at_zero: bool) ->
 }
 
 fn check_marker(
-    producer: &Producer,
-    header: &Header,
-    marker: &Marker,
-    origin: Origin,
-) -> Result<Verdict, Error> {
+    producer: &ProducerStateEntry,
+    header: &BatchHeader,
+    marker: &TransactionMarker,
+    origin: AppendOrigin,
+) -> Result<AppendVerdict, Error> {
     let bumps = matches!(
         origin,
-        Origin::Coordinator { transaction_version } if transaction_version >= 2
+        AppendOrigin::Coordinator { transaction_version } if transaction_version >= 2
     );
     let current = producer.epoch;
     let is_stale = if bumps {
@@ -645,12 +652,12 @@ fn check_marker(
             current: producer.coordinator_epoch,
         });
     }
-    Ok(Verdict::Append)
+    Ok(AppendVerdict::Append)
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::Builder;
+    use protocol::batch::BatchBuilder;
 
     use super::*;
 
@@ -660,7 +667,7 @@ mod tests {
     /// A producer has sent two batches. Its coordinator was still loading when the first was verified.
     #[test]
     fn a_batch_does_not_overtake_the_first_one_of_its_producer() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         producers.announce(&header(ID, 0, 5), NOW);
         producers.announce(&header(ID, 0, 8), NOW);
         assert!(!may_write(&producers, &header(ID, 0, 8)));
@@ -670,7 +677,7 @@ mod tests {
 
     #[test]
     fn the_lowest_sequence_begins_in_whatever_order_batches_come() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         producers.announce(&header(ID, 0, 8), NOW);
         producers.announce(&header(ID, 0, 5), NOW);
         assert!(!may_write(&producers, &header(ID, 0, 8)));
@@ -680,12 +687,12 @@ mod tests {
     /// The coordinator's log has lost its end, so it has given out the epoch again.
     #[test]
     fn another_transaction_with_the_same_epoch_and_sequence_is_no_duplicate() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         let first = header(ID, 5, 0);
         write(&mut producers, &first);
-        let origin = Origin::Transaction { standing: VerificationGuard::Open, bumps: true };
-        assert!(matches!(producers.check(&first, None, origin), Ok(Verdict::Duplicate(_))));
-        let later = Header { max_timestamp: NOW + 1, ..first };
+        let origin = AppendOrigin::Transaction { standing: VerificationGuard::Open, bumps: true };
+        assert!(matches!(producers.check(&first, None, origin), Ok(AppendVerdict::Duplicate(_))));
+        let later = BatchHeader { max_timestamp: NOW + 1, ..first };
         assert!(matches!(
             producers.check(&later, None, origin),
             Err(Error::OutOfOrderSequence { .. })
@@ -694,7 +701,7 @@ mod tests {
 
     #[test]
     fn a_later_epoch_begins_anew() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         producers.announce(&header(ID, 0, 5), NOW);
         producers.announce(&header(ID, 1, 9), NOW);
         producers.announce(&header(ID, 0, 2), NOW);
@@ -704,7 +711,7 @@ mod tests {
 
     #[test]
     fn a_producer_that_has_given_up_is_forgotten_in_time() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         producers.announce(&header(ID, 0, 5), NOW);
         producers.expire(1000, NOW + 999);
         assert!(!may_write(&producers, &header(ID, 0, 6)));
@@ -714,7 +721,7 @@ mod tests {
 
     #[test]
     fn made_up_producers_do_not_fill_the_memory() {
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         for id in 0..50_000 {
             producers.announce(&header(id, 0, 0), NOW);
             assert!(producers.in_flight.announced.len() <= ANNOUNCED_MAX);
@@ -722,26 +729,26 @@ mod tests {
         assert!(!may_write(&producers, &header(49_999, 0, 1)));
     }
 
-    fn header(producer_id: i64, epoch: i16, sequence: i32) -> Header {
-        let mut batch = Builder::new().producer(producer_id, epoch, sequence).transactional();
+    fn header(producer_id: i64, epoch: i16, sequence: i32) -> BatchHeader {
+        let mut batch = BatchBuilder::new().producer(producer_id, epoch, sequence).transactional();
         batch.push(NOW, None, Some(b"record"), &[]);
         *batch.build().expect("a batch").header()
     }
 
     /// Checks a batch of a producer that does not bump its epoch, just after a successful verification.
-    fn may_write(producers: &Producers, header: &Header) -> bool {
-        let origin = Origin::Transaction {
+    fn may_write(producers: &ProducerTable, header: &BatchHeader) -> bool {
+        let origin = AppendOrigin::Transaction {
             standing: producers.verification_guard(header.producer_id, header.producer_epoch),
             bumps: false,
         };
         match producers.check(header, None, origin) {
-            Ok(verdict) => verdict == Verdict::Append,
+            Ok(verdict) => verdict == AppendVerdict::Append,
             Err(Error::OutOfOrderSequence { .. }) => false,
             Err(err) => panic!("{err}"),
         }
     }
 
-    fn write(producers: &mut Producers, header: &Header) {
+    fn write(producers: &mut ProducerTable, header: &BatchHeader) {
         assert!(may_write(producers, header));
         producers.apply(header, 0, None, NOW);
     }

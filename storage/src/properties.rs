@@ -12,11 +12,11 @@ use chrono::DateTime;
 use uuid::Uuid;
 
 use crate::error::Error;
+pub use crate::released::properties::*;
 
 /// The cluster and the node that own a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: NodeIdentity released
-pub struct Identity {
+pub struct NodeIdentity {
     pub cluster_id: String,
     pub node_id: i32,
 }
@@ -50,7 +50,7 @@ pub fn new_directory_id() -> Uuid {
 const META_VERSION: &str = "1";
 
 /// Renders a `meta.properties`.
-pub(crate) fn meta(identity: &Identity, directory_id: Uuid, now: i64) -> String {
+pub(crate) fn meta(identity: &NodeIdentity, directory_id: Uuid, now: i64) -> String {
     format!(
         "#\n#{}\nnode.id={}\ndirectory.id={}\nversion={META_VERSION}\ncluster.id={}\n",
         java_date(now),
@@ -94,7 +94,7 @@ fn property(content: &[u8], key: &str) -> Option<String> {
 pub(crate) fn check_meta(
     path: &Path,
     content: &[u8],
-    identity: &Identity,
+    identity: &NodeIdentity,
 ) -> Result<Option<Uuid>, Error> {
     let ours = |key: &'static str, expected: String| match property(content, key) {
         Some(found) if found == expected => Ok(()),
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn a_directory_knows_whose_it_is() {
         let path = Path::new("meta.properties");
-        let ours = Identity { cluster_id: "c1".to_owned(), node_id: 3 };
+        let ours = NodeIdentity { cluster_id: "c1".to_owned(), node_id: 3 };
         let id = Uuid::from_u128(7);
         let text = meta(&ours, id, 0);
         assert_eq!(
@@ -205,7 +205,7 @@ mod tests {
         );
         let found = check_meta(path, text.as_bytes(), &ours).unwrap();
         assert_eq!(found, Some(id));
-        let theirs = Identity { node_id: 4, ..ours.clone() };
+        let theirs = NodeIdentity { node_id: 4, ..ours.clone() };
         let refused = check_meta(path, text.as_bytes(), &theirs).unwrap_err();
         assert_eq!(refused.to_string(), "meta.properties says node.id=3, this node has 4");
         let older = check_meta(path, b"node.id=3\r\nversion=1\r\ncluster.id=c1\r\n", &ours);

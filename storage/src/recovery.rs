@@ -34,16 +34,15 @@ use self::{
 use crate::{
     checkpoint,
     config::Config,
-    epochs::Epochs,
+    epochs::LeaderEpochCache,
     error::Error,
-    files::{Kind, Place, file_name},
-    segment::{Active, Segment},
+    files::{FileKind, LogFolder, file_name},
+    segment::{ActiveSegment, Segment},
 };
 
 /// The way in which the last process that wrote to a log has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: ShutdownKind released
-pub enum Shutdown {
+pub enum ShutdownKind {
     /// The log was closed, and all of it is on the disk.
     Clean,
     /// The process has exited or crashed without closing the log, but the machine has not restarted since.
@@ -54,29 +53,27 @@ pub enum Shutdown {
 
 /// The facts that the directory and its checkpoints have about a log that is being opened.
 #[derive(Debug, Clone, Copy)]
-// RENAME: RecoveryInput released
-pub struct Start {
-    pub shutdown: Shutdown,
+pub struct RecoveryInput {
+    pub shutdown: ShutdownKind,
     /// All records below this offset are on the disk.
     pub recovery_point: i64,
     pub log_start_offset: i64,
 }
 
-impl Start {
+impl RecoveryInput {
     /// Returns the input for a log that does not exist yet, or that was closed.
-    pub fn clean() -> Start {
-        Start { shutdown: Shutdown::Clean, recovery_point: 0, log_start_offset: 0 }
+    pub fn clean() -> RecoveryInput {
+        RecoveryInput { shutdown: ShutdownKind::Clean, recovery_point: 0, log_start_offset: 0 }
     }
 }
 
-// RENAME: RecoveredLog
-pub(crate) struct Opened {
+pub(crate) struct RecoveredLog {
     pub(crate) segments: BTreeMap<i64, Arc<Segment>>,
-    pub(crate) active: Active,
+    pub(crate) active: ActiveSegment,
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
     pub(crate) flushed_offset: i64,
-    pub(crate) epochs: Epochs,
+    pub(crate) epochs: LeaderEpochCache,
     /// The epochs differ from those in the checkpoint.
     pub(crate) epochs_changed: bool,
     pub(crate) snapshots: BTreeSet<i64>,
@@ -89,32 +86,30 @@ pub(crate) struct Opened {
     pub(crate) has_marks: bool,
 }
 
-// RENAME: EPOCHS_FILE
-pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
-// RENAME: COMPACTION_MARKS_FILE
-pub(crate) const MARKS: &str = "sordini-compaction-checkpoint";
-// RENAME: SNAPSHOT_SUFFIX
-pub(crate) const SNAPSHOT: &str = "snapshot";
+pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
+pub(crate) const COMPACTION_MARKS_FILE: &str = "sordini-compaction-checkpoint";
+pub(crate) const SNAPSHOT_SUFFIX: &str = "snapshot";
 
 pub(crate) fn open(
-    folder: &Arc<Place>,
+    folder: &Arc<LogFolder>,
     config: &Config,
-    start: Start,
+    start: RecoveryInput,
     now: i64,
-) -> Result<Opened, Error> {
+) -> Result<RecoveredLog, Error> {
     let mut files = LogFiles::list_and_clean_up(folder)?;
     let mut epochs = read_epochs(folder)?;
     // A tiered log recognises its remote segments by its epochs, so a missing file counts as a loss too.
-    let is_missing = |epochs: &Epochs| config.tiering.is_some() && epochs.entries().is_empty();
+    let is_missing =
+        |epochs: &LeaderEpochCache| config.tiering.is_some() && epochs.entries().is_empty();
     let epochs_lost = epochs.as_ref().is_none_or(is_missing);
     let checkpointed = epochs.clone();
     let mut segments = BTreeMap::new();
     for base_offset in &files.logs {
-        let path = folder.path(&file_name(*base_offset, Kind::Log.suffix()));
-        let size = folder.volume.done("stat", &path, folder.disk().size(&path))?;
-        let has_txns = files.has(*base_offset, Kind::TxnIndex);
+        let path = folder.path(&file_name(*base_offset, FileKind::Log.suffix()));
+        let size = folder.volume.check_io("stat", &path, folder.disk().size(&path))?;
+        let has_txns = files.has(*base_offset, FileKind::TxnIndex);
         let mut segment = Segment::existing(folder, *base_offset, size, has_txns);
-        *segment.has_txn_checksums.get_mut() = files.has(*base_offset, Kind::TxnChecksums);
+        *segment.has_txn_checksums.get_mut() = files.has(*base_offset, FileKind::TxnChecksums);
         segments.insert(*base_offset, Arc::new(segment));
     }
     for (base_offset, segment) in &segments {
@@ -123,7 +118,7 @@ pub(crate) fn open(
             config.compact && next.is_some_and(|next| *next <= start.recovery_point);
         repair_aborted_index(segment, may_be_compacted, &mut files.snapshots)?;
         if next.is_some() && segment.size() == 0 {
-            folder.suspect(*base_offset);
+            folder.mark_suspect(*base_offset);
         }
     }
     rebuild_aborted_indexes(folder, &segments, &mut files, config, now)?;
@@ -148,16 +143,16 @@ pub(crate) fn open(
         let segment = &segments[base_offset];
         let next_base = bases.get(at + 1).copied();
         let has = |kind| files.has(*base_offset, kind);
-        let indexes = match (has(Kind::OffsetIndex), has(Kind::TimeIndex)) {
+        let indexes = match (has(FileKind::OffsetIndex), has(FileKind::TimeIndex)) {
             (true, true) => IndexFiles::Both,
             (false, false) => IndexFiles::Neither,
             _ => IndexFiles::One,
         };
         let is_settled = match start.shutdown {
-            Shutdown::Clean | Shutdown::Killed => next_base.is_some(),
+            ShutdownKind::Clean | ShutdownKind::Killed => next_base.is_some(),
             // If a segment ends below the recovery point, a flush came after it was sealed, and synced its indexes too. A segment that ends
             // exactly at the recovery point may have been sealed after the flush.
-            Shutdown::PowerLost => next_base.is_some_and(|next| next < start.recovery_point),
+            ShutdownKind::PowerLost => next_base.is_some_and(|next| next < start.recovery_point),
         };
         if is_settled && indexes == IndexFiles::Both && !epochs_lost {
             continue;
@@ -168,12 +163,12 @@ pub(crate) fn open(
         end_offset = end;
         // A sealed segment that lost its end in the power cut ends before the next one begins. Compaction leaves such gaps too, so a
         // compacted log syncs a segment before it begins the next.
-        let has_gap = start.shutdown == Shutdown::PowerLost
+        let has_gap = start.shutdown == ShutdownKind::PowerLost
             && !config.compact
             && start.recovery_point <= end
             && next_base.is_some_and(|next| end < next);
         // A segment overlaps the next one if the power cut has undone a truncation whose sync had failed.
-        let has_overlap = start.shutdown == Shutdown::PowerLost
+        let has_overlap = start.shutdown == ShutdownKind::PowerLost
             && next_base.is_some_and(|next| start.recovery_point < next && next < end);
         let is_cut = scanned.size < file_size || has_gap || has_overlap;
         if is_settled {
@@ -230,7 +225,7 @@ pub(crate) fn open(
     let active = match active {
         Some(active) => active,
         None => {
-            let active = Active::create(folder, end_offset, config, now)?;
+            let active = ActiveSegment::create(folder, end_offset, config, now)?;
             segments.insert(end_offset, Arc::clone(&active.segment));
             active
         }
@@ -242,8 +237,8 @@ pub(crate) fn open(
         None => start.log_start_offset.max(first),
     };
     let flushed_offset = match start.shutdown {
-        Shutdown::Clean => end_offset,
-        Shutdown::Killed | Shutdown::PowerLost => start.recovery_point.min(end_offset),
+        ShutdownKind::Clean => end_offset,
+        ShutdownKind::Killed | ShutdownKind::PowerLost => start.recovery_point.min(end_offset),
     };
     if start_offset < end_offset && epochs.at(start_offset).is_none() {
         epochs = complete_epochs(&segments, start_offset, &epochs)?;
@@ -255,12 +250,12 @@ pub(crate) fn open(
     // After a power cut, a snapshot above the recovery point may know more than has survived. It may list a transaction as ended whose
     // marker is in the log, but whose entry in the index is lost.
     let snapshots_end = match start.shutdown {
-        Shutdown::Clean | Shutdown::Killed => end_offset,
+        ShutdownKind::Clean | ShutdownKind::Killed => end_offset,
         // The snapshot at the first segment is kept, because no batch can replace it.
-        Shutdown::PowerLost => flushed_offset.max(first),
+        ShutdownKind::PowerLost => flushed_offset.max(first),
     };
     let snapshots = prune_snapshots(folder, files.snapshots, &segments, first..=snapshots_end)?;
-    Ok(Opened {
+    Ok(RecoveredLog {
         segments,
         active,
         start_offset,
@@ -285,13 +280,13 @@ fn repair_aborted_index(
     snapshots: &mut BTreeSet<i64>,
 ) -> Result<(), Error> {
     let index = segment.read_aborted()?;
-    let folder = &segment.place;
+    let folder = &segment.folder;
     if index.fails_checksum && may_be_compacted {
-        folder.suspect(segment.base_offset);
+        folder.mark_suspect(segment.base_offset);
     } else if !index.is_whole() {
-        tracing::warn!(path = %segment.txns.path(folder).display(), "a file is damaged; rebuilding it from the log");
+        tracing::warn!(path = %segment.txn_index.path(folder).display(), "a file is damaged; rebuilding it from the log");
         for offset in snapshots.split_off(&(segment.base_offset + 1)) {
-            folder.remove(&file_name(offset, SNAPSHOT))?;
+            folder.remove(&file_name(offset, SNAPSHOT_SUFFIX))?;
         }
         folder.sync_dir()?;
         segment.keep_aborted(&index.entries)?;
@@ -303,17 +298,19 @@ fn repair_aborted_index(
 ///
 /// This must precede the scan, which rebuilds the offset indexes. Loading the producers later covers all that follows the newest snapshot.
 fn rebuild_aborted_indexes(
-    folder: &Place,
+    folder: &LogFolder,
     segments: &BTreeMap<i64, Arc<Segment>>,
     files: &mut LogFiles,
     config: &Config,
     now: i64,
 ) -> Result<(), Error> {
     let newest = files.snapshots.last().copied().unwrap_or(0);
-    let lacks_index = |base_offset| !files.has(base_offset, Kind::OffsetIndex);
+    let lacks_index = |base_offset| !files.has(base_offset, FileKind::OffsetIndex);
     // A file of checksums would have shown the loss.
     let mut doubtful = segments.range(..newest).filter(|(base_offset, it)| {
-        0 < it.size() && lacks_index(**base_offset) && !files.has(**base_offset, Kind::TxnChecksums)
+        0 < it.size()
+            && lacks_index(**base_offset)
+            && !files.has(**base_offset, FileKind::TxnChecksums)
     });
     let Some((&first, _)) = doubtful.next() else {
         return Ok(());
@@ -321,7 +318,7 @@ fn rebuild_aborted_indexes(
     let last = doubtful.next_back().map_or(first, |(base_offset, _)| *base_offset);
     let end = files.logs.range(last..).nth(1).copied().unwrap_or(newest);
     for (_, segment) in segments.iter().filter(|(base_offset, _)| lacks_index(**base_offset)) {
-        segment.offsets.note_missing();
+        segment.offset_index.note_missing();
     }
     let mut later = files.snapshots.split_off(&(first + 1));
     load_producers(folder, segments, &mut files.snapshots, end, config, now)?;
@@ -331,14 +328,14 @@ fn rebuild_aborted_indexes(
 
 /// Removes the checkpoint of leader epochs. This must precede the removal of all segments, which would otherwise look lost. After a crash
 /// in between, the epochs are rebuilt from the batches.
-pub(crate) fn remove_epochs(folder: &Place) -> Result<(), Error> {
-    folder.remove(EPOCHS)?;
+pub(crate) fn remove_epochs(folder: &LogFolder) -> Result<(), Error> {
+    folder.remove(EPOCHS_FILE)?;
     folder.sync_dir()
 }
 
 /// Reads the checkpoint of leader epochs. `None` if the file is damaged, for example by a power cut while it was replaced.
-fn read_epochs(folder: &Place) -> Result<Option<Epochs>, Error> {
-    let path = folder.path(EPOCHS);
+fn read_epochs(folder: &LogFolder) -> Result<Option<LeaderEpochCache>, Error> {
+    let path = folder.path(EPOCHS_FILE);
     // The order is checked, because one wrong digit would otherwise drop the entries that it contradicts.
     let ascending = |entries: Vec<(i32, i64)>| {
         if entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
@@ -355,7 +352,7 @@ fn read_epochs(folder: &Place) -> Result<Option<Epochs>, Error> {
             }
             Ok(None)
         }
-        read => Ok(Some(Epochs::new(folder.volume.done("read", &path, read)?))),
+        read => Ok(Some(LeaderEpochCache::new(folder.volume.check_io("read", &path, read)?))),
     }
 }
 
@@ -364,9 +361,9 @@ fn read_epochs(folder: &Place) -> Result<Option<Epochs>, Error> {
 fn complete_epochs(
     segments: &BTreeMap<i64, Arc<Segment>>,
     start_offset: i64,
-    known: &Epochs,
-) -> Result<Epochs, Error> {
-    let mut complete = Epochs::default();
+    known: &LeaderEpochCache,
+) -> Result<LeaderEpochCache, Error> {
+    let mut complete = LeaderEpochCache::default();
     let Some((_, first_known)) = known.entries().first().copied() else {
         return Ok(complete);
     };
@@ -380,7 +377,7 @@ fn complete_epochs(
             continue;
         };
         segment.walk(located.position, size, 4096, |walk| {
-            while let Some((_, header)) = walk.next_whole()?
+            while let Some((_, header)) = walk.next_skipping_damage()?
                 && header.base_offset < first_known
             {
                 complete.assign(header.leader_epoch, header.base_offset.max(start_offset));
@@ -396,7 +393,7 @@ fn complete_epochs(
 
 /// Keeps the snapshots that Kafka keeps: one for the start of each segment, and the newest one. All outside `usable` are removed.
 fn prune_snapshots(
-    folder: &Place,
+    folder: &LogFolder,
     found: BTreeSet<i64>,
     segments: &BTreeMap<i64, Arc<Segment>>,
     usable: RangeInclusive<i64>,
@@ -408,7 +405,7 @@ fn prune_snapshots(
         if wanted && usable.contains(&offset) {
             kept.insert(offset);
         } else {
-            folder.remove(&file_name(offset, SNAPSHOT))?;
+            folder.remove(&file_name(offset, SNAPSHOT_SUFFIX))?;
         }
     }
     Ok(kept)

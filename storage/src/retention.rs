@@ -3,11 +3,11 @@
 use std::fmt;
 
 use crate::config::Config;
+pub use crate::released::retention::*;
 
 /// The properties of a segment that retention depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: RetentionCandidate released
-pub struct Candidate {
+pub struct RetentionCandidate {
     pub size: u64,
     /// The timestamp of the segment's newest record, or the file's modification time if its records have none.
     pub largest_timestamp: i64,
@@ -17,8 +17,7 @@ pub struct Candidate {
 
 /// The reason why a segment is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: DeletionReason released
-pub enum Reason {
+pub enum DeletionReason {
     /// The whole segment lies below the log start offset.
     StartOffset { start_offset: i64 },
     /// The log still has `retention.bytes` without the segment.
@@ -27,17 +26,17 @@ pub enum Reason {
     Age { retention_ms: i64 },
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for DeletionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::StartOffset { start_offset } => {
+            DeletionReason::StartOffset { start_offset } => {
                 write!(f, "it lies below the start offset {start_offset}")
             }
-            Reason::Size { retention_bytes, left } => write!(
+            DeletionReason::Size { retention_bytes, left } => write!(
                 f,
                 "the log is larger than retention.bytes={retention_bytes}, {left} bytes are left"
             ),
-            Reason::Age { retention_ms } => {
+            DeletionReason::Age { retention_ms } => {
                 write!(f, "its newest record is older than retention.ms={retention_ms}")
             }
         }
@@ -51,16 +50,16 @@ impl fmt::Display for Reason {
 ///
 /// The start offset is checked first, then the size, then the age, as in Kafka. Each rule sees only what the previous one has left.
 pub fn deletable(
-    segments: &[Candidate],
+    segments: &[RetentionCandidate],
     start_offset: i64,
     high_watermark: i64,
     config: &Config,
     now: i64,
-) -> Vec<Reason> {
+) -> Vec<DeletionReason> {
     let mut passes = RetentionPasses { segments, high_watermark, reasons: Vec::new() };
     passes.run(|segment, is_active| {
         let passed = !is_active && segment.end_offset <= start_offset;
-        passed.then_some(Reason::StartOffset { start_offset })
+        passed.then_some(DeletionReason::StartOffset { start_offset })
     });
     if !config.delete {
         return passes.reasons;
@@ -70,7 +69,7 @@ pub fn deletable(
         passes.run(|segment, _| {
             left = left.checked_sub(segment.size).filter(|left| *left >= keep)?;
             let retention_bytes = config.retention_bytes;
-            Some(Reason::Size { retention_bytes, left })
+            Some(DeletionReason::Size { retention_bytes, left })
         });
     }
     if config.retention_ms >= 0 {
@@ -79,14 +78,14 @@ pub fn deletable(
             // Compaction may have left a segment without records, and so without a timestamp.
             let empty = !is_active && segment.size == 0;
             let retention_ms = config.retention_ms;
-            (empty || age > retention_ms).then_some(Reason::Age { retention_ms })
+            (empty || age > retention_ms).then_some(DeletionReason::Age { retention_ms })
         });
     }
     passes.reasons
 }
 
 /// Whether a segment outlives `retention.ms` because its newest record has a timestamp in the future.
-pub fn is_postponed(segment: &Candidate, config: &Config, now: i64) -> bool {
+pub fn is_postponed(segment: &RetentionCandidate, config: &Config, now: i64) -> bool {
     /// The clocks of machines differ a little, so a timestamp that is at most this far ahead does not count.
     const SKEW_MS: i64 = 60_000;
     let ahead = segment.largest_timestamp.saturating_sub(now);
@@ -95,20 +94,20 @@ pub fn is_postponed(segment: &Candidate, config: &Config, now: i64) -> bool {
 
 /// Applies one rule after another to the oldest segments.
 struct RetentionPasses<'a> {
-    segments: &'a [Candidate],
+    segments: &'a [RetentionCandidate],
     high_watermark: i64,
     /// One reason for each segment that is deleted so far.
-    reasons: Vec<Reason>,
+    reasons: Vec<DeletionReason>,
 }
 
 impl<'a> RetentionPasses<'a> {
-    fn left(&self) -> &'a [Candidate] {
+    fn left(&self) -> &'a [RetentionCandidate] {
         &self.segments[self.reasons.len()..]
     }
 
     /// Deletes the oldest remaining segments as long as `reason` returns one. Its second argument says whether the segment is the active
     /// one.
-    fn run(&mut self, mut reason: impl FnMut(&Candidate, bool) -> Option<Reason>) {
+    fn run(&mut self, mut reason: impl FnMut(&RetentionCandidate, bool) -> Option<DeletionReason>) {
         while let [segment, newer @ ..] = self.left() {
             let is_active = newer.is_empty();
             if segment.end_offset > self.high_watermark || (is_active && segment.size == 0) {
@@ -127,9 +126,9 @@ mod tests {
     use super::*;
 
     /// Returns segments of ten records and 100 bytes, one hour apart, with the last an hour before `NOW`.
-    fn hourly(count: i64) -> Vec<Candidate> {
+    fn hourly(count: i64) -> Vec<RetentionCandidate> {
         (0..count)
-            .map(|at| Candidate {
+            .map(|at| RetentionCandidate {
                 size: 100,
                 largest_timestamp: NOW - (count - at) * HOUR,
                 end_offset: (at + 1) * 10,
@@ -138,7 +137,7 @@ mod tests {
     }
 
     fn count(
-        segments: &[Candidate],
+        segments: &[RetentionCandidate],
         start_offset: i64,
         high_watermark: i64,
         config: &Config,
@@ -198,7 +197,7 @@ mod tests {
     fn each_goes_for_a_reason() {
         let both = config(HOUR + HOUR / 2, 250);
         let reasons = deletable(&hourly(5), 10, 50, &both, NOW);
-        let said: Vec<String> = reasons.iter().map(Reason::to_string).collect();
+        let said: Vec<String> = reasons.iter().map(DeletionReason::to_string).collect();
         assert_eq!(
             said,
             [
@@ -225,8 +224,11 @@ mod tests {
 
     #[test]
     fn a_segment_from_the_future_is_postponed_unless_its_age_does_not_matter() {
-        let from =
-            |timestamp| Candidate { size: 100, largest_timestamp: timestamp, end_offset: 10 };
+        let from = |timestamp| RetentionCandidate {
+            size: 100,
+            largest_timestamp: timestamp,
+            end_offset: 10,
+        };
         let by_age = config(HOUR, -1);
         assert!(is_postponed(&from(NOW + HOUR), &by_age, NOW));
         assert!(!is_postponed(&from(NOW + 60_000), &by_age, NOW));
@@ -243,7 +245,7 @@ mod tests {
     #[test]
     fn an_empty_active_segment_stays() {
         let mut segments = hourly(2);
-        segments.push(Candidate { size: 0, largest_timestamp: 0, end_offset: 20 });
+        segments.push(RetentionCandidate { size: 0, largest_timestamp: 0, end_offset: 20 });
         assert_eq!(count(&segments, 0, 20, &config(0, 0), NOW), 2);
     }
 }

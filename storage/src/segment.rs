@@ -16,14 +16,14 @@ use std::{
     },
 };
 
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 
-pub(crate) use self::active::Active;
+pub(crate) use self::active::ActiveSegment;
 use self::unchecked_ranges::UncheckedRanges;
 use crate::{
-    batch_walk::{Expected, Part, Walk},
+    batch_walk::{BatchConstraints, BatchWalk, SegmentPart},
     error::Error,
-    files::{Handle, Kind, Open, Place, Stage},
+    files::{FileHandle, FileKind, FileStage, LogFolder, OpenFile},
     index::{OffsetEntry, SparseIndex, TimeEntry},
     mutex::lock,
 };
@@ -44,8 +44,7 @@ pub struct TimestampOffset {
 
 /// The position and the size of a batch in its segment's file.
 #[derive(Debug, Clone, Copy)]
-// RENAME: BatchLocation
-pub(crate) struct Located {
+pub(crate) struct BatchLocation {
     pub(crate) position: u64,
     pub(crate) size: usize,
     /// The lowest base offset that the batch can have.
@@ -55,16 +54,12 @@ pub(crate) struct Located {
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
-    // RENAME: folder
-    pub(crate) place: Arc<Place>,
-    pub(crate) log: Handle,
-    // RENAME: offset_index
-    pub(crate) offsets: SparseIndex<OffsetEntry>,
-    // RENAME: time_index
-    pub(crate) times: SparseIndex<TimeEntry>,
-    // RENAME: txn_index
-    pub(crate) txns: Handle,
-    txn_checksums: Handle,
+    pub(crate) folder: Arc<LogFolder>,
+    pub(crate) log: FileHandle,
+    pub(crate) offset_index: SparseIndex<OffsetEntry>,
+    pub(crate) time_index: SparseIndex<TimeEntry>,
+    pub(crate) txn_index: FileHandle,
+    txn_checksums: FileHandle,
     pub(crate) has_txn_checksums: AtomicBool,
     /// Whether there is a `.txnindex`.
     has_txns: AtomicBool,
@@ -94,7 +89,7 @@ pub(crate) struct Segment {
 impl Segment {
     /// Creates the state for a segment that was found on the disk.
     pub(crate) fn existing(
-        folder: &Arc<Place>,
+        folder: &Arc<LogFolder>,
         base_offset: i64,
         size: u64,
         has_txns: bool,
@@ -103,12 +98,12 @@ impl Segment {
         unchecked.reset(size);
         Segment {
             base_offset,
-            place: Arc::clone(folder),
-            log: Handle::new(base_offset, Kind::Log),
-            offsets: SparseIndex::existing(base_offset, Kind::OffsetIndex),
-            times: SparseIndex::existing(base_offset, Kind::TimeIndex),
-            txns: Handle::new(base_offset, Kind::TxnIndex),
-            txn_checksums: Handle::new(base_offset, Kind::TxnChecksums),
+            folder: Arc::clone(folder),
+            log: FileHandle::new(base_offset, FileKind::Log),
+            offset_index: SparseIndex::existing(base_offset, FileKind::OffsetIndex),
+            time_index: SparseIndex::existing(base_offset, FileKind::TimeIndex),
+            txn_index: FileHandle::new(base_offset, FileKind::TxnIndex),
+            txn_checksums: FileHandle::new(base_offset, FileKind::TxnChecksums),
             has_txn_checksums: AtomicBool::new(false),
             has_txns: AtomicBool::new(has_txns),
             txns_changed: AtomicBool::new(has_txns),
@@ -126,19 +121,19 @@ impl Segment {
         }
     }
 
-    fn new(folder: &Arc<Place>, base_offset: i64) -> Segment {
+    fn new(folder: &Arc<LogFolder>, base_offset: i64) -> Segment {
         let mut segment = Segment::existing(folder, base_offset, 0, false);
-        segment.offsets = SparseIndex::empty(base_offset, Kind::OffsetIndex);
-        segment.times = SparseIndex::empty(base_offset, Kind::TimeIndex);
+        segment.offset_index = SparseIndex::empty(base_offset, FileKind::OffsetIndex);
+        segment.time_index = SparseIndex::empty(base_offset, FileKind::TimeIndex);
         segment.newest = Mutex::new(Some((NO_TIMESTAMP, base_offset)));
         segment
     }
 
     /// Creates the state for a segment that compaction is about to write.
-    fn cleaned(folder: &Arc<Place>, base_offset: i64) -> Segment {
+    fn cleaned(folder: &Arc<LogFolder>, base_offset: i64) -> Segment {
         let segment = Segment::new(folder, base_offset);
         for handle in segment.handles() {
-            handle.set_initial_stage(Stage::Cleaned);
+            handle.set_initial_stage(FileStage::Cleaned);
         }
         segment
     }
@@ -152,7 +147,7 @@ impl Segment {
     }
 
     /// Notes whether the batch is empty. Call it for each batch that is written or checked.
-    pub(crate) fn note_batch(&self, header: &Header) {
+    pub(crate) fn note_batch(&self, header: &BatchHeader) {
         if header.record_count == 0 {
             self.has_empty_batch.store(true, Ordering::Release);
         }
@@ -166,7 +161,7 @@ impl Segment {
     ///
     /// # Errors
     /// [`Error::Corrupt`] if there is damage where the batch should be. Earlier damage is skipped.
-    pub(crate) fn locate(&self, offset: i64, end: u64) -> Result<Option<Located>, Error> {
+    pub(crate) fn locate(&self, offset: i64, end: u64) -> Result<Option<BatchLocation>, Error> {
         let mut walk = self.walk_to(offset, end)?;
         let mut found = walk.next();
         let mut before = None;
@@ -182,9 +177,9 @@ impl Segment {
                     if let Some((at, size)) = before.take()
                         && batch.is_none_or(|(_, header)| offset < header.base_offset)
                         && self.unchecked.touches(&(at..at + 1))
-                        && !walk.is_whole(at, size)?
+                        && !walk.has_valid_crc(at, size)?
                     {
-                        return Err(self.suspect(self.corrupt(at, "the batch's CRC is wrong")));
+                        return Err(self.mark_suspect(self.corrupt(at, "the batch's CRC is wrong")));
                     }
                     let Some((position, header)) = batch else {
                         return Ok(None);
@@ -194,17 +189,17 @@ impl Segment {
                     let is_dense = header.base_offset == floor
                         && header.last_offset_delta < header.record_count;
                     if is_dense || !walk.is_misplaced()? {
-                        return Ok(Some(Located { position, size, floor }));
+                        return Ok(Some(BatchLocation { position, size, floor }));
                     }
                     self.corrupt(position, "the batch has the offsets of another one")
                 }
                 Err(damage @ Error::Corrupt { .. }) => {
-                    walk.pass_damage()?;
+                    walk.skip_damage()?;
                     damage
                 }
                 Err(err) => return Err(err),
             };
-            let damage = self.suspect(damage);
+            let damage = self.mark_suspect(damage);
             found = walk.next();
             before = None;
             let reaches_offset =
@@ -220,11 +215,11 @@ impl Segment {
         &self,
         offset: i64,
         end: u64,
-        expected: &Expected,
+        expected: &BatchConstraints,
     ) -> Result<Option<i64>, Error> {
         let mut walk = self.walk_to(offset, end)?;
         while let Some(part) = walk.next_part(expected)? {
-            if let Part::Intact(_, header) = part
+            if let SegmentPart::Intact(_, header) = part
                 && offset < header.base_offset
             {
                 return Ok(Some(header.base_offset));
@@ -239,7 +234,7 @@ impl Segment {
         let position = loop {
             match walk.next() {
                 Ok(Some((at, header)))
-                    if header.last_offset() < offset && walk.is_whole(at, header.size)? => {}
+                    if header.last_offset() < offset && walk.has_valid_crc(at, header.size)? => {}
                 Ok(Some((at, _))) => {
                     walk.reject(at);
                     break at;
@@ -253,18 +248,17 @@ impl Segment {
     }
 
     /// Marks the segment for the scrub, because a reader has found this damage. Returns the same error.
-    // RENAME: mark_suspect
-    pub(crate) fn suspect(&self, damage: Error) -> Error {
-        self.place.suspect(self.base_offset);
+    pub(crate) fn mark_suspect(&self, damage: Error) -> Error {
+        self.folder.mark_suspect(self.base_offset);
         damage
     }
 
     pub(crate) fn corrupt(&self, position: u64, reason: &'static str) -> Error {
-        Error::Corrupt { path: self.log.path(&self.place), position, reason }
+        Error::Corrupt { path: self.log.path(&self.folder), position, reason }
     }
 
     /// Returns a walk that reaches `offset` below the position `end`. It begins at an index entry that agrees with its batch.
-    pub(crate) fn walk_to(&self, offset: i64, end: u64) -> Result<Walk<'_>, Error> {
+    pub(crate) fn walk_to(&self, offset: i64, end: u64) -> Result<BatchWalk<'_>, Error> {
         /// After this many wrong entries, the walk begins at the segment's start.
         const TRIES: usize = 8;
         let mut relative = offset - self.base_offset;
@@ -274,14 +268,14 @@ impl Segment {
                 i64::from(entry.relative_offset) <= relative
                     && u64::try_from(entry.position).unwrap_or(0) < end
             };
-            let Some(entry) = self.offsets.last_where(&self.place, is_before)? else {
+            let Some(entry) = self.offset_index.last_where(&self.folder, is_before)? else {
                 break;
             };
             let position = u64::try_from(entry.position).unwrap_or(0);
             relative = i64::from(entry.relative_offset) - 1;
-            let mut walk = Walk::new(self, position, end, LOOKUP_CHUNK_SIZE)?;
+            let mut walk = BatchWalk::new(self, position, end, LOOKUP_CHUNK_SIZE)?;
             // Apache Kafka 3 gives an entry the offset of the last record in several batches, which compaction may have shortened.
-            let agrees = |header: &Header| {
+            let agrees = |header: &BatchHeader| {
                 (header.base_offset..header.next_offset())
                     .contains(&(self.base_offset + relative + 1))
                     || 0 < attempt && header.last_offset() < offset
@@ -293,28 +287,27 @@ impl Segment {
                 return Ok(walk.after(header.base_offset));
             }
         }
-        Walk::new(self, 0, end, LOOKUP_CHUNK_SIZE)
+        BatchWalk::new(self, 0, end, LOOKUP_CHUNK_SIZE)
     }
 
     /// Reads from the log file. If that waits for the disk, no batch counts as checked any more, because the kernel reads ahead.
     pub(crate) fn read_at(
         &self,
-        file: &Open,
+        file: &OpenFile,
         buffer: &mut [u8],
         position: u64,
     ) -> Result<usize, Error> {
-        if self.log.done(&self.place, "read", file.read_now_at(buffer, position))? {
+        if self.log.check_io(&self.folder, "read", file.read_now_at(buffer, position))? {
             return Ok(buffer.len());
         }
         self.unchecked.reset(self.size());
-        self.log.done(&self.place, "read", file.read_at(buffer, position))
+        self.log.check_io(&self.folder, "read", file.read_at(buffer, position))
     }
 
     /// Returns the position of the last indexed batch at or before `position`.
-    // RENAME: indexed_position_before
-    pub(crate) fn known_start(&self, position: u64) -> Result<Option<u64>, Error> {
+    pub(crate) fn indexed_position_before(&self, position: u64) -> Result<Option<u64>, Error> {
         let start = |entry: &OffsetEntry| u64::try_from(entry.position).unwrap_or(0);
-        let entry = self.offsets.last_where(&self.place, |entry| start(entry) <= position)?;
+        let entry = self.offset_index.last_where(&self.folder, |entry| start(entry) <= position)?;
         Ok(entry.as_ref().map(start))
     }
 
@@ -324,55 +317,52 @@ impl Segment {
         position: u64,
         end: u64,
         chunk_size: usize,
-        visit: impl FnOnce(&mut Walk<'_>) -> Result<T, Error>,
+        visit: impl FnOnce(&mut BatchWalk<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        visit(&mut Walk::new(self, position, end, chunk_size)?)
+        visit(&mut BatchWalk::new(self, position, end, chunk_size)?)
     }
 
     /// Returns the largest timestamp so far, or -1 if there is none, and the last offset of the batch that has it.
-    // RENAME: max_timestamp_and_offset
-    pub(crate) fn newest(&self) -> Result<(i64, i64), Error> {
+    pub(crate) fn max_timestamp_and_offset(&self) -> Result<(i64, i64), Error> {
         let known = *lock(&self.newest);
         if let Some(newest) = known {
             return Ok(newest);
         }
         let newest = self.max_timestamp_in_index()?;
-        self.set_newest(newest);
+        self.set_max_timestamp_and_offset(newest);
         Ok(newest)
     }
 
     /// Returns the largest timestamp and its offset according to the last entry of the time index.
     fn max_timestamp_in_index(&self) -> Result<(i64, i64), Error> {
-        let Some(entry) = self.times.last(&self.place)? else {
+        let Some(entry) = self.time_index.last(&self.folder)? else {
             return Ok((NO_TIMESTAMP, self.base_offset));
         };
         let offset = self.base_offset + i64::from(entry.relative_offset);
         Ok((entry.timestamp, offset))
     }
 
-    // RENAME: set_max_timestamp_and_offset
-    pub(crate) fn set_newest(&self, newest: (i64, i64)) {
+    pub(crate) fn set_max_timestamp_and_offset(&self, newest: (i64, i64)) {
         *lock(&self.newest) = Some(newest);
     }
 
     /// Recomputes the largest timestamp of the batches before the position `end`. It reads from the last entry of the time index on,
     /// because that index may have lost more of its end than the offset index.
-    // RENAME: reread_max_timestamp
-    pub(crate) fn reread_newest(&self, end: u64) -> Result<(), Error> {
+    pub(crate) fn reread_max_timestamp(&self, end: u64) -> Result<(), Error> {
         let mut newest = self.max_timestamp_in_index()?;
         let mut walk = self.walk_to(newest.1, end)?;
-        while let Some((_, header)) = walk.next_whole()? {
+        while let Some((_, header)) = walk.next_skipping_damage()? {
             if header.max_timestamp > newest.0 {
                 newest = (header.max_timestamp, header.last_offset());
             }
         }
-        self.set_newest(newest);
+        self.set_max_timestamp_and_offset(newest);
         Ok(())
     }
 
     /// Returns the timestamp that retention uses: that of the newest record, or the file's modification time if no record has one.
     pub(crate) fn largest_timestamp(&self) -> Result<i64, Error> {
-        match self.newest()? {
+        match self.max_timestamp_and_offset()? {
             (timestamp, _) if timestamp >= 0 => Ok(timestamp),
             _ => self.modified(),
         }
@@ -380,8 +370,8 @@ impl Segment {
 
     /// Returns the time of the last write to the log file, in ms since the epoch.
     pub(crate) fn modified(&self) -> Result<i64, Error> {
-        let folder = &self.place;
-        self.log.ask("stat", folder, |path| folder.disk().modified(path))
+        let folder = &self.folder;
+        self.log.with_path("stat", folder, |path| folder.disk().modified(path))
     }
 
     /// Finds the first record at or after the offset `start` whose timestamp is at least `timestamp`.
@@ -392,7 +382,8 @@ impl Segment {
         end: u64,
     ) -> Result<Option<TimestampOffset>, Error> {
         // All records up to the entry's offset are older.
-        let entry = self.times.last_where(&self.place, |entry| entry.timestamp < timestamp)?;
+        let entry =
+            self.time_index.last_where(&self.folder, |entry| entry.timestamp < timestamp)?;
         let after = entry
             .map_or(self.base_offset, |entry| self.base_offset + i64::from(entry.relative_offset));
         self.first_record(after.max(start), end, start, |header, record| {
@@ -401,9 +392,8 @@ impl Segment {
     }
 
     /// Finds the first record that has the segment's largest timestamp.
-    // RENAME: find_max_timestamp
-    pub(crate) fn find_newest(&self, end: u64) -> Result<Option<TimestampOffset>, Error> {
-        let (timestamp, last_offset) = self.newest()?;
+    pub(crate) fn find_max_timestamp(&self, end: u64) -> Result<Option<TimestampOffset>, Error> {
+        let (timestamp, last_offset) = self.max_timestamp_and_offset()?;
         if timestamp < 0 {
             return Ok(None);
         }
@@ -419,17 +409,17 @@ impl Segment {
         from: i64,
         end: u64,
         start: i64,
-        wanted: impl Fn(&Header, i64) -> bool,
+        wanted: impl Fn(&BatchHeader, i64) -> bool,
     ) -> Result<Option<TimestampOffset>, Error> {
         let mut walk = self.walk_to(from, end)?;
-        while let Some((at, header)) = walk.next_whole()? {
+        while let Some((at, header)) = walk.next_skipping_damage()? {
             if header.last_offset() < start || !wanted(&header, header.max_timestamp) {
                 continue;
             }
             let bytes = bytes::Bytes::copy_from_slice(walk.batch(at, header.size)?);
             let corrupt = |_| self.corrupt(at, "the batch's records cannot be read");
             let Ok(batch) = Batch::parse(bytes) else {
-                walk.pass_damage()?;
+                walk.skip_damage()?;
                 continue;
             };
             let found = batch
@@ -450,14 +440,14 @@ impl Segment {
     /// aborted transactions only up to there. `None` stands for the end of the segment.
     pub(crate) fn bound_after(&self, position: u64, size: usize) -> Result<Option<i64>, Error> {
         let end = position + size as u64;
-        let entry = self.offsets.first_where_not(&self.place, |entry| {
+        let entry = self.offset_index.first_where_not(&self.folder, |entry| {
             u64::try_from(entry.position).unwrap_or(0) < end
         })?;
         let Some(entry) = entry else { return Ok(None) };
         // A damaged entry could hide aborted transactions.
         let at = u64::try_from(entry.position).unwrap_or(0);
         let bound = self.base_offset + i64::from(entry.relative_offset);
-        let header = Walk::new(self, at, self.size(), 0)?.header_at(at)?;
+        let header = BatchWalk::new(self, at, self.size(), 0)?.header_at(at)?;
         Ok(header.filter(|header| end <= at && header.last_offset() <= bound).map(|_| bound))
     }
 
@@ -467,15 +457,15 @@ impl Segment {
         self.sync_file(&self.log)?;
         self.sync_aborted()?;
         if indexes {
-            self.sync_file(&self.offsets.handle)?;
-            self.sync_file(&self.times.handle)?;
+            self.sync_file(&self.offset_index.handle)?;
+            self.sync_file(&self.time_index.handle)?;
         }
         Ok(())
     }
 
     /// Starts writing the log file to the disk, without waiting for it.
     pub(crate) fn start_writeback(&self) {
-        if let Ok(file) = self.log.get(&self.place) {
+        if let Ok(file) = self.log.open(&self.folder) {
             // This is only a hint. A write that fails here is reported by the sync that follows.
             let _ = file.start_writeback();
         }
@@ -485,39 +475,45 @@ impl Segment {
     /// recovery point: no scan reads that far back, and producer snapshots have only open transactions.
     pub(crate) fn sync_aborted(&self) -> Result<(), Error> {
         if self.txns_changed.swap(false, Ordering::AcqRel) {
-            self.sync_file(&self.txns)?;
+            self.sync_file(&self.txn_index)?;
         }
         Ok(())
     }
 
-    fn sync_file(&self, handle: &Handle) -> Result<(), Error> {
-        let done = handle.get(&self.place)?.sync();
-        let path = handle.path(&self.place);
-        self.place.volume.done("fsync", &path, done)
+    fn sync_file(&self, handle: &FileHandle) -> Result<(), Error> {
+        let done = handle.open(&self.folder)?.sync();
+        let path = handle.path(&self.folder);
+        self.folder.volume.check_io("fsync", &path, done)
     }
 
-    fn handles(&self) -> [&Handle; 5] {
-        [&self.log, &self.offsets.handle, &self.times.handle, &self.txns, &self.txn_checksums]
+    fn handles(&self) -> [&FileHandle; 5] {
+        [
+            &self.log,
+            &self.offset_index.handle,
+            &self.time_index.handle,
+            &self.txn_index,
+            &self.txn_checksums,
+        ]
     }
 
     /// Renames the files to `.deleted`. Current readers can still read them.
     pub(crate) fn mark_deleted(&self) -> Result<(), Error> {
-        self.rename_to(Stage::Deleted)
+        self.rename_to(FileStage::Deleted)
     }
 
-    pub(crate) fn rename_to(&self, stage: Stage) -> Result<(), Error> {
-        self.handles().iter().try_for_each(|handle| handle.rename_to(stage, &self.place))
+    pub(crate) fn rename_to(&self, stage: FileStage) -> Result<(), Error> {
+        self.handles().iter().try_for_each(|handle| handle.rename_to(stage, &self.folder))
     }
 
     /// Removes the files, which no reader needs any more.
     pub(crate) fn remove(&self) -> Result<(), Error> {
-        self.handles().iter().try_for_each(|handle| handle.remove(&self.place))
+        self.handles().iter().try_for_each(|handle| handle.remove(&self.folder))
     }
 
     /// Closes the segment's files.
     pub(crate) fn close(&self) {
         for handle in self.handles() {
-            handle.close(&self.place);
+            handle.close(&self.folder);
         }
     }
 }

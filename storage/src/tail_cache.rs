@@ -41,8 +41,7 @@ pub(crate) struct TailCache {
 
 /// A reference to a write in the cache, which may have been evicted since.
 #[derive(Debug, Clone, Copy)]
-// RENAME: CachedWrite
-pub(crate) struct Cached {
+pub(crate) struct CachedWrite {
     ring: usize,
     number: u64,
 }
@@ -72,10 +71,10 @@ impl TailCache {
     /// `None` if the write is too large.
     pub(crate) fn insert(
         &self,
-        previous: Option<Cached>,
+        previous: Option<CachedWrite>,
         position: u64,
         parts: &[IoSlice<'_>],
-    ) -> Option<Cached> {
+    ) -> Option<CachedWrite> {
         let size: usize = parts.iter().map(|part| part.len()).sum();
         if WRITE_BYTES_MAX < size {
             return None;
@@ -84,7 +83,8 @@ impl TailCache {
         let index = previous.map_or_else(next_ring, |previous| previous.ring);
         let mut ring = self.ring(index);
         ring.make_room(size);
-        let cached = Cached { ring: index, number: ring.first_number + ring.entries.len() as u64 };
+        let cached =
+            CachedWrite { ring: index, number: ring.first_number + ring.entries.len() as u64 };
         let entry = RingEntry {
             positions: position..position + size as u64,
             start: ring.evicted_bytes + ring.bytes.len() as u64,
@@ -98,14 +98,14 @@ impl TailCache {
     }
 
     /// Returns the `size` bytes at `position` of a segment, if `newest` and the writes before it still have all of them.
-    pub(crate) fn read(&self, newest: Cached, position: u64, size: usize) -> Option<Bytes> {
+    pub(crate) fn read(&self, newest: CachedWrite, position: u64, size: usize) -> Option<Bytes> {
         let mut bytes = vec![0; size];
         self.fill(newest, position, &mut bytes)?;
         Some(bytes.into())
     }
 
     /// Reads like [`Self::read`], but into the caller's buffer.
-    pub(crate) fn fill(&self, newest: Cached, position: u64, bytes: &mut [u8]) -> Option<()> {
+    pub(crate) fn fill(&self, newest: CachedWrite, position: u64, bytes: &mut [u8]) -> Option<()> {
         // Invariant: the bytes from this position on are filled.
         let mut end = position + bytes.len() as u64;
         let ring = self.ring(newest.ring);
@@ -179,7 +179,7 @@ mod tests {
     #[derive(Default)]
     struct TestSegment {
         file: Vec<u8>,
-        newest: Option<Cached>,
+        newest: Option<CachedWrite>,
     }
 
     impl TestSegment {

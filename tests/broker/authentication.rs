@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 };
 use security::sasl::{
     Mechanism, Secret,
-    client::{Login, Step},
+    client::{SaslCredentials, Step},
     scram::Hash,
 };
 use sordini::{Config, config::Sources};
@@ -75,7 +75,7 @@ fn authenticate(client: &mut Client, message: Vec<u8>) -> SaslAuthenticateRespon
 }
 
 /// The error's number and text, and how many messages it took.
-fn log_in(client: &mut Client, login: &Login) -> Result<(), (i16, String, usize)> {
+fn log_in(client: &mut Client, login: &SaslCredentials) -> Result<(), (i16, String, usize)> {
     let chosen = client.call(1, &handshake(login.mechanism().name()));
     assert_eq!(chosen.error_code, 0, "{chosen:?}");
     let mut step = Some(begin(login));
@@ -87,12 +87,12 @@ fn log_in(client: &mut Client, login: &Login) -> Result<(), (i16, String, usize)
             let why = answer.error_message.unwrap_or_default().to_string();
             return Err((answer.error_code, why, count));
         }
-        step = next.answer(&answer.auth_bytes).expect("an answer that fits");
+        step = next.handle_response(&answer.auth_bytes).expect("an answer that fits");
     }
     Ok(())
 }
 
-fn begin(login: &Login) -> Step {
+fn begin(login: &SaslCredentials) -> Step {
     login.begin("localhost", now()).expect("a message")
 }
 
@@ -101,9 +101,9 @@ fn now() -> i64 {
     i64::try_from(since.as_millis()).expect("a while before the end of time")
 }
 
-fn login(mechanism: &str, user: &str, password: &str) -> Login {
+fn login(mechanism: &str, user: &str, password: &str) -> SaslCredentials {
     let mechanism = Mechanism::parse(mechanism).expect("a mechanism");
-    Login::new(mechanism, user, &Secret::new(password)).expect("one with passwords")
+    SaslCredentials::new(mechanism, user, &Secret::new(password)).expect("one with passwords")
 }
 
 fn is_served(client: &mut Client) {
@@ -371,7 +371,7 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
 #[test]
 fn an_unsecured_token_names_its_user_and_ends_the_login_with_itself() {
     let broker = start(&[]);
-    let own = |lifetime_ms| Login::Unsecured { user: "alice".to_owned(), lifetime_ms };
+    let own = |lifetime_ms| SaslCredentials::Unsecured { user: "alice".to_owned(), lifetime_ms };
     let mut good = client(&broker);
     assert_eq!(good.call(1, &handshake("OAUTHBEARER")).error_code, 0);
     let answer = authenticate(&mut good, begin(&own(60_000)).message);
@@ -464,7 +464,7 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
     assert_eq!((token.error_code, &*token.principal_name), (0, "alice"));
     assert_eq!(token.max_timestamp_ms - token.issue_timestamp_ms, 604_800_000);
 
-    let by_token = |hash| Login::Scram {
+    let by_token = |hash| SaslCredentials::Scram {
         hash,
         user: token.token_id.to_string(),
         password: Secret::new(security::token::to_text(&token.hmac)),

@@ -22,7 +22,7 @@ use kafka_protocol::{
     },
     protocol::{Decodable, StrBytes},
 };
-use protocol::{ApiKey, batch::Builder, error::ErrorCode, versions};
+use protocol::{ApiKey, batch::BatchBuilder, error::ErrorCode, versions};
 
 use crate::common::{self, Client, TestBroker, batch, produce_request, topic_name};
 
@@ -216,7 +216,7 @@ fn producers_of_a_partition_are_described() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    let mut builder = Builder::new().producer(77, 3, 10);
+    let mut builder = BatchBuilder::new().producer(77, 3, 10);
     for value in ["a", "b"] {
         builder.push(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
     }

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     compression::Compression,
     error::ErrorCode,
     extensions::tag,
@@ -97,7 +97,7 @@ impl Producer {
         records: Vec<(String, Option<String>)>,
     ) {
         self.time += 1;
-        let mut builder = Builder::new().compression(codec, None);
+        let mut builder = BatchBuilder::new().compression(codec, None);
         for (key, value) in &records {
             let value = value.as_deref().map(str::as_bytes);
             builder.push(self.time, Some(key.as_bytes()), value, &[]);
@@ -316,7 +316,7 @@ fn a_consumer_gets_none_of_the_empty_batches_by_which_retries_are_recognised() {
     let update = |client: &mut Client, offset: i32| {
         let (id, sequence) = (offset / UPDATES, offset % UPDATES);
         let key = if sequence == 0 { id } else { -1 };
-        let mut batch = Builder::new().producer(id.into(), 0, sequence);
+        let mut batch = BatchBuilder::new().producer(id.into(), 0, sequence);
         let time = first_time + i64::from(offset) + 1000 * i64::from(id / PRODUCERS);
         batch.push(time, Some(&key.to_be_bytes()), Some(b"v"), &[]);
         let response = client.produce("t", 0, batch.build().unwrap().bytes().clone());

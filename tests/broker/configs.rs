@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::metadata::{ConfigRecord, MetadataRecord},
 };
 
@@ -571,7 +571,7 @@ fn write_as_kafka(broker: &TestBroker, records: &[MetadataRecord]) {
     let batches = Batch::split(log.clone().into()).expect("whole batches");
     let last = batches.last().expect("a batch").header();
     let mut batch =
-        Builder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
+        BatchBuilder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
     for record in records {
         batch.push(last.max_timestamp, None, Some(&record.encode()), &[]);
     }

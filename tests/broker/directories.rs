@@ -38,7 +38,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{error::ErrorCode, messages};
 use sordini::Failure;
-use storage::disk::{self, Disk, Entry, File, Lock, Mode, Space};
+use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
 use crate::{
     common::{
@@ -969,10 +969,10 @@ impl Disks {
 }
 
 impl Disk for Disks {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         self.of(path).open(path, mode)
     }
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.of(dir).list(dir)
     }
     fn size(&self, path: &Path) -> io::Result<u64> {
@@ -1000,11 +1000,11 @@ impl Disk for Disks {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.of(path).sync_dir(path)
     }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
         self.of(path).lock(path)
     }
     /// Both disks seem alike, so that partitions are spread evenly.
-    fn space(&self, _path: &Path) -> io::Result<Space> {
+    fn space(&self, _path: &Path) -> io::Result<DiskSpace> {
         self.faulty.space(Path::new(FAULTY))
     }
     fn boot_id(&self) -> Option<String> {

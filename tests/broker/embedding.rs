@@ -1,7 +1,7 @@
 //! Brokers inside another program, as `docs/embedding.md` starts them.
 
 use kafka_protocol::messages::MetadataRequest;
-use protocol::{batch::Builder, compression::Compression};
+use protocol::{batch::BatchBuilder, compression::Compression};
 use sordini::{Config, Running};
 use tempfile::TempDir;
 
@@ -32,7 +32,7 @@ async fn a_runtime_of_one_thread_takes_a_large_compressed_batch() {
     let dir = tempfile::tempdir().expect("a directory");
     let broker = start(&dir).await;
     let address = broker.address("PLAINTEXT").expect("it is bound");
-    let mut batch = Builder::new().compression(Compression::Zstd, None);
+    let mut batch = BatchBuilder::new().compression(Compression::Zstd, None);
     for _ in 0..20 {
         batch.push(1_700_000_000_000, None, Some(&[0; 1 << 19]), &[]);
     }

@@ -13,7 +13,7 @@ use nix::{
     sys::signal::{Signal::SIGTERM, kill},
     unistd::Pid,
 };
-use storage::directory::space::{Class, Spaces};
+use storage::directory::space::{LogClass, MeteredDisk};
 
 use crate::common::{
     batch,
@@ -64,11 +64,11 @@ fn space_that_xfs_has_taken_back_is_counted_once() {
     }
     // The free space is above the first reserve, and below the second.
     let accounts = [150 << 20, 290 << 20].map(|reserve| {
-        let (roots, classify) = ([disk.path().to_owned()], Box::new(|_: &str| Class::Records));
-        Spaces::new(storage::disk::real(), roots, Some(reserve), classify)
+        let (roots, classify) = ([disk.path().to_owned()], Box::new(|_: &str| LogClass::Records));
+        MeteredDisk::new(storage::disk::real(), roots, Some(reserve), classify)
     });
     let usable = disk.usable_bytes();
-    for file_system in accounts.iter().flat_map(Spaces::file_systems) {
+    for file_system in accounts.iter().flat_map(MeteredDisk::file_systems) {
         file_system.measure().unwrap();
         let measured = file_system.space().unwrap().usable;
         assert!(measured.abs_diff(usable) < 2 << 20, "{measured} of {usable} bytes");

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
     produce_response::PartitionProduceResponse,
 };
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use crate::common::{
     Client, batch, fetch_request,
@@ -307,7 +307,7 @@ fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
     client.create_topic("orders", 1);
     client.create_topic("other", 1);
     let mut send = |producer, sequence| {
-        let mut builder = Builder::new().producer(producer, 0, sequence);
+        let mut builder = BatchBuilder::new().producer(producer, 0, sequence);
         builder.push(clock::now(), None, Some(b"a"), &[]);
         let batch = builder.build().unwrap().bytes().clone();
         send(&mut client, "orders", 0, batch).error_code
@@ -568,7 +568,7 @@ fn usable_in_second(nodes: &Nodes) -> u64 {
 }
 
 fn large(key: Option<u32>) -> Bytes {
-    let (mut builder, key) = (Builder::new(), key.map(u32::to_be_bytes));
+    let (mut builder, key) = (BatchBuilder::new(), key.map(u32::to_be_bytes));
     let key = key.as_ref().map(|it| &it[..]);
     builder.push(clock::now(), key, Some(&vec![1; RECORD_BYTES]), &[]);
     builder.build().unwrap().bytes().clone()

@@ -9,7 +9,7 @@ use std::{
 use kafka_protocol::messages::{
     MetadataRequest, ProduceRequest, metadata_response::MetadataResponsePartition,
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 
 use crate::{
     common::{
@@ -285,7 +285,7 @@ fn a_single_node_refuses_while_its_disk_hangs_and_then_serves_again() {
     nodes.until("it serves", 1, |it| brokers(it) == [1]);
     let mut client = nodes.client(1);
     client.create_topic("t", 1);
-    let mut builder = Builder::new().producer(7, 0, 0);
+    let mut builder = BatchBuilder::new().producer(7, 0, 0);
     builder.push(network::clock::now(), None, Some(b"a"), &[]);
     let repeated = builder.build().expect("a record").bytes().clone();
     let mut repeat = || {

@@ -11,13 +11,13 @@ use kafka_protocol::messages::{
 use network::clock;
 use nix::sys::signal::Signal;
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode::{self, *},
 };
 use storage::{
     config::Config,
     disk,
-    log::{Log, Start},
+    log::{Log, RecoveryInput},
 };
 use uuid::Uuid;
 
@@ -190,7 +190,7 @@ fn a_producer_goes_on_after_its_first_record_had_no_key() {
     let mut client = broker.client();
     client.create_topic_with("t", 1, &[("cleanup.policy", "compact")]);
     assert_eq!(produce(&mut client, 0), Err(InvalidRecord));
-    let mut keyed = Builder::new().producer(PRODUCER, 0, 1);
+    let mut keyed = BatchBuilder::new().producer(PRODUCER, 0, 1);
     keyed.push(clock::now(), Some(b"key"), Some(b"value"), &[]);
     let response = client.produce("t", 0, keyed.build().unwrap().bytes().clone());
     assert_eq!(outcome(&response), Ok(0));
@@ -347,7 +347,7 @@ fn a_log_has_the_same_producers_in_another_directory() {
 /// Thirty producers a day have written one batch each, and the last one has an old timestamp. Returns those that have not expired.
 fn write_a_hundred_days(dir: &Path) -> Vec<i64> {
     let now = clock::now();
-    let log = Log::open(disk::real(), dir, Config::default(), Start::clean(), now).unwrap();
+    let log = Log::open(disk::real(), dir, Config::default(), RecoveryInput::clean(), now).unwrap();
     for id in 0..3000 {
         let then = now - (99 - id / 30) * DAY_MS;
         log.append(&batch(id, 0, then), 0, then).unwrap();
@@ -394,7 +394,7 @@ fn produce(client: &mut Client, sequence: i32) -> Result<i64, ErrorCode> {
 
 /// Sends the producer's first batch, with `count` values of `size` bytes.
 fn produce_first(client: &mut Client, count: usize, size: usize) -> Result<i64, ErrorCode> {
-    let mut first = Builder::new().producer(PRODUCER, 0, 0);
+    let mut first = BatchBuilder::new().producer(PRODUCER, 0, 0);
     (0..count).for_each(|_| first.push(clock::now(), None, Some(&vec![0; size]), &[]));
     outcome(&client.produce("t", 0, first.build().unwrap().bytes().clone()))
 }
@@ -406,7 +406,7 @@ fn request(sequence: i32) -> ProduceRequest {
 }
 
 fn batch(producer_id: i64, sequence: i32, timestamp: i64) -> Batch {
-    let mut builder = Builder::new().producer(producer_id, 0, sequence);
+    let mut builder = BatchBuilder::new().producer(producer_id, 0, sequence);
     builder.push(timestamp, None, Some(b"value"), &[]);
     builder.build().unwrap()
 }

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use storage::{
     directory::{self, Directory},
     disk,
-    properties::Identity,
+    properties::NodeIdentity,
 };
 
 use crate::common::{
@@ -60,7 +60,7 @@ fn an_unclean_election_passes_over_the_replica_without_a_log() {
 fn a_new_disk_with_the_id_of_the_old_one_is_not_taken_for_it() {
     let mut cluster = Cluster::stopped("1");
     let (real, disk) = (disk::real(), cluster.path(2, DISK));
-    let identity = Identity {
+    let identity = NodeIdentity {
         cluster_id: directory::cluster_id(&*real, &disk).expect("read").expect("an id"),
         node_id: 2,
     };
@@ -119,7 +119,7 @@ fn a_start_that_ends_before_its_registration_does_not_undo_a_clean_stop() {
     let mut cluster = Cluster::stopped("2");
     let disk = cluster.path(2, DISK);
     let cluster_id = directory::cluster_id(&*disk::real(), &disk).expect("it is read");
-    let identity = Identity { cluster_id: cluster_id.expect("it has one"), node_id: 2 };
+    let identity = NodeIdentity { cluster_id: cluster_id.expect("it has one"), node_id: 2 };
     // A broker that waits for the controllers has done no more than this.
     drop(Directory::open(disk::real(), &disk, &identity, 16, 0).expect("it opens"));
     cluster.start(2);

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{
     ApiKey,
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
     messages::DescribeLogDirsResponse,
 };
@@ -27,7 +27,7 @@ use crate::common::{
     Client, TestBroker, batch, fetch_request, produce_request, receive_of, topic_name, values,
 };
 
-fn built(builder: Builder, values: &[&str]) -> Bytes {
+fn built(builder: BatchBuilder, values: &[&str]) -> Bytes {
     let mut builder = builder;
     for value in values {
         builder.push(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
@@ -37,7 +37,7 @@ fn built(builder: Builder, values: &[&str]) -> Bytes {
 }
 
 fn transactional(values: &[&str]) -> Bytes {
-    built(Builder::new().producer(5000, 0, 0).transactional(), values)
+    built(BatchBuilder::new().producer(5000, 0, 0).transactional(), values)
 }
 
 fn first(response: ProduceResponse) -> PartitionProduceResponse {
@@ -156,7 +156,7 @@ fn a_transaction_of_nobody_known_is_not_begun() {
     assert_eq!(partition.last_stable_offset, 3, "nothing holds back its readers");
 
     // What claims a transaction but has no producer begins none, and is a batch as any other.
-    let request = produce_request("t", 1, built(Builder::new().transactional(), &["y"]));
+    let request = produce_request("t", 1, built(BatchBuilder::new().transactional(), &["y"]));
     let response =
         client.call(9, &request.with_transactional_id(Some(TransactionalId("me".into()))));
     assert_eq!(first(response).error_code, 0);
@@ -208,7 +208,7 @@ fn a_refused_batch_is_explained_where_a_real_broker_does() {
             Some("Record size 0 is less than the minimum record overhead (14)"),
             -1,
         ),
-        ("a control batch", built(Builder::new().control(), &["x"]), None, 0),
+        ("a control batch", built(BatchBuilder::new().control(), &["x"]), None, 0),
         ("base offset 5", with_byte(7, 5), None, 0),
     ];
     for (what, records, message, log_start_offset) in cases {
@@ -241,7 +241,7 @@ fn a_retry_is_told_the_time_of_what_it_repeats() {
     client.create_topic_with("appended", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = i64::try_from(now.expect("after 1970").as_millis()).expect("a date");
-    let mut builder = Builder::new().producer(4000, 0, 0);
+    let mut builder = BatchBuilder::new().producer(4000, 0, 0);
     builder.push(now, None, Some(b"a"), &[]);
     let records = builder.build().expect("a batch").bytes().clone();
     let mut time = |topic| {
@@ -442,7 +442,7 @@ fn where_no_record_has_a_timestamp_the_first_has_the_largest() {
     client.create_topic("t", 1);
     assert_eq!(offset_of(&mut client, 10, "t", -3), (0, -1, -1));
     let push = |client: &mut Client, timestamps: &[i64]| {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         for timestamp in timestamps {
             builder.push(*timestamp, None, Some(b"x"), &[]);
         }

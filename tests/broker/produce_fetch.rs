@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     compression::Compression,
     error::ErrorCode,
 };
@@ -411,7 +411,7 @@ fn bad_batches_get_the_error_a_real_broker_gives_and_nothing_is_appended() {
         Bytes::from(bytes)
     };
     let bomb = {
-        let mut builder = Builder::new().compression(Compression::Gzip, None);
+        let mut builder = BatchBuilder::new().compression(Compression::Gzip, None);
         builder.push(0, None, Some(&vec![0; 8 << 20]), &[]);
         builder.build().expect("a record makes a batch").bytes().clone()
     };
@@ -447,7 +447,7 @@ fn a_compressed_batch_may_hold_more_than_one_record_may() {
     let mut client = broker.client();
     client.create_topic_with("t", 1, &[("max.decompressed.message.bytes", "100000")]);
     let mut produce = |count: usize, size: usize| {
-        let mut builder = Builder::new().compression(Compression::Gzip, None);
+        let mut builder = BatchBuilder::new().compression(Compression::Gzip, None);
         for _ in 0..count {
             builder.push(0, None, Some(&vec![b'v'; size]), &[]);
         }
@@ -469,7 +469,7 @@ fn an_idempotent_producers_retry_is_acknowledged_and_kept_once() {
     let now =
         i64::try_from(now.expect("after 1970").as_millis()).expect("before the year 292 million");
     let numbered = |sequence: i32| {
-        let mut builder = Builder::new().producer(4000, 0, sequence);
+        let mut builder = BatchBuilder::new().producer(4000, 0, sequence);
         builder.push(now, None, Some(sequence.to_string().as_bytes()), &[]);
         builder.build().expect("a record makes a batch").bytes().clone()
     };

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     create_partitions_request::CreatePartitionsTopic,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 use serde_json::json;
 
 use crate::common::{
@@ -45,7 +45,7 @@ fn error_code(response: &Response) -> i64 {
 
 /// Produces one record to the registry's topic, and returns the error code.
 fn produce(broker: &TestBroker, key: &str, value: &str) -> i16 {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     batch.push(NOW, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     let batch = batch.build().expect("a record").bytes().clone();
     let response = broker.client().produce(TOPIC, 0, batch);

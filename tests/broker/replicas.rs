@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     metadata_request::MetadataRequestTopic,
 };
-use storage::disk::{self, Mode};
+use storage::disk::{self, OpenMode};
 
 use crate::common::{
     self, Client, TestBroker, batch, fetch_request,
@@ -74,7 +74,7 @@ fn a_follower_takes_old_records_out_of_the_page_cache() {
     let write = || (0..20).for_each(|_| assert_eq!(produce(&first, &value), 0));
     write();
     let [led, followed] = [&first, &second].map(|broker| {
-        let file = disk::real().open(&segment(broker), Mode::Open).unwrap();
+        let file = disk::real().open(&segment(broker), OpenMode::Open).unwrap();
         file.sync().unwrap();
         file
     });

@@ -344,7 +344,7 @@ fn essence(answer: &str) -> String {
 
 #[test]
 fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
-    use client::undelete::{Call, DeletedTopic, Undeleted, outcome, request};
+    use client::undelete::{Call, DeletedTopic, UndeletedTopic, outcome, request};
     use protocol::error::ErrorCode;
 
     const ALTER: (ResourceType, Operation) = (ResourceType::CLUSTER, Operation::ALTER);
@@ -388,7 +388,7 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
             [(_, Operation::CREATE)] => Some(ErrorCode::ClusterAuthorizationFailed),
             _ => Some(ErrorCode::TopicAuthorizationFailed),
         };
-        let undeleted = outcome::<Undeleted>(&call(tag::UNDELETE, &undelete), "");
+        let undeleted = outcome::<UndeletedTopic>(&call(tag::UNDELETE, &undelete), "");
         assert_eq!(undeleted.err().map(|it| it.code), expected, "{granted:?}");
         site.revoke();
     }

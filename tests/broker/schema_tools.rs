@@ -2,7 +2,7 @@
 
 use std::{fs, net::SocketAddr};
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use tokio::net::TcpSocket;
 
 use crate::{
@@ -209,7 +209,7 @@ fn a_schema_is_chosen_by_subject_id_or_message() {
 fn a_record_that_cannot_be_decoded_is_named_and_skipped_only_on_request() {
     let mut shell = Shell::start(&[]);
     shell.register("t-value", "AVRO", ORDER);
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     let header = (&b"__value_schema_id"[..], Some(&[0, 0, 0, 0, 1][..]));
     batch.push(0, None, Some(&[2]), &[header]);
     for value in [&b"text"[..], &[0, 0, 0, 0, 1], &[0, 0, 0, 0, 9], &[0, 0, 0, 0, 1, 4]] {
@@ -322,7 +322,7 @@ fn an_audit_lists_what_would_break_and_succeeds_only_without_findings() {
 
     let mut append = |version: i32, value: &str| {
         let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{version},"magic":1}}"#);
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
         client.produce("_schemas", 0, batch.build().expect("a batch").bytes().clone());
     };

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     produce_response::PartitionProduceResponse,
 };
-use protocol::{batch::Builder, compression::Compression};
+use protocol::{batch::BatchBuilder, compression::Compression};
 use registry::framing::prefix;
 use security::acl::Operation;
 use serde_json::json;
@@ -42,7 +42,7 @@ fn framed(id: i32, payload: &[u8]) -> Vec<u8> {
     [&prefix(id, &[]), payload].concat()
 }
 
-fn batch_of(mut builder: Builder, values: &[impl AsRef<[u8]>]) -> Bytes {
+fn batch_of(mut builder: BatchBuilder, values: &[impl AsRef<[u8]>]) -> Bytes {
     for value in values {
         builder.push(NOW, None, Some(value.as_ref()), &[]);
     }
@@ -58,7 +58,7 @@ fn produce(
     topic: &str,
     values: &[impl AsRef<[u8]>],
 ) -> PartitionProduceResponse {
-    partition(client.produce(topic, 0, batch_of(Builder::new(), values)))
+    partition(client.produce(topic, 0, batch_of(BatchBuilder::new(), values)))
 }
 
 /// Returns the error code.
@@ -90,7 +90,7 @@ fn blamed(response: &PartitionProduceResponse) -> Vec<(i32, &str)> {
 
 /// Returns when `client`'s broker leads the topic. The topic then has one record, whose value is null.
 fn until_led(client: &mut Client, topic: &str) {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(b"key"), None, &[]);
     let batch = builder.build().expect("a batch").bytes().clone();
     let deadline = Instant::now() + PATIENCE;
@@ -109,7 +109,7 @@ fn a_batch_is_refused_with_the_index_and_the_reason_of_each_bad_record() {
     let good = framed(own, b"the payload is not checked");
     let values = [&good[..], b"plain", &good, &framed(foreign, b""), &framed(99, b"")];
     for (offset, codec) in (0..).zip(Compression::ALL) {
-        let builder = || Builder::new().compression(codec, None);
+        let builder = || BatchBuilder::new().compression(codec, None);
         let refused = partition(client.produce("t", 0, batch_of(builder(), &values)));
         let expected = [
             (1, "Invalid value: no schema id: unknown magic byte 0x70"),
@@ -158,7 +158,7 @@ fn keys_are_checked_from_the_moment_the_topic_is_altered() {
     client.create_topic("t", 1);
     let id = prefix(broker.registry().register("Order", "AVRO", AVRO), &[]);
     let produce = |header: &[u8]| {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(NOW, Some(b"bare"), Some(b"plain"), &[(header, Some(&id))]);
         let batch = builder.build().expect("a batch").bytes().clone();
         partition(broker.client().produce("t", 0, batch)).error_code
@@ -195,7 +195,7 @@ fn pipelined_batches_of_an_idempotent_producer_keep_their_order() {
         (3, Some(&json), (0, 3)),
     ];
     for (sequence, value, _) in cases {
-        let mut builder = Builder::new().producer(7, 0, sequence);
+        let mut builder = BatchBuilder::new().producer(7, 0, sequence);
         builder.push(NOW, None, value, &[]);
         let batch = builder.build().expect("a batch").bytes().clone();
         client.send(9, &produce_request("t", 0, batch));
@@ -221,7 +221,8 @@ fn the_records_of_a_transaction_are_checked_and_its_marker_is_not() {
     let producer = coordinator.call(4, &init, |it| it.error_code);
 
     for (payload, code) in [("[]", INVALID_RECORD), ("{}", 0)] {
-        let builder = Builder::new().producer(producer.producer_id.0, producer.producer_epoch, 0);
+        let builder =
+            BatchBuilder::new().producer(producer.producer_id.0, producer.producer_epoch, 0);
         let batch = batch_of(builder.transactional(), &[framed(id, payload.as_bytes())]);
         let request = produce_request("t", 0, batch).with_transactional_id(Some(name.clone()));
         assert_eq!(partition(client.call(12, &request)).error_code, code);
@@ -276,14 +277,14 @@ fn without_the_registrys_topic_known_ids_pass_and_the_producer_of_another_retrie
     until_led(&mut second.client(), "_schemas");
     let key = br#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
     let value = br#"{"subject":"t-value","version":1,"id":1,"schema":"\"int\""}"#;
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(key), Some(value), &[]);
     let batch = builder.build().expect("a batch").bytes().clone();
     assert_eq!(partition(second.client().produce("_schemas", 0, batch)).error_code, 0);
     assert_eq!(produce(&mut client, "t", &known).error_code, 0);
 
     second.stop();
-    client.send(9, &produce_request("t", 0, batch_of(Builder::new(), &unknown)));
+    client.send(9, &produce_request("t", 0, batch_of(BatchBuilder::new(), &unknown)));
     assert_eq!(produce(&mut first.client(), "t", &known).error_code, 0);
     let response = partition(client.receive::<ProduceRequest>(9));
     assert_eq!(response.error_code, NOT_ENOUGH_REPLICAS, "{response:?}");
@@ -299,7 +300,7 @@ fn costly_records_of_one_topic_do_not_hold_up_another() {
     }
     let id = registry.register("costly-value", "JSON", r#"{"pattern":"^((?=.*x)a)*x$"}"#);
     let value = framed(id, format!("\"{}x\"", "a".repeat(3000)).as_bytes());
-    let request = produce_request("costly", 0, batch_of(Builder::new(), &vec![value; 100]));
+    let request = produce_request("costly", 0, batch_of(BatchBuilder::new(), &vec![value; 100]));
     let cpus = thread::available_parallelism().expect("a count").get();
     let mut producers: Vec<_> = (0..cpus.div_ceil(2)).map(|_| broker.client()).collect();
     producers.iter_mut().for_each(|it| it.send(9, &request));

@@ -27,7 +27,7 @@ use kafka_protocol::{
 };
 use protocol::{
     ApiKey,
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
     fetch::Records,
     share as v2,
@@ -313,7 +313,7 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
         assert!(Instant::now() < deadline, "{producer:?}");
     };
     let (producer_id, epoch) = (producer.producer_id, producer.producer_epoch);
-    let mut gone = Builder::new().producer(producer_id.0, epoch, 0).transactional();
+    let mut gone = BatchBuilder::new().producer(producer_id.0, epoch, 0).transactional();
     for _ in 0..500 {
         gone.push(0, None, Some(b"gone"), &[]);
     }
@@ -584,7 +584,7 @@ fn a_group_can_begin_with_the_records_of_the_last_hour() {
     let now = UNIX_EPOCH.elapsed().expect("a clock").as_millis();
     let now = i64::try_from(now).expect("a time");
     for minutes in [90, 30] {
-        let mut records = Builder::new();
+        let mut records = BatchBuilder::new();
         records.push(now - minutes * 60_000, None, Some(b"job"), &[]);
         let records = records.build().expect("a batch").bytes().clone();
         broker.client().produce("t", 0, records);

@@ -13,10 +13,10 @@ use kafka_protocol::messages::{
 };
 use network::{
     peer::{self, Peer},
-    stream::{Security, Stream},
+    stream::{ConnectionSecurity, Stream},
 };
 use security::{
-    sasl::{Mechanism, Secret, client::Login},
+    sasl::{Mechanism, Secret, client::SaslCredentials},
     tls,
 };
 use tempfile::TempDir;
@@ -312,8 +312,9 @@ fn a_login_goes_through_an_encrypted_connection() {
     ]);
     let address = address(&broker, "SAFE").to_string();
     for (password, enters) in [("geheim", true), ("wrong", false)] {
-        let login = Login::new(Mechanism::Plain, "alice", &Secret::new(password));
-        let security = Security { login: login.map(Arc::new), tls: Some(Arc::new(client(&[]))) };
+        let login = SaslCredentials::new(Mechanism::Plain, "alice", &Secret::new(password));
+        let security =
+            ConnectionSecurity { login: login.map(Arc::new), tls: Some(Arc::new(client(&[]))) };
         let connecting =
             async { Peer::connect(&address, &security.caller("test"), PATIENCE).await };
         let entered = broker.runtime.block_on(connecting);
@@ -331,7 +332,7 @@ fn metrics_are_encrypted_and_ask_for_a_password_or_a_token() {
     ]);
     let running = broker.running.as_ref().expect("it runs");
     let address = running.metrics_address().expect("it is bound").to_string();
-    let security = Security { tls: Some(Arc::new(client(&[]))), login: None };
+    let security = ConnectionSecurity { tls: Some(Arc::new(client(&[]))), login: None };
     for (header, status) in [
         ("Accept: */*", "401"),
         ("Authorization: Bearer falsch", "401"),
@@ -398,7 +399,10 @@ fn connect(
     listener: &str,
     settings: &[(&str, String)],
 ) -> Result<Peer, peer::Error> {
-    let security = Security { tls: Some(Arc::new(client(settings))), ..Security::default() };
+    let security = ConnectionSecurity {
+        tls: Some(Arc::new(client(settings))),
+        ..ConnectionSecurity::default()
+    };
     let address = address(broker, listener).to_string();
     broker.runtime.block_on(async {
         let mut peer = Peer::connect(&address, &security.caller("test"), PATIENCE).await?;

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
-use protocol::{batch::Builder, error::ErrorCode, messages::TxnOffsetCommitResponse};
+use protocol::{batch::BatchBuilder, error::ErrorCode, messages::TxnOffsetCommitResponse};
 use uuid::Uuid;
 
 use crate::{
@@ -112,7 +112,7 @@ impl Producer {
     }
 
     fn batch_of(&self, time: i64, sequence: i32, values: &[&str]) -> Bytes {
-        let mut batch = Builder::new().producer(self.id, self.epoch, sequence).transactional();
+        let mut batch = BatchBuilder::new().producer(self.id, self.epoch, sequence).transactional();
         for value in values {
             batch.push(time, None, Some(value.as_bytes()), &[]);
         }

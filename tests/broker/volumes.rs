@@ -9,7 +9,7 @@ use std::{
 
 use kafka_protocol::messages::DeleteTopicsRequest;
 use protocol::error::ErrorCode;
-use storage::disk::{self, Disk, Entry, File, Lock, Mode, Space};
+use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 use tempfile::TempDir;
 
 use crate::common::{self, Client, TestBroker, batch, topic_name, values, wait};
@@ -144,10 +144,10 @@ impl Disk for Volume {
         }
         disk::real().rename(&self.resolve(from), &self.resolve(to))
     }
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         disk::real().open(&self.resolve(path), mode)
     }
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         disk::real().list(&self.resolve(dir))
     }
     fn size(&self, path: &Path) -> io::Result<u64> {
@@ -168,10 +168,10 @@ impl Disk for Volume {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         disk::real().sync_dir(&self.resolve(path))
     }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
         disk::real().lock(path)
     }
-    fn space(&self, path: &Path) -> io::Result<Space> {
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         disk::real().space(path)
     }
     fn boot_id(&self) -> Option<String> {

@@ -40,7 +40,7 @@ use kafka_protocol::{
 };
 use protocol::{
     ApiKey,
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
 };
 use sordini::{Config, Running, StartError};
 use storage::disk::{self, Disk};
@@ -544,7 +544,7 @@ pub(crate) fn fetch_request(topic: &str, index: i32, offset: i64) -> FetchReques
 
 /// A batch of records with these values, all of the same time.
 pub(crate) fn batch(values: &[&str]) -> Bytes {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     for value in values {
         builder.push(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
     }

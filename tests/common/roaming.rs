@@ -19,7 +19,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 
 use super::{Client, fetch_request, nodes::PATIENCE, produce_request, read_committed, topic_name};
 
@@ -173,7 +173,7 @@ impl Producer {
     }
 
     pub(crate) fn write(&mut self) {
-        let mut builder = Builder::new().producer(self.id, self.epoch, self.next);
+        let mut builder = BatchBuilder::new().producer(self.id, self.epoch, self.next);
         let value = self.next.to_string();
         builder.push(now(), None, Some(value.as_bytes()), &[]);
         let batch: Bytes = builder.build().expect("a record").bytes().clone();
@@ -287,7 +287,7 @@ impl Transactions {
     pub(crate) fn write_record(&mut self) {
         let transactional_id = TransactionalId(self.transactional_id.into());
         let value = self.next.to_string();
-        let mut batch = Builder::new().producer(self.id.0, self.epoch, 0).transactional();
+        let mut batch = BatchBuilder::new().producer(self.id.0, self.epoch, 0).transactional();
         batch.push(now(), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
         let request =

@@ -21,7 +21,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 
 use crate::{
     check::{Chain, Outcome, Place},
@@ -140,7 +140,7 @@ impl<'a> Producer<'a> {
     }
 
     fn batch(&self, sequence: i32, values: &[String]) -> Bytes {
-        let mut batch = Builder::new().producer(self.id, self.epoch, sequence).transactional();
+        let mut batch = BatchBuilder::new().producer(self.id, self.epoch, sequence).transactional();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.expect("a time after 1970").as_millis();
         for value in values {

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use kafka_protocol::messages::InitProducerIdRequest;
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
 };
 
@@ -47,8 +47,11 @@ pub(crate) fn produce(shared: &Shared, number: i32, seed: u64) {
         let batches = (0..count).map(|_| {
             let name = format!("plain-{number}/{batch_number}");
             batch_number += 1;
-            let mut batch =
-                Builder::new().producer(given.producer_id.0, given.producer_epoch, next_sequence);
+            let mut batch = BatchBuilder::new().producer(
+                given.producer_id.0,
+                given.producer_epoch,
+                next_sequence,
+            );
             let at = shared.begin(&name);
             for record in 0..=random.below(3) {
                 let value = format!("{name} {record} {}", "x".repeat(300));

@@ -94,7 +94,7 @@ pub(crate) fn checksum(bytes: &[u8]) -> u64 {
 }
 
 mod tests {
-    use protocol::batch::Builder;
+    use protocol::batch::BatchBuilder;
 
     use super::*;
 
@@ -103,7 +103,7 @@ mod tests {
     }
 
     fn batch(offset: i64, value: &str) -> Vec<u8> {
-        let mut batch = Builder::new().base_offset(offset);
+        let mut batch = BatchBuilder::new().base_offset(offset);
         batch.push(0, None, Some(value.as_bytes()), &[]);
         batch.build().expect("a batch").bytes().to_vec()
     }

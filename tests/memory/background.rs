@@ -1,6 +1,6 @@
 //! Work that no request pays for stays small too: compaction, and the recovery after a power cut.
 
-use protocol::{batch::Builder, compression::Compression};
+use protocol::{batch::BatchBuilder, compression::Compression};
 
 use super::{TURN, process::Broker};
 use crate::common::{batch, wait};
@@ -17,11 +17,11 @@ fn a_batch_is_compacted_without_holding_its_records() {
     client.create_topic_with("t", 1, &configs);
     let before = broker.peak_bytes();
     let (zeros, small) = (vec![0; 100 * MIB], &b"small"[..]);
-    let mut large = Builder::new().compression(Compression::Zstd, None);
+    let mut large = BatchBuilder::new().compression(Compression::Zstd, None);
     for (key, value) in [(small, small), (&zeros, small), (small, &zeros)] {
         large.push(1_700_000_000_000, Some(key), Some(value), &[]);
     }
-    let mut next = Builder::new();
+    let mut next = BatchBuilder::new();
     next.push(1_700_000_001_000, Some(b"next"), Some(small), &[]);
     for builder in [large, next] {
         let response = client.produce("t", 0, builder.build().unwrap().bytes().clone());
@@ -30,7 +30,7 @@ fn a_batch_is_compacted_without_holding_its_records() {
     let first_count = || {
         let response = client.fetch("t", 0, 0);
         let records = response.responses[0].partitions[0].records.clone();
-        let header = protocol::batch::Header::parse(&records.unwrap());
+        let header = protocol::batch::BatchHeader::parse(&records.unwrap());
         header.unwrap().record_count
     };
     wait::until_equal(first_count, 2);

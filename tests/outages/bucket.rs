@@ -18,7 +18,7 @@ use std::{
 
 use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest, TransactionalId};
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
 };
 use tempfile::TempDir;
@@ -186,7 +186,7 @@ fn produce_until_error(
     let mut leader = Wanted::Leader(TOPIC, 0).connect(bootstrap)?;
     loop {
         let value = next()?;
-        let mut batch = Builder::new().producer(id.0, epoch, 0).transactional();
+        let mut batch = BatchBuilder::new().producer(id.0, epoch, 0).transactional();
         batch.push(network::clock::now(), None, Some(value.to_string().as_bytes()), &[]);
         let request = produce_request(TOPIC, 0, batch.build()?.bytes().clone())
             .with_transactional_id(Some(name.clone()));

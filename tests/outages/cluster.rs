@@ -15,7 +15,7 @@ use std::{
 
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
 use nix::sys::signal::Signal;
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use crate::{
     bucket::Bucket,
@@ -244,8 +244,9 @@ impl Cluster {
     pub(crate) fn stored(&self, id: i32, partition: Partition) -> i64 {
         let path = self.folder(id, partition).join(format!("{:020}.log", 0));
         let (bytes, mut position, mut end_offset) = (fs::read(path).unwrap_or_default(), 0, 0);
-        while let Some(header) =
-            Header::parse(&bytes[position..]).ok().filter(|it| position + it.size <= bytes.len())
+        while let Some(header) = BatchHeader::parse(&bytes[position..])
+            .ok()
+            .filter(|it| position + it.size <= bytes.len())
         {
             (position, end_offset) = (position + header.size, header.next_offset());
         }

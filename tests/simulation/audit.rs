@@ -8,7 +8,7 @@ use std::{
 use client::scrub::Call;
 use kafka_protocol::messages::BrokerId;
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use simulator::{now, random};
 use tokio::runtime::Runtime;
 use tracing::info;
@@ -170,7 +170,7 @@ impl Auditor {
 
     /// Writes an empty value or a tombstone to the compacted topic. Only the comparison of the replicas looks at those.
     pub(crate) fn write_unjudged(&mut self, world: &mut World, key: &str, value: Option<&[u8; 0]>) {
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         batch.push(clock::now(), Some(key.as_bytes()), value.map(|it| &it[..]), &[]);
         let (batch, partition) = (batch.build().unwrap(), Partition::of(&[COMPACTED])[0]);
         self.expect(world, now() + RECOVERY_MAX, async |client| {

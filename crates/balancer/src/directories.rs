@@ -2,14 +2,14 @@
 //!
 //! The controller sees a broker's disks as one. Each broker keeps its own below `sordini.balancer.disk.max.percent`, as long as their sum is.
 
-use crate::{Key, Settings, load::Report};
+use crate::{Key, Settings, load::LoadReport};
 
 /// A target stays this many twentieths below the limit, so that the next writes do not send the replica back.
 const TARGET_TWENTIETHS: u64 = 19;
 
 /// The next replica to move off a disk that is above the limit, and the index of the disk that takes it. `may_move` leaves replicas out.
 pub fn relieve(
-    report: &Report,
+    report: &LoadReport,
     settings: &Settings,
     may_move: impl Fn(Key) -> bool,
 ) -> Option<(Key, usize)> {

@@ -29,11 +29,10 @@ const STRAYS_MAX: usize = 10;
 const PATH_MAX: usize = 4096;
 
 /// The last reports of brokers, by their ids.
-pub type Reports = BTreeMap<i32, Arc<Report>>;
+pub type Reports = BTreeMap<i32, Arc<LoadReport>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME: LoadReport released
-pub struct Report {
+pub struct LoadReport {
     disks: Vec<Disk>,
     /// The largest ones. All of them count in [`Disk::other_bytes`].
     strays: Vec<Stray>,
@@ -76,7 +75,7 @@ pub struct WriteRate {
     pub measured_ms: u32,
 }
 
-impl Report {
+impl LoadReport {
     /// Cuts numbers that no broker can have.
     pub fn new(mut disks: Vec<Disk>) -> Self {
         disks.truncate(DISKS_MAX);
@@ -250,21 +249,21 @@ mod tests {
 
     #[test]
     fn a_report_survives_its_encoding_and_a_part_of_it_is_refused() {
-        let report = Report::new(vec![disk(10), Disk::default()]);
+        let report = LoadReport::new(vec![disk(10), Disk::default()]);
         let field = report.encode();
-        assert_eq!(Report::decode(&field), Some(report));
+        assert_eq!(LoadReport::decode(&field), Some(report));
         for end in 0..field.len() {
-            assert_eq!(Report::decode(&field[..end]), None);
+            assert_eq!(LoadReport::decode(&field[..end]), None);
         }
-        assert_eq!(Report::decode(&[0xff; 100]), None);
+        assert_eq!(LoadReport::decode(&[0xff; 100]), None);
     }
 
     #[test]
     fn a_report_names_its_largest_strays_and_counts_the_rest() {
         let strays = (1..=12).map(|it| Stray::new(format!("/bob's/t-{it}.0-stray"), it << 20));
-        let report = Report::new(vec![disk(10)]).with_strays(strays.collect());
+        let report = LoadReport::new(vec![disk(10)]).with_strays(strays.collect());
         let sentences: Vec<String> =
-            Report::decode(&report.encode()).unwrap().describe_strays(4).collect();
+            LoadReport::decode(&report.encode()).unwrap().describe_strays(4).collect();
         assert!(sentences[0].starts_with("Broker 4 keeps a stray log of 12.0 MiB,"));
         assert!(sentences[0].ends_with(r"rm -r '/bob'\''s/t-12.0-stray'"));
         assert_eq!(
@@ -275,7 +274,7 @@ mod tests {
 
     #[test]
     fn impossible_sizes_are_cut() {
-        let report = Report::new(vec![disk(u64::MAX); 3]);
+        let report = LoadReport::new(vec![disk(u64::MAX); 3]);
         let used: u64 = report.disks().iter().map(Disk::used_bytes).sum();
         assert_eq!(used, SUM_MAX);
     }

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::Request;
 use network::{
     peer::{
         self, Peer,
-        pipeline::{Options, Pipeline},
+        pipeline::{Pipeline, PipelineOptions},
     },
     stream::Caller,
 };
@@ -48,7 +48,7 @@ pub(crate) enum Event<R: Request, T> {
 struct Dialer {
     caller: Caller,
     timeout: Duration,
-    options: Options,
+    options: PipelineOptions,
 }
 
 struct Link<R: Request, T> {
@@ -76,7 +76,7 @@ impl<R: Throttled, T> Pipelines<R, T> {
         wait: Duration,
     ) -> Self {
         let settings = &client.settings;
-        let options = Options {
+        let options = PipelineOptions {
             newest_version,
             has_responses,
             timeout: settings.request_timeout + wait,

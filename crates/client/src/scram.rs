@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use network::peer::Peer;
 use security::sasl::{
     Mechanism, Secret,
-    client::Login,
+    client::SaslCredentials,
     scram::{Hash, new_salt},
 };
 
@@ -20,7 +20,7 @@ use crate::{Client, Error, refused};
 #[doc(hidden)]
 impl Client {
     /// This client's own SASL credentials.
-    pub fn sasl_credentials(&self) -> Option<&Login> {
+    pub fn sasl_credentials(&self) -> Option<&SaslCredentials> {
         self.caller.security.login.as_deref() // A released name.
     }
 
@@ -45,7 +45,7 @@ impl Client {
             return false;
         };
         let mut caller = self.caller.clone();
-        let credentials = Login::new(Mechanism::Scram(hash), user, password);
+        let credentials = SaslCredentials::new(Mechanism::Scram(hash), user, password);
         caller.security.login = credentials.map(Arc::new); // A released name.
         Peer::connect(peer.address(), &caller, self.settings.connect_timeout).await.is_ok()
     }

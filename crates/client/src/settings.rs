@@ -10,9 +10,9 @@ use std::{
 };
 
 use config::{JaasFile, properties, token_credentials};
-use network::{stream::Security, text_file};
+use network::{stream::ConnectionSecurity, text_file};
 use security::{
-    sasl::{Mechanism, Secret, client::Login, gssapi, jaas},
+    sasl::{Mechanism, Secret, client::SaslCredentials, gssapi, jaas},
     tls,
 };
 
@@ -90,7 +90,7 @@ impl Settings {
     }
 
     /// How connections are secured, once everything is said.
-    pub fn security(&self) -> Result<Security, Error> {
+    pub fn security(&self) -> Result<ConnectionSecurity, Error> {
         self.security_noting(&|_| ())
     }
 
@@ -105,7 +105,7 @@ impl Settings {
     }
 
     /// The SASL account, if the protocol has one.
-    pub(crate) fn account(&self) -> Result<Option<Login>, Error> {
+    pub(crate) fn account(&self) -> Result<Option<SaslCredentials>, Error> {
         self.sasl.credentials(&|_| ())
     }
 
@@ -114,8 +114,8 @@ impl Settings {
     }
 
     /// `used` is called with each key that is read.
-    fn security_noting(&self, used: &dyn Fn(&str)) -> Result<Security, Error> {
-        Ok(Security {
+    fn security_noting(&self, used: &dyn Fn(&str)) -> Result<ConnectionSecurity, Error> {
+        Ok(ConnectionSecurity {
             tls: self.tls(used)?.map(Arc::new),
             login: self.sasl.credentials(used)?.map(Arc::new), // A released name.
         })
@@ -209,7 +209,7 @@ impl SaslSettings {
     }
 
     /// The tool's credentials, configured as for Java clients or as for librdkafka.
-    fn credentials(&self, used: &dyn Fn(&str)) -> Result<Option<Login>, Error> {
+    fn credentials(&self, used: &dyn Fn(&str)) -> Result<Option<SaslCredentials>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
         if !self.uses_sasl {
             return Ok(None);
@@ -230,13 +230,13 @@ impl SaslSettings {
             let credentials = match mechanism {
                 Mechanism::Gssapi => {
                     gssapi::KerberosCredentials::new(&entry, self.service.as_deref())
-                        .map(Login::Kerberos)
+                        .map(SaslCredentials::Kerberos)
                 }
                 Mechanism::OAuthBearer => token_credentials::of_tool(&entry, |key| {
                     used(key);
                     self.token.get(key).map(Secret::reveal)
                 }),
-                _ => Login::of(&entry, mechanism)
+                _ => SaslCredentials::of(&entry, mechanism)
                     .ok_or_else(|| "must have username and password".to_owned()),
             };
             return credentials.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
@@ -244,12 +244,14 @@ impl SaslSettings {
         if mechanism == Mechanism::Gssapi {
             // That of librdkafka.
             let service = self.service.as_deref().unwrap_or("kafka");
-            return Ok(Some(Login::Kerberos(gssapi::KerberosCredentials::by_tickets(service))));
+            return Ok(Some(SaslCredentials::Kerberos(gssapi::KerberosCredentials::by_tickets(
+                service,
+            ))));
         }
         used("sasl.username");
         used("sasl.password");
         let pair = self.user.as_deref().zip(self.password.as_ref());
-        match pair.and_then(|(user, password)| Login::new(mechanism, user, password)) {
+        match pair.and_then(|(user, password)| SaslCredentials::new(mechanism, user, password)) {
             Some(credentials) => Ok(Some(credentials)),
             None => wrong(format!(
                 "authentication by {name} needs sasl.jaas.config, or sasl.username and sasl.password"

@@ -18,7 +18,7 @@ use crate::{Client, Error, Refusal};
 pub enum Call {
     /// Returns [`DeletedTopic`]s.
     List,
-    /// Returns [`Undeleted`]. The id chooses among deleted topics of one name.
+    /// Returns [`UndeletedTopic`]. The id chooses among deleted topics of one name.
     Undelete {
         topic: String,
         topic_id: Option<Uuid>,
@@ -52,8 +52,7 @@ pub struct DeletedTopic {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: UndeletedTopic
-pub struct Undeleted {
+pub struct UndeletedTopic {
     pub partition_count: usize,
     pub record_count: i64,
     /// Sentences that the operator must read.
@@ -75,7 +74,7 @@ impl Client {
         topic: &str,
         topic_id: Option<Uuid>,
         decisions: Decisions,
-    ) -> Result<Undeleted, Error> {
+    ) -> Result<UndeletedTopic, Error> {
         let topic = topic.to_owned();
         self.call_extension(&Call::Undelete { topic, topic_id, decisions }).await
     }

@@ -24,9 +24,8 @@ const REMEMBERED_MIN: usize = 1000;
 const REMEMBERED_MS: i64 = 10 * 60 * 1000;
 
 /// A topic's state at the time of its deletion.
-// RENAME: TopicRemoval
 #[derive(Debug)]
-pub struct Removal {
+pub struct TopicRemoval {
     pub topic: Arc<Topic>,
     pub configs: Arc<Configs>,
     /// The offset of the record. It tells two deletions of one topic id apart.
@@ -36,9 +35,8 @@ pub struct Removal {
 }
 
 /// The last undelete of a topic.
-// RENAME: TopicUndelete
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Undeleted {
+pub struct TopicUndelete {
     /// The offset of the deletion that it has undone.
     pub offset: i64,
     /// Partitions from this index on were added later.
@@ -55,7 +53,7 @@ pub struct EndedTransaction {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Removals {
-    by_id: Map<Uuid, Arc<Removal>>,
+    by_id: Map<Uuid, Arc<TopicRemoval>>,
     /// The number of deletions that were left when old ones were last forgotten.
     left_count: usize,
 }
@@ -63,7 +61,7 @@ pub(crate) struct Removals {
 #[doc(hidden)]
 impl ClusterImage {
     /// The deletion of a topic that does not exist, if this image remembers it.
-    pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<Removal>> {
+    pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<TopicRemoval>> {
         self.removals.by_id.get(&topic_id)
     }
 
@@ -77,15 +75,15 @@ impl ClusterImage {
     pub fn removals_since<'a>(
         &'a self,
         before: &'a Self,
-    ) -> impl Iterator<Item = &'a Arc<Removal>> {
+    ) -> impl Iterator<Item = &'a Arc<TopicRemoval>> {
         let changes = (self.removals.by_id).changes_since(&before.removals.by_id, Arc::ptr_eq);
         changes.filter_map(|(_, _, removal)| removal)
     }
 
-    pub fn undeleted(&self, topic_id: Uuid) -> Option<Undeleted> {
+    pub fn undeleted(&self, topic_id: Uuid) -> Option<TopicUndelete> {
         let marks = self.config(ResourceKind::Topic, MARKS)?;
         let (offset, count) = marks.get(&topic_id.to_string())?.split_once(',')?;
-        Some(Undeleted { offset: offset.parse().ok()?, partition_count: count.parse().ok()? })
+        Some(TopicUndelete { offset: offset.parse().ok()?, partition_count: count.parse().ok()? })
     }
 
     /// Returns the transactions that ended while the topic was deleted, as of the partition's last undelete.
@@ -128,7 +126,7 @@ impl ClusterImage {
     }
 }
 
-impl Undeleted {
+impl TopicUndelete {
     /// The record that makes [`ClusterImage::undeleted`] return this.
     pub fn record(self, topic_id: Uuid) -> ConfigRecord {
         mark(topic_id.to_string(), Some(format!("{},{}", self.offset, self.partition_count)))
@@ -158,7 +156,7 @@ fn mark(name: String, value: Option<String>) -> ConfigRecord {
 }
 
 impl Removals {
-    pub(crate) fn remember(&mut self, removal: Removal) {
+    pub(crate) fn remember(&mut self, removal: TopicRemoval) {
         if REMEMBERED_MIN.max(2 * self.left_count) <= self.by_id.len() {
             let oldest = removal.timestamp.saturating_sub(REMEMBERED_MS);
             for old in self.by_id.clone().values().filter(|it| it.timestamp < oldest) {

@@ -52,7 +52,7 @@ pub use self::{
 use self::{deletions::Removals, replay::Transaction, tables::Tables};
 #[doc(hidden)]
 pub use self::{
-    deletions::{EndedTransaction, Removal, Undeleted},
+    deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
     tiering::{TieringEnd, enables_tiering},
     topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING},
 };

@@ -12,8 +12,8 @@ use protocol::records::{
 use uuid::Uuid;
 
 use crate::{
-    Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Removal, Resource,
-    ResourceKind, TieringEnd, Topic, acls, metric_name, tiering,
+    Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
+    TieringEnd, Topic, TopicRemoval, acls, metric_name, tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.
@@ -296,7 +296,7 @@ impl ClusterImage {
             }
         }
         let configs = self.configs.remove(&Resource::topic(&topic.name));
-        self.removals.remember(Removal {
+        self.removals.remember(TopicRemoval {
             topic,
             configs: configs.unwrap_or_default(),
             offset,

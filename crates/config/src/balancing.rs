@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use balancer::{LEADER_RACKS, Mode, Settings, TopicPattern};
 use protocol::topic_name;
 
-use crate::{Refused, settings::Reader};
+use crate::{ConfigRefusal, settings::Reader};
 
 const EXCLUDE_TOPICS: &str = "sordini.balancer.exclude.topics";
 const THROTTLED_RATE: &str = "sordini.balancer.throttled.rate";
@@ -44,7 +44,7 @@ pub(super) fn read(read: &mut Reader<'_>) -> Settings {
 pub(super) fn check_broker(
     proposed: &BTreeMap<String, String>,
     existing: &BTreeMap<String, String>,
-) -> Result<(), Refused> {
+) -> Result<(), ConfigRefusal> {
     let is_of_cluster = |name: &str| {
         name == LEADER_RACKS || name.starts_with("sordini.balancer.") && name != THROTTLED_RATE
     };
@@ -52,9 +52,9 @@ pub(super) fn check_broker(
         .iter()
         .find(|(name, value)| is_of_cluster(name) && existing.get(*name) != Some(value))
     {
-        Some((name, _)) => {
-            Err(Refused::InvalidRequest(format!("{name} can only be set for all brokers at once.")))
-        }
+        Some((name, _)) => Err(ConfigRefusal::InvalidRequest(format!(
+            "{name} can only be set for all brokers at once."
+        ))),
         None => Ok(()),
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::{
     Config, Error, balancing,
     client_metrics::Subscription,
-    dynamic::{Ignored, Layer},
+    dynamic::{IgnoredValue, Layer},
     key::{Key, Update, Value},
     open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
     schema_validation, table, tiering,
@@ -17,8 +17,7 @@ use crate::{
 
 /// Why a change of configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: ConfigRefusal released
-pub enum Refused {
+pub enum ConfigRefusal {
     InvalidConfig(String),
     InvalidRequest(String),
 }
@@ -67,7 +66,7 @@ const THREAD_POOLS: [&str; 9] = [
 ];
 
 impl Config {
-    pub fn check_topic(&self, proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
+    pub fn check_topic(&self, proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal> {
         for name in proposed.keys() {
             if table::find(table::TOPIC, name).is_none() {
                 return invalid(format!("Unknown topic config name: {name}"));
@@ -82,8 +81,8 @@ impl Config {
             ));
         }
         let topic = self.resolve(table::TOPIC, proposed);
-        schema_validation::check(&topic).map_err(Refused::InvalidConfig)?;
-        tiering::topics::check(&self.settings, &topic).map_err(Refused::InvalidConfig)
+        schema_validation::check(&topic).map_err(ConfigRefusal::InvalidConfig)?;
+        tiering::topics::check(&self.settings, &topic).map_err(ConfigRefusal::InvalidConfig)
     }
 
     /// Validates a change for one broker. `existing` is the stored configuration. The caller is the controller, which may be
@@ -92,7 +91,7 @@ impl Config {
         &self,
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         balancing::check_broker(proposed, existing)?;
         let judged = |settings: &BTreeMap<String, String>| {
             let mut settings = settings.clone();
@@ -112,7 +111,7 @@ impl Config {
         &self,
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         let (_, ignored) = self.following(existing, &BTreeMap::new());
         let proposed = &without(Layer::AllBrokers, &ignored, proposed, existing);
         check_update(proposed)?;
@@ -127,7 +126,7 @@ impl Config {
         self.check_together(proposed, &self.settings.broker)
     }
 
-    pub fn check_group(&self, proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
+    pub fn check_group(&self, proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal> {
         for name in proposed.keys() {
             if table::find(table::GROUP, name).is_none() {
                 return invalid(format!("Unknown group config name: {name}"));
@@ -181,7 +180,10 @@ impl Config {
         Ok(())
     }
 
-    pub fn check_client_metrics(&self, proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
+    pub fn check_client_metrics(
+        &self,
+        proposed: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigRefusal> {
         for name in proposed.keys() {
             if table::find(table::CLIENT_METRICS, name).is_none() {
                 return request(format!("Unknown client metrics configuration: {name}"));
@@ -195,7 +197,7 @@ impl Config {
         &self,
         cluster: &BTreeMap<String, String>,
         broker: &BTreeMap<String, String>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         match self.with_dynamic(cluster, broker) {
             Err(Error::Invalid(problems)) if !problems.is_empty() => {
                 request(problems[0].reason.clone())
@@ -207,7 +209,7 @@ impl Config {
 
     /// Refuses changes that Kafka refuses though either value is valid: thread pools change by no more than a factor of two at a
     /// time, and a limit on connections must not lock out every client. The limits of tiered topics must fit each other.
-    fn check_change(&self, changed: &Config) -> Result<(), Refused> {
+    fn check_change(&self, changed: &Config) -> Result<(), ConfigRefusal> {
         for name in THREAD_POOLS {
             let old = self.limit(name);
             let new = changed.limit(name);
@@ -245,7 +247,7 @@ impl Config {
 /// Leaves out stored values that are ignored and unchanged: they must not block changes to other keys.
 fn without(
     layer: Layer,
-    ignored: &[Ignored],
+    ignored: &[IgnoredValue],
     proposed: &BTreeMap<String, String>,
     existing: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
@@ -259,12 +261,12 @@ fn without(
 }
 
 /// Refuses keys and values that cannot be set dynamically, whether for one broker or for all.
-fn check_update(proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
+fn check_update(proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal> {
     check_names(proposed.keys().map(String::as_str))?;
     // An unknown key is accepted, as in Kafka: it may belong to a plugin.
     for (name, text) in proposed {
         if let Some(key) = table::broker(name) {
-            key.parse(text).map_err(Refused::InvalidRequest)?;
+            key.parse(text).map_err(ConfigRefusal::InvalidRequest)?;
         }
     }
     Ok(())
@@ -279,7 +281,7 @@ pub(super) fn is_per_broker(name: &str) -> bool {
 /// Checks that these keys can be set while a broker runs, whatever their values.
 pub(super) fn check_names<'a>(
     names: impl IntoIterator<Item = &'a str> + Clone,
-) -> Result<(), Refused> {
+) -> Result<(), ConfigRefusal> {
     let among = |is_refused: fn(&str) -> bool| -> Vec<&str> {
         let names = names.clone().into_iter();
         names.filter(|name| is_refused(name)).collect()
@@ -298,10 +300,13 @@ pub(super) fn check_names<'a>(
     Ok(())
 }
 
-fn parse_all(keys: &'static [Key], proposed: &BTreeMap<String, String>) -> Result<(), Refused> {
+fn parse_all(
+    keys: &'static [Key],
+    proposed: &BTreeMap<String, String>,
+) -> Result<(), ConfigRefusal> {
     for (name, text) in proposed {
         if let Some(key) = table::find(keys, name) {
-            key.parse(text).map_err(Refused::InvalidConfig)?;
+            key.parse(text).map_err(ConfigRefusal::InvalidConfig)?;
         }
     }
     Ok(())
@@ -311,16 +316,16 @@ fn number(proposed: &BTreeMap<String, String>, name: &str) -> Option<i64> {
     proposed.get(name)?.trim().parse().ok()
 }
 
-fn invalid(message: String) -> Result<(), Refused> {
-    Err(Refused::InvalidConfig(message))
+fn invalid(message: String) -> Result<(), ConfigRefusal> {
+    Err(ConfigRefusal::InvalidConfig(message))
 }
 
-fn request(message: String) -> Result<(), Refused> {
-    Err(Refused::InvalidRequest(message))
+fn request(message: String) -> Result<(), ConfigRefusal> {
+    Err(ConfigRefusal::InvalidRequest(message))
 }
 
 /// A refusal as Kafka words those that only show when the change is made.
-pub(super) fn dynamic(why: &str) -> Result<(), Refused> {
+pub(super) fn dynamic(why: &str) -> Result<(), ConfigRefusal> {
     request(format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {why} \
          for configuration Invalid dynamic configuration"
@@ -556,10 +561,12 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(got: Result<(), Refused>, settings: &str, want: &str) {
+    fn check(got: Result<(), ConfigRefusal>, settings: &str, want: &str) {
         let got = match got {
             Ok(()) => String::new(),
-            Err(Refused::InvalidConfig(message) | Refused::InvalidRequest(message)) => message,
+            Err(ConfigRefusal::InvalidConfig(message) | ConfigRefusal::InvalidRequest(message)) => {
+                message
+            }
         };
         assert_eq!(got, want, "for {settings}");
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use crate::{Refused, key::split, settings::Reader};
+use crate::{ConfigRefusal, key::split, settings::Reader};
 
 /// The `interval.ms` of a subscription that sets none.
 pub const DEFAULT_INTERVAL_MS: i32 = 300_000;
@@ -64,19 +64,19 @@ impl Subscription {
     /// # Errors
     /// In Apache Kafka's words, if the interval is out of range or a selector is invalid. Java's regular expressions have features that
     /// are refused here, such as lookahead.
-    pub fn parse(configs: &BTreeMap<String, String>) -> Result<Self, Refused> {
+    pub fn parse(configs: &BTreeMap<String, String>) -> Result<Self, ConfigRefusal> {
         let list = |key: &str| split(configs.get(key).map_or("", String::as_str));
         let interval_ms = match configs.get("interval.ms").map(|it| it.trim()) {
             None => DEFAULT_INTERVAL_MS,
             Some(text) => (text.parse().ok())
                 .filter(|ms| (100..=3_600_000).contains(ms))
-                .ok_or_else(|| Refused::InvalidRequest(format!(
+                .ok_or_else(|| ConfigRefusal::InvalidRequest(format!(
                     "Invalid value {text} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
                 )))?,
         };
         let patterns = list("match").into_iter().map(|text| {
             let illegal = || format!("Illegal client matching pattern: {text}");
-            selector(&text).ok_or_else(|| Refused::InvalidConfig(illegal()))
+            selector(&text).ok_or_else(|| ConfigRefusal::InvalidConfig(illegal()))
         });
         Ok(Self {
             metrics: list("metrics"),
@@ -104,7 +104,7 @@ fn selector(text: &str) -> Option<(usize, Regex)> {
 mod tests {
     use super::*;
 
-    fn matching(selectors: &str) -> Result<Subscription, Refused> {
+    fn matching(selectors: &str) -> Result<Subscription, ConfigRefusal> {
         Subscription::parse(&[("match".to_owned(), selectors.to_owned())].into())
     }
 

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt};
 
 use crate::{
     Config, Error,
-    check::{self, Refused},
+    check::{self, ConfigRefusal},
     open_listeners::JUDGED_BY_THE_BROKER,
     table,
 };
@@ -22,21 +22,20 @@ pub enum Layer {
 
 /// A stored value that counts as none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: IgnoredValue released
-pub struct Ignored {
+pub struct IgnoredValue {
     pub layer: Layer,
     pub key: String,
     pub reason: String,
 }
 
-impl Ignored {
+impl IgnoredValue {
     /// Only the broker itself can judge those.
     pub fn is_of_listeners(&self) -> bool {
         JUDGED_BY_THE_BROKER.contains(&self.key.as_str())
     }
 }
 
-impl fmt::Display for Ignored {
+impl fmt::Display for IgnoredValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let of = match self.layer {
             Layer::AllBrokers => "all brokers",
@@ -68,13 +67,13 @@ impl Config {
         &self,
         cluster: &BTreeMap<String, String>,
         broker: &BTreeMap<String, String>,
-    ) -> (Config, Vec<Ignored>) {
+    ) -> (Config, Vec<IgnoredValue>) {
         let mut ignored = Vec::new();
         let mut stored = Layers::default();
         for (layer, values) in [(Layer::AllBrokers, cluster), (Layer::ThisBroker, broker)] {
             for (key, value) in values {
                 match never(layer, key) {
-                    Some(reason) => ignored.push(Ignored { layer, key: key.clone(), reason }),
+                    Some(reason) => ignored.push(IgnoredValue { layer, key: key.clone(), reason }),
                     None => {
                         stored.of(layer).insert(key.clone(), value.clone());
                     }
@@ -91,7 +90,7 @@ impl Config {
     }
 
     /// Key by key, and again while that lets another one in: some are only right together.
-    fn without_bad(&self, stored: Layers, ignored: &mut Vec<Ignored>) -> Layers {
+    fn without_bad(&self, stored: Layers, ignored: &mut Vec<IgnoredValue>) -> Layers {
         let all = stored.all.into_iter();
         let all = all.map(|(key, value)| (Layer::AllBrokers, key, value));
         let own = stored.own.into_iter();
@@ -109,7 +108,7 @@ impl Config {
                 good.of(layer).insert(key.clone(), value.clone());
                 if let Err(err) = self.with_dynamic(&good.all, &good.own) {
                     good.of(layer).remove(&key);
-                    refused.push(Ignored { layer, key: key.clone(), reason: reason(err) });
+                    refused.push(IgnoredValue { layer, key: key.clone(), reason: reason(err) });
                     rest.push((layer, key, value));
                 }
             }
@@ -133,7 +132,7 @@ fn never(layer: Layer, key: &str) -> Option<String> {
     }
     match check::check_names([key]) {
         Ok(()) => None,
-        Err(Refused::InvalidRequest(why) | Refused::InvalidConfig(why)) => Some(why),
+        Err(ConfigRefusal::InvalidRequest(why) | ConfigRefusal::InvalidConfig(why)) => Some(why),
     }
 }
 
@@ -201,6 +200,6 @@ mod tests {
             words.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
         let (config, ignored) = fixed.following(&map(cluster), &map(broker));
-        (config, ignored.iter().map(Ignored::to_string).collect())
+        (config, ignored.iter().map(IgnoredValue::to_string).collect())
     }
 }

@@ -7,8 +7,7 @@ use cluster::{settings::Limits, throttle::Throttle};
 use crate::settings::Reader;
 
 #[derive(Debug, Clone)]
-// RENAME: ReplicaFetchConfig released
-pub struct Fetching {
+pub struct ReplicaFetchConfig {
     /// `num.replica.fetchers` and `follower.replication.throttled.rate`
     pub limits: Limits,
     /// `leader.replication.throttled.rate`, in bytes a second; `None` if there is no limit.
@@ -34,7 +33,7 @@ pub struct Fetching {
     pub cached_bytes: Option<u64>,
 }
 
-impl Fetching {
+impl ReplicaFetchConfig {
     pub(super) fn read(read: &mut Reader<'_>) -> Self {
         let mut rate = |name| {
             let rate = read.long(name);
@@ -60,7 +59,7 @@ impl Fetching {
     }
 }
 
-impl Fetching {
+impl ReplicaFetchConfig {
     /// A throttle that measures a rate of replication.
     pub fn throttle(&self) -> Throttle {
         let (span, spans_max) = self.quota_window;

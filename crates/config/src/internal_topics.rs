@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use protocol::topic_name;
 
-use crate::{Config, Refused, topic::ResolvedValues};
+use crate::{Config, ConfigRefusal, topic::ResolvedValues};
 
 const POLICY: &str = "cleanup.policy";
 const FLUSH: &str = "flush.messages";
@@ -158,7 +158,7 @@ impl InternalTopic {
         topic: &ResolvedValues<'_>,
         proposed: &Values,
         existing: &Values,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         let is_changed = |key: &str| proposed.get(key) != existing.get(key);
         // A new topic inherits the broker's value.
         let is_new = |key: &str| is_changed(key) || existing.is_empty();
@@ -193,6 +193,6 @@ impl InternalTopic {
             Self::Schemas => "the id of a lost schema would be given to another one",
             _ => "if it loses records, segments in remote storage cannot be found",
         };
-        Err(Refused::InvalidConfig(format!("{name} must have {key}={safe}: {why}.")))
+        Err(ConfigRefusal::InvalidConfig(format!("{name} must have {key}={safe}: {why}.")))
     }
 }

@@ -64,14 +64,14 @@ pub mod zookeeper;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-pub use check::Refused;
+pub use check::ConfigRefusal;
 pub use console::ConsoleConfig;
 pub use describe::{Entry, Source, Synonym};
 pub use duration::duration_ms;
-pub use dynamic::{Ignored, Layer};
+pub use dynamic::{IgnoredValue, Layer};
 pub use environment::FirstTopic;
 pub use error::{Error, Problem};
-pub use fetching::{Fetching, is_throttled};
+pub use fetching::{ReplicaFetchConfig, is_throttled};
 pub use group::{ConsumerGroupConfig, Groups, MigrationPolicy};
 pub use http::HttpListener;
 pub use initial_controllers::InitialController;
@@ -99,7 +99,9 @@ use ::cluster::ResourceKind;
 use environment::FirstAccount;
 use listener_limits::ListenerLimits;
 use listeners::Network;
-use security::{acl::authorizer::Authorizer, http::AllowedCredentials, sasl::client::Login};
+use security::{
+    acl::authorizer::Authorizer, http::AllowedCredentials, sasl::client::SaslCredentials,
+};
 use settings::{Reader, Settings};
 
 /// The configuration of a node. A field is named after its key, dots as underscores.
@@ -128,8 +130,8 @@ pub struct Config {
     /// How clients log in, by the names of the listeners where they must.
     pub sasl: BTreeMap<String, Arc<Sasl>>,
     /// This node's credentials for other brokers and for controllers, where their listeners require SASL.
-    pub inter_broker_login: Option<Arc<Login>>, // A released name.
-    pub controller_login: Option<Arc<Login>>, // A released name.
+    pub inter_broker_login: Option<Arc<SaslCredentials>>, // A released name.
+    pub controller_login: Option<Arc<SaslCredentials>>, // A released name.
     /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
     pub tls: BTreeMap<String, security::tls::Settings>,
     pub controller_quorum_voters: Vec<Voter>,
@@ -210,7 +212,7 @@ pub struct Config {
     pub replica_lag_time_max: Duration,
 
     pub quotas: QuotaWindows,
-    pub fetching: Fetching,
+    pub fetching: ReplicaFetchConfig,
     pub groups: Groups,
     pub transactions: Transactions,
     pub share: ShareGroups,
@@ -539,7 +541,7 @@ impl Config {
             replica_lag_time_max: read.duration("replica.lag.time.max.ms"),
 
             quotas: QuotaWindows::read(read),
-            fetching: Fetching::read(read),
+            fetching: ReplicaFetchConfig::read(read),
             groups: Groups::read(read),
             transactions: Transactions::read(read),
             share: ShareGroups::read(read),
@@ -611,7 +613,7 @@ fn node_credentials(
     read: &mut Reader<'_>,
     settings: &Settings,
     network: &Network,
-) -> (Option<Login>, Option<Login>) {
+) -> (Option<SaslCredentials>, Option<SaslCredentials>) {
     let roles = read.list("process.roles");
     let is_alone = is_alone(read);
     let broker = "sasl.mechanism.inter.broker.protocol";

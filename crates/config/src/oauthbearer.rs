@@ -13,7 +13,7 @@ use security::{
     sasl::{
         Mechanism,
         jaas::Entry,
-        oauthbearer::{Signed, UnsecuredValidator},
+        oauthbearer::{SignedValidator, UnsecuredValidator},
     },
     tls,
 };
@@ -130,7 +130,7 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
     if times.refresh.is_zero() {
         read.refuse(REFRESH, "Value must be at least 1");
     }
-    let rules = Signed {
+    let rules = SignedValidator {
         audience: Some(audience).filter(|audience| !audience.is_empty()),
         issuer,
         user_claim: read.text("sasl.oauthbearer.sub.claim.name"),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     Config, Listener, Protocol,
-    check::{self, Refused},
+    check::{self, ConfigRefusal},
     listeners, table,
 };
 
@@ -62,7 +62,7 @@ impl Config {
     }
 
     /// Checks that `next` keeps the advertised listeners, and changes none that is open `now`. `self` is the static configuration.
-    pub fn check_listeners(&self, now: &Config, next: &Config) -> Result<(), Refused> {
+    pub fn check_listeners(&self, now: &Config, next: &Config) -> Result<(), ConfigRefusal> {
         let named = next.named();
         let mut advertised = self.advertised_listeners.iter();
         if advertised.any(|it| !named.contains(&it.name)) {
@@ -77,7 +77,7 @@ impl Config {
         // No setting names the listener of a quorum that was found by ZooKeeper.
         let is_configured = !self.controller_listeners.is_empty() && self.settings.quorum.is_none();
         if is_configured && !controllers.any(|it| named.contains(&it.name)) {
-            return Err(Refused::InvalidRequest(
+            return Err(ConfigRefusal::InvalidRequest(
                 "requirement failed: controller.listener.names must contain at least one value appearing in the 'listeners' \
                  configuration when running the KRaft controller role"
                     .to_owned(),

@@ -44,3 +44,7 @@ impl StateTopic {
         topic.why_not(TopicChange::AddPartitions)
     }
 }
+
+pub use crate::{
+    ConfigRefusal as Refused, IgnoredValue as Ignored, ReplicaFetchConfig as Fetching,
+};

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use network::oauth::jwks::Issuer;
 use security::sasl::{
     Mechanism,
-    client::Login,
+    client::SaslCredentials,
     gssapi,
     jaas::{self, Entry},
     kerberos,
@@ -49,7 +49,7 @@ pub struct Offer {
     /// How long an authenticated session lasts (`connections.max.reauth.ms`). `None`: for ever.
     pub session_max: Option<Duration>,
     /// This node's credentials, where it authenticates with this mechanism itself.
-    pub own: Option<Login>,
+    pub own: Option<SaslCredentials>,
 }
 
 /// The source of the users that may authenticate.
@@ -140,7 +140,7 @@ fn offer(
     Some(Offer {
         users,
         session_max: Some(session_max).filter(|max| !max.is_zero()),
-        own: entry.as_ref().and_then(|entry| Login::of(entry, mechanism)),
+        own: entry.as_ref().and_then(|entry| SaslCredentials::of(entry, mechanism)),
     })
 }
 
@@ -174,7 +174,7 @@ pub(super) fn credentials(
     listener: &str,
     mechanism_key: &'static str,
     is_needed: bool,
-) -> Option<Login> {
+) -> Option<SaslCredentials> {
     let protocol = network.protocols.get(listener)?;
     let name = read.text(mechanism_key);
     if !protocol.requires_sasl() {
@@ -203,7 +203,7 @@ pub(super) fn credentials(
         (Some(entry), Mechanism::Gssapi) => {
             let service = read.of_listener(listener, |read| read.optional_text(SERVICE));
             match gssapi::KerberosCredentials::new(entry, service.as_deref()) {
-                Ok(credentials) => Some(Login::Kerberos(credentials)),
+                Ok(credentials) => Some(SaslCredentials::Kerberos(credentials)),
                 Err(why) => {
                     read.refuse_jaas(listener, mechanism, &why);
                     None
@@ -219,7 +219,7 @@ pub(super) fn credentials(
                 credentials => credentials.ok(),
             }
         }
-        (entry, _) => entry.as_ref().and_then(|it| Login::of(it, mechanism)),
+        (entry, _) => entry.as_ref().and_then(|it| SaslCredentials::of(it, mechanism)),
     };
     if credentials.is_none() && is_needed && !read.has_refused_jaas(listener, mechanism) {
         let what = match mechanism {

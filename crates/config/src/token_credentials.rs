@@ -8,7 +8,7 @@ use network::oauth::{source::Source, token::TokenProvider};
 use security::{
     sasl::{
         Mechanism,
-        client::Login,
+        client::SaslCredentials,
         jaas::Entry,
         oauthbearer::issued::{Extensions, Grant, url_encoded},
     },
@@ -49,10 +49,10 @@ pub(super) fn of_node(
     read: &mut Reader<'_>,
     listener: &str,
     entry: &Entry,
-) -> Result<Login, String> {
+) -> Result<SaslCredentials, String> {
     // A listener for unsigned tokens would refuse those of an issuer.
     if wants_signed(read, listener) != Some(true)
-        && let Some(unsecured) = Login::of(entry, Mechanism::OAuthBearer)
+        && let Some(unsecured) = SaslCredentials::of(entry, Mechanism::OAuthBearer)
     {
         return Ok(unsecured);
     }
@@ -71,10 +71,10 @@ pub(super) fn of_node(
 pub fn of_tool<'a>(
     entry: &Entry,
     written: impl Fn(&str) -> Option<&'a str>,
-) -> Result<Login, String> {
+) -> Result<SaslCredentials, String> {
     let mut value = |key: &'static str| filled(written(key)?);
     if !value(HANDLER).is_some_and(|class| is_among(&class, &HANDLERS))
-        && let Some(unsecured) = Login::of(entry, Mechanism::OAuthBearer)
+        && let Some(unsecured) = SaslCredentials::of(entry, Mechanism::OAuthBearer)
     {
         return Ok(unsecured);
     }
@@ -89,7 +89,7 @@ fn issued(
     entry: &Entry,
     default_trust: &DefaultTrust,
     value: &mut Values<'_>,
-) -> Result<Login, String> {
+) -> Result<SaslCredentials, String> {
     let url = value(URL).ok_or_else(|| {
         format!("{URL} must name an issuer. Where tokens are not signed, unsecuredLoginStringClaim_sub is enough")
     })?;
@@ -109,7 +109,7 @@ fn issued(
         Source::Web(_) => grant(entry, value).map(|(id, grant)| (id, Some(grant)))?,
     };
     let tokens = Arc::new(TokenProvider::new(source, grant, Extensions::of(entry)?));
-    Ok(Login::Issued { user, tokens })
+    Ok(SaslCredentials::Issued { user, tokens })
 }
 
 /// The client's id, and its request. A key goes before the option of the login module, as in Kafka.

@@ -32,9 +32,10 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use self::proposer::{Message, Proposal};
 pub use self::{
-    fetch::Fetched,
+    fetch::MetadataFetchResult,
     membership::{NewVoter, VoterState},
 };
+pub use crate::released::active::*;
 use crate::{
     decisions::{
         Context, Decision, configs::ConfigRules, disks, features::Supported, recovery,
@@ -46,7 +47,7 @@ use crate::{
         log::{History, MetadataLog},
         snapshot::SnapshotId,
     },
-    quorum::{node::Leader, opening, raft::Failed, voters::Voters},
+    quorum::{node::Leader, opening, raft::QuorumFailure, voters::Voters},
 };
 
 pub struct ControllerConfig {
@@ -91,7 +92,7 @@ struct Shared {
     proposals: mpsc::Sender<Message>,
     log: Arc<MetadataLog>,
     directory: Arc<Directory>,
-    failed: watch::Receiver<Option<Failed>>,
+    failed: watch::Receiver<Option<QuorumFailure>>,
     /// Held while the voters change.
     changing: Arc<Semaphore>,
     /// The brokers' reports of their logs, for partitions without a leader.
@@ -144,7 +145,7 @@ impl Controller {
     }
 
     /// Completes with the reason when the controller has failed.
-    pub fn failed(&self) -> impl Future<Output = Failed> + Send + 'static + use<> {
+    pub fn failed(&self) -> impl Future<Output = QuorumFailure> + Send + 'static + use<> {
         let mut failed = self.shared.failed.clone();
         async move {
             let why = failed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());

@@ -18,7 +18,9 @@ pub(crate) mod tail;
 pub use active::{ActiveController, Location};
 pub use controllers::Address;
 pub(crate) use controllers::split_address;
-pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};
+pub use follower::{FollowedMetadata, Setup, Task, cluster_at, cluster_id, follow};
 pub(crate) use follower::{MetadataFetcher, ObservedLeader};
 pub use images::Images;
 pub use status::{Monitor, Role, Status};
+
+pub use crate::released::metadata::*;

@@ -6,7 +6,7 @@ use crate::{
     active::Controller,
     decisions::{
         brokers::{self, Registration},
-        leaders::{Elected, Election, Targets},
+        leaders::{Election, Targets, TopicElectionResult},
         sessions::{Heartbeat, Sessions},
         witnesses::Evidence,
     },
@@ -42,7 +42,7 @@ impl Controller {
         &self,
         election: Election,
         targets: Targets,
-    ) -> Result<Vec<Elected>, Error> {
+    ) -> Result<Vec<TopicElectionResult>, Error> {
         self.run_elections(election, targets, None).await
     }
 
@@ -88,4 +88,36 @@ impl Voters {
     pub async fn answer(&self, frame: Bytes) -> Result<Bytes, Malformed> {
         self.handle(frame).await
     }
+}
+
+pub(crate) mod active {
+    pub use crate::active::MetadataFetchResult as Fetched;
+}
+
+pub(crate) mod decisions_leaders {
+    pub use crate::decisions::leaders::TopicElectionResult as Elected;
+}
+
+pub(crate) mod decisions_scram {
+    pub use crate::decisions::scram::AlterationResults as Altered;
+}
+
+pub(crate) mod decisions_topics {
+    pub use crate::decisions::topics::{CreatedTopic as Created, DeletedTopic as Deleted};
+}
+
+pub(crate) mod decisions_witnesses {
+    pub use crate::decisions::witnesses::WitnessReport as Report;
+}
+
+pub(crate) mod metadata {
+    pub use crate::metadata::FollowedMetadata as Followed;
+}
+
+pub(crate) mod quorum_migration_revert {
+    pub use crate::quorum::migration::revert::RevertOutcome as Reverted;
+}
+
+pub(crate) mod quorum_raft {
+    pub use crate::quorum::raft::QuorumFailure as Failed;
 }

@@ -3,9 +3,9 @@
 use std::error::Error;
 
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     compression::Compression,
-    records::{Encoded, control::ControlRecord},
+    records::{EncodedRecord, control::ControlRecord},
 };
 
 use crate::{Machine, Origin, Producer};
@@ -24,11 +24,13 @@ pub fn batch_of<M: Machine>(
     now: i64,
 ) -> Option<Batch> {
     let batch = match producer {
-        None => Builder::new().producer(-1, -1, 0),
-        Some(producer) => Builder::new().producer(producer.id, producer.epoch, 0).transactional(),
+        None => BatchBuilder::new().producer(-1, -1, 0),
+        Some(producer) => {
+            BatchBuilder::new().producer(producer.id, producer.epoch, 0).transactional()
+        }
     };
     let mut batch = batch.compression(compression, None);
-    let mut encoded = Encoded::default();
+    let mut encoded = EncodedRecord::default();
     let mut bytes = 0;
     for record in records {
         M::encode(record, &mut encoded).ok()?;

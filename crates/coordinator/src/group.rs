@@ -26,7 +26,7 @@ use bytes::Bytes;
 use protocol::{
     compression::Compression,
     error::{DecodeError, ErrorCode},
-    records::{Encoded, group::GroupRecord},
+    records::{EncodedRecord, group::GroupRecord},
     schema::EncodeError,
 };
 use uuid::Uuid;
@@ -303,7 +303,7 @@ impl Machine for GroupCoordinator {
         config.groups.offsets_topic_compression
     }
 
-    fn encode(record: &GroupRecord, out: &mut Encoded) -> Result<(), EncodeError> {
+    fn encode(record: &GroupRecord, out: &mut EncodedRecord) -> Result<(), EncodeError> {
         record::encode(record, out)
     }
 

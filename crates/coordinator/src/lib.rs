@@ -33,7 +33,7 @@ use config::Config;
 use protocol::{
     compression::Compression,
     error::{DecodeError, ErrorCode},
-    records::Encoded,
+    records::EncodedRecord,
     schema::EncodeError,
 };
 use uuid::Uuid;
@@ -199,12 +199,12 @@ pub trait Machine: Sized + Send + 'static {
     ///
     /// # Errors
     /// If a string in it is too long to be written.
-    fn encode(record: &Self::Record, out: &mut Encoded) -> Result<(), EncodeError>;
+    fn encode(record: &Self::Record, out: &mut EncodedRecord) -> Result<(), EncodeError>;
 
     /// One record's key and value.
     #[cfg(test)]
     fn encoded(record: &Self::Record) -> Result<(Bytes, Option<Bytes>), EncodeError> {
-        let mut out = Encoded::default();
+        let mut out = EncodedRecord::default();
         Self::encode(record, &mut out)?;
         Ok(out.to_bytes())
     }

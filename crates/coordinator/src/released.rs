@@ -5,3 +5,7 @@ pub(crate) mod group_share {
         InitializedPartitions as Initialized, ShareGroupDeletion as Deleting,
     };
 }
+
+pub(crate) mod group_request {
+    pub use crate::group::request::ClientRequest as Sent;
+}

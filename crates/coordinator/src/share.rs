@@ -20,7 +20,7 @@ use cluster::ClusterImage;
 use protocol::{
     error::{DecodeError, ErrorCode},
     records::{
-        Encoded,
+        EncodedRecord,
         share::{ShareRecord, ShareSnapshotValue},
     },
     schema::EncodeError,
@@ -75,7 +75,7 @@ impl Machine for ShareCoordinator {
     type Record = ShareRecord;
     type Task = DeleteBefore;
 
-    fn encode(record: &ShareRecord, out: &mut Encoded) -> Result<(), EncodeError> {
+    fn encode(record: &ShareRecord, out: &mut EncodedRecord) -> Result<(), EncodeError> {
         record.encode(record.latest_version(), out)
     }
 

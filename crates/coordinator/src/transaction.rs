@@ -40,7 +40,7 @@ use kafka_protocol::{
 };
 use protocol::{
     error::{DecodeError, ErrorCode},
-    records::{Encoded, transaction::TransactionRecord},
+    records::{EncodedRecord, transaction::TransactionRecord},
     schema::EncodeError,
 };
 use tracing::info;
@@ -95,7 +95,7 @@ impl Machine for TransactionCoordinator {
     type Record = TransactionRecord;
     type Task = WriteMarkers;
 
-    fn encode(record: &TransactionRecord, out: &mut Encoded) -> Result<(), EncodeError> {
+    fn encode(record: &TransactionRecord, out: &mut EncodedRecord) -> Result<(), EncodeError> {
         record.encode(record.latest_version(), out)
     }
 

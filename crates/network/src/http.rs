@@ -8,7 +8,7 @@ use hyper::{Method, Request, Response, Uri, body::Incoming, client::conn::http1,
 use hyper_util::rt::TokioIo;
 use security::tls;
 
-use crate::stream::{Security, Stream};
+use crate::stream::{ConnectionSecurity, Stream};
 
 /// An `http:` or `https:` URL without credentials.
 #[derive(Clone, PartialEq, Eq)]
@@ -72,7 +72,11 @@ impl Url {
         request: Request<Bytes>,
         size_max: usize,
     ) -> Result<Response<String>, String> {
-        let stream = Stream::connect(&self.address, &Security { tls, ..Security::default() }).await;
+        let stream = Stream::connect(
+            &self.address,
+            &ConnectionSecurity { tls, ..ConnectionSecurity::default() },
+        )
+        .await;
         let stream = TokioIo::new(stream.map_err(|err| err.to_string())?);
         let (mut requests, connection) = http1::handshake(stream).await.map_err(reason)?;
         let exchange = async {

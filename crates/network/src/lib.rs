@@ -12,6 +12,7 @@ pub mod http;
 pub mod mutex;
 pub mod oauth;
 pub mod peer;
+mod released;
 pub mod run_queue;
 #[doc(hidden)]
 pub mod simulation;

@@ -26,13 +26,13 @@ use kafka_protocol::{
 use protocol::{
     ApiKey,
     error::ErrorCode,
-    frame::{Inbox, TooLarge, USUAL_SIZE},
+    frame::{FrameBuffer, FrameTooLarge, USUAL_SIZE},
     message::Message,
 };
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use self::relay::Relay;
-use crate::stream::{Caller, Failure, Stream};
+use crate::stream::{Caller, ConnectError, Stream};
 
 /// The size, in bytes, of the largest response that is accepted. Memory for a response is allocated only as its bytes arrive.
 const RESPONSE_SIZE_MAX: usize = 256 << 20;
@@ -55,7 +55,7 @@ pub struct Peer {
     expires_at: Option<Instant>,
     /// The time at which the last call ended.
     used_at: Instant,
-    inbox: Inbox,
+    inbox: FrameBuffer,
     correlation_id: i32,
     versions: ApiVersionsResponse,
 }
@@ -160,7 +160,7 @@ impl Peer {
             transport,
             expires_at,
             used_at: Instant::now(),
-            inbox: Inbox::default(),
+            inbox: FrameBuffer::default(),
             correlation_id: 0,
             versions: ApiVersionsResponse::default(),
         };
@@ -466,14 +466,14 @@ fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {
         .map(|served| (served.min_version, served.max_version))
 }
 
-fn connect_error(address: &str, failure: Failure) -> Error {
+fn connect_error(address: &str, failure: ConnectError) -> Error {
     let address = address.to_owned();
     match failure {
-        Failure::Address(reason) => Error::Address { address, reason },
-        Failure::Connect(source) => Error::Connect { address, source },
-        Failure::Io(source) => Error::Io { address, source },
-        Failure::Handshake(reason) => Error::Handshake { address, reason },
-        Failure::Login(reason) => Error::Login { address, reason }, // A released name.
+        ConnectError::Address(reason) => Error::Address { address, reason },
+        ConnectError::Connect(source) => Error::Connect { address, source },
+        ConnectError::Io(source) => Error::Io { address, source },
+        ConnectError::Handshake(reason) => Error::Handshake { address, reason },
+        ConnectError::Login(reason) => Error::Login { address, reason }, // A released name.
     }
 }
 
@@ -482,7 +482,7 @@ fn timed_out(address: &str, waited: Duration) -> Error {
 }
 
 /// Guesses which protocol the peer speaks, from the four bytes that were read as the size of its response.
-fn other_protocol(err: TooLarge) -> String {
+fn other_protocol(err: FrameTooLarge) -> String {
     match &u32::try_from(err.size).unwrap_or_default().to_be_bytes() {
         b"HTTP" => {
             "it speaks HTTP, as the ports of the metrics, the console and the schema registry do"

@@ -18,7 +18,7 @@ use std::{
     time::Instant,
 };
 
-use security::{sasl::client::Login, tls};
+use security::{sasl::client::SaslCredentials, tls};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
@@ -26,6 +26,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use self::read_ahead::ReadAheadSocket;
+pub use crate::released::stream::*;
 
 /// The number of bytes that an accepted connection encrypts for one system call. Eleven TLS records fit into three packets of 64 KiB, the
 /// largest that the kernel passes on in one piece. Twelve would need a fourth.
@@ -40,13 +41,12 @@ pub enum Stream {
 
 /// The TLS and SASL settings for one kind of connection: between brokers, to controllers, or from a tool. It is cheap to clone, and its
 /// clones see replaced certificates.
-// RENAME: ConnectionSecurity released
 #[derive(Debug, Clone, Default)]
-pub struct Security {
+pub struct ConnectionSecurity {
     /// `None` if connections are not encrypted.
     pub tls: Option<Arc<tls::Client>>,
     /// `None` if connections do not authenticate by SASL.
-    pub login: Option<Arc<Login>>, // A released name.
+    pub login: Option<Arc<SaslCredentials>>, // A released name.
 }
 
 /// The client id and the security settings with which this side connects to other nodes.
@@ -54,13 +54,12 @@ pub struct Security {
 pub struct Caller {
     /// This side's `client.id`.
     pub client_id: Arc<str>,
-    pub security: Security,
+    pub security: ConnectionSecurity,
 }
 
 /// The reason why a connection could not be established.
-// RENAME: ConnectError released
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum ConnectError {
     /// The address is not `host:port`, or the host does not resolve.
     #[error("not an address that can be connected to: {0}")]
     Address(String),
@@ -78,7 +77,7 @@ pub enum Failure {
     Login(String), // A released name.
 }
 
-impl Security {
+impl ConnectionSecurity {
     /// Returns a caller with this `client_id` and these settings.
     pub fn caller(&self, client_id: &str) -> Caller {
         Caller { client_id: client_id.into(), security: self.clone() }
@@ -88,17 +87,17 @@ impl Security {
 impl Caller {
     /// Returns a caller without TLS and without SASL.
     pub fn plain(client_id: &str) -> Self {
-        Security::default().caller(client_id)
+        ConnectionSecurity::default().caller(client_id)
     }
 
     /// Connects to `host:port`, and authenticates if SASL is configured. Also returns the time at which the session is so close
     /// to expiry that a new connection should be used.
-    pub async fn connect(&self, address: &str) -> Result<(Stream, Option<Instant>), Failure> {
+    pub async fn connect(&self, address: &str) -> Result<(Stream, Option<Instant>), ConnectError> {
         if let Some(simulator) = crate::simulation::installed() {
             // Simulated nodes close a connection that is no `Wire`.
             let connected = simulator.connect(&self.client_id, address).await;
-            connected.map_err(Failure::Connect)?;
-            return Err(Failure::Io(io::ErrorKind::UnexpectedEof.into()));
+            connected.map_err(ConnectError::Connect)?;
+            return Err(ConnectError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         let mut stream = Stream::connect(address, &self.security).await?;
         let credentials = &self.security.login; // A released name.
@@ -114,30 +113,33 @@ impl Caller {
 
 impl Stream {
     /// Connects to `host:port`, and does the TLS handshake if TLS is configured.
-    pub async fn connect(address: &str, security: &Security) -> Result<Self, Failure> {
-        let resolved = lookup::addresses_of(address).await.map_err(Failure::Address)?;
+    pub async fn connect(
+        address: &str,
+        security: &ConnectionSecurity,
+    ) -> Result<Self, ConnectError> {
+        let resolved = lookup::addresses_of(address).await.map_err(ConnectError::Address)?;
         let resolve_again = || async { lookup::addresses_of(address).await.unwrap_or_default() };
         let socket =
-            Box::pin(dial::any(resolved, resolve_again)).await.map_err(Failure::Connect)?;
-        socket.set_nodelay(true).map_err(Failure::Io)?;
+            Box::pin(dial::any(resolved, resolve_again)).await.map_err(ConnectError::Connect)?;
+        socket.set_nodelay(true).map_err(ConnectError::Io)?;
         let Some(tls) = &security.tls else {
             return Ok(Self::Plain(socket));
         };
-        let name = tls::server_name(host(address)).map_err(Failure::Address)?;
+        let name = tls::server_name(host(address)).map_err(ConnectError::Address)?;
         // The future is boxed because the state of a handshake is large, and most connections have none.
         let handshake =
             Box::pin(TlsConnector::from(tls.config()).connect(name, ReadAheadSocket::new(socket)));
         match handshake.await {
             Ok(stream) => Ok(Self::Tls(Box::new(stream.into()))),
             Err(err) => Err(match tls::reason(&err) {
-                Some(reason) => Failure::Handshake(reason),
-                None => Failure::Io(err),
+                Some(reason) => ConnectError::Handshake(reason),
+                None => ConnectError::Io(err),
             }),
         }
     }
 
     /// Does the server's side of a TLS handshake. It fails if the client does not finish within the time limit.
-    pub async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Self, Failure> {
+    pub async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Self, ConnectError> {
         // The future is boxed because the state of a handshake is large, and is needed only at the start of a connection.
         Box::pin(accept::accept(socket, tls)).await
     }
@@ -290,12 +292,12 @@ impl AsyncWrite for Stream {
     }
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> Self {
+impl From<ConnectError> for io::Error {
+    fn from(failure: ConnectError) -> Self {
         match failure {
-            Failure::Connect(err) | Failure::Io(err) => err,
-            Failure::Address(_) => io::Error::new(io::ErrorKind::InvalidInput, failure),
-            Failure::Handshake(_) | Failure::Login(_) => io::Error::other(failure), // A released name.
+            ConnectError::Connect(err) | ConnectError::Io(err) => err,
+            ConnectError::Address(_) => io::Error::new(io::ErrorKind::InvalidInput, failure),
+            ConnectError::Handshake(_) | ConnectError::Login(_) => io::Error::other(failure), // A released name.
         }
     }
 }

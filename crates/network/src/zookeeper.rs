@@ -9,7 +9,7 @@ use std::{io, net::SocketAddr, time::Duration};
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use tokio::{io::AsyncReadExt, time::timeout};
 
-use crate::stream::{Security, Stream, lookup};
+use crate::stream::{ConnectionSecurity, Stream, lookup};
 
 /// Docker's name server knows a container at once, but takes ten seconds for an unknown name if it has no upstream server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -143,7 +143,8 @@ impl Session {
         let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
         for address in resolve(server).await.map_err(Error::Unresolved)? {
             if connected.is_err() {
-                let stream = Stream::connect(&address.to_string(), &Security::default()).await;
+                let stream =
+                    Stream::connect(&address.to_string(), &ConnectionSecurity::default()).await;
                 connected = stream.map_err(io::Error::other);
             }
         }

@@ -15,7 +15,7 @@ pub mod subjects;
 use std::{fmt, sync::Arc};
 
 use protocol::{
-    record::View,
+    record::RecordView,
     schema_validation::{Check, Strategy, Validation},
 };
 
@@ -107,7 +107,7 @@ impl<'a> Validator<'a> {
     /// # Errors
     /// The fault of the key, or else that of the value.
     #[inline]
-    pub fn check(&mut self, record: &View<'_>) -> Result<(), Fault> {
+    pub fn check(&mut self, record: &RecordView<'_>) -> Result<(), Fault> {
         if let (Some(validator), Some(key)) = (&mut self.key, record.key) {
             validator.check(key, record)?;
         }
@@ -120,7 +120,7 @@ impl<'a> Validator<'a> {
 
 impl<'a> PartValidator<'a> {
     #[inline]
-    fn check(&mut self, data: &[u8], record: &View<'_>) -> Result<(), Fault> {
+    fn check(&mut self, data: &[u8], record: &RecordView<'_>) -> Result<(), Fault> {
         let framed = FramedPayload::parse(self.part, data, record.headers());
         let framed = framed.map_err(|reason| self.invalid(reason))?;
         match &self.last {

@@ -17,6 +17,23 @@ impl crate::sasl::gssapi::Client {
     }
 }
 
+impl crate::sasl::client::Next {
+    #[deprecated = "use `handle_response`"]
+    pub fn answer(
+        self,
+        message: &[u8],
+    ) -> Result<Option<crate::sasl::client::Step>, crate::sasl::client::Error> {
+        self.handle_response(message)
+    }
+}
+
+impl crate::sasl::oauthbearer::issued::Token {
+    #[deprecated = "use `from_response`"]
+    pub fn of_answer(response: &str, now_ms: i64) -> Result<Self, String> {
+        Self::from_response(response, now_ms)
+    }
+}
+
 pub(crate) mod acl {
     pub use crate::acl::WILDCARD_PRINCIPAL as EVERYBODY;
 }
@@ -31,12 +48,22 @@ pub(crate) mod http {
 
 pub(crate) mod sasl_gssapi {
     pub use crate::sasl::gssapi::KerberosCredentials as Login;
+    pub use crate::sasl::gssapi::ServerStep as Answer;
 }
 
 pub(crate) mod sasl_oauthbearer {
+    pub use crate::sasl::oauthbearer::SignedValidator as Signed;
     pub use crate::sasl::oauthbearer::UnsecuredValidator as Unsecured;
 }
 
 pub(crate) mod sasl_scram {
     pub use crate::sasl::scram::ExpectedSignature as Expected;
+}
+
+pub(crate) mod sasl {
+    pub use crate::sasl::AuthenticationRefusal as Refused;
+}
+
+pub(crate) mod sasl_client {
+    pub use crate::sasl::client::SaslCredentials as Login;
 }

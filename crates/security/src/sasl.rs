@@ -15,6 +15,8 @@ use std::fmt;
 
 use aws_lc_rs::{constant_time, digest};
 
+pub use crate::released::sasl::*;
+
 /// A way to log in. Names are compared with case, as in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mechanism {
@@ -86,15 +88,14 @@ impl fmt::Debug for Secret {
 /// The reason why an authentication has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-// RENAME: AuthenticationRefusal released
-pub struct Refused {
+pub struct AuthenticationRefusal {
     /// The text for the client, in place of the one about invalid credentials. It must not learn which half of them was wrong.
     pub told: Option<String>,
     /// The reason for this side's log.
     pub reason: String,
 }
 
-impl Refused {
+impl AuthenticationRefusal {
     /// The client learns no more than that it was refused.
     pub fn silently(reason: impl Into<String>) -> Self {
         Self { told: None, reason: reason.into() }

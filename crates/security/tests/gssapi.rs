@@ -5,7 +5,7 @@ mod realm;
 
 use realm::{Realm, entry, within};
 use security::sasl::{
-    gssapi::{Answer, Error, Failure, KerberosCredentials, Service},
+    gssapi::{Error, Failure, KerberosCredentials, ServerStep, Service},
     kerberos::Rules,
 };
 
@@ -25,11 +25,11 @@ fn log_in(credentials: &KerberosCredentials, service: &Service) -> Result<String
     let mut server = service.begin().map_err(told)?;
     loop {
         match server.take(&message, service).map_err(told)? {
-            Answer::Continue(challenge) => {
+            ServerStep::Continue(challenge) => {
                 let next = client.handle_response(&challenge).map_err(said)?;
                 message = next.expect("the server has not said that it is done");
             }
-            Answer::Done(user) => {
+            ServerStep::Done(user) => {
                 assert_eq!(client.handle_response(&[]).map_err(said)?, None);
                 return Ok(user);
             }

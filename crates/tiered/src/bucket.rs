@@ -24,7 +24,7 @@ use std::{fmt, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use storage::{aborted::Aborted, disk::File, log::TimestampOffset};
+use storage::{aborted::AbortedTxn, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
 #[doc(hidden)]
@@ -209,7 +209,7 @@ impl Bucket {
     }
 
     /// The aborted transactions whose markers are in the segment, by ascending marker.
-    pub async fn aborted(&self, segment: &Segment) -> Result<Arc<[Aborted]>, Error> {
+    pub async fn aborted(&self, segment: &Segment) -> Result<Arc<[AbortedTxn]>, Error> {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }

@@ -9,7 +9,7 @@ use std::{
     ops::Range,
 };
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 use storage::checkpoint::parse_epochs;
 use uuid::Uuid;
 
@@ -87,14 +87,14 @@ pub fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
 
 /// Whether two logs have the same batch at an offset. `None` if one has none, or if compaction may have changed it: replicas compact at
 /// different times.
-pub fn is_same_batch(one: Option<Header>, other: Option<Header>) -> Option<bool> {
-    let is_as_written = |it: &Header| {
+pub fn is_same_batch(one: Option<BatchHeader>, other: Option<BatchHeader>) -> Option<bool> {
+    let is_as_written = |it: &BatchHeader| {
         i64::from(it.record_count) == it.next_offset() - it.base_offset && !it.has_delete_horizon()
     };
     let one = one.filter(is_as_written)?;
     let other = other.filter(is_as_written)?;
     let overlap = one.base_offset <= other.last_offset() && other.base_offset <= one.last_offset();
-    let identity = |it: Header| (it.base_offset, it.leader_epoch, it.crc);
+    let identity = |it: BatchHeader| (it.base_offset, it.leader_epoch, it.crc);
     overlap.then(|| identity(one) == identity(other))
 }
 
@@ -154,7 +154,7 @@ fn lineage(last: &Segment, segments: &[Segment], epoch_file: &[u8]) -> Lineage {
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::Builder;
+    use protocol::batch::BatchBuilder;
 
     use super::*;
     use crate::lineage::tests::segment;
@@ -179,13 +179,13 @@ mod tests {
     #[test]
     fn a_compacted_batch_shows_no_difference() {
         let header = |value: &[u8]| {
-            let mut batch = Builder::new().base_offset(5);
+            let mut batch = BatchBuilder::new().base_offset(5);
             batch.push(0, None, Some(value), &[]);
             batch.build().map(|it| *it.header())
         };
         assert_eq!(is_same_batch(header(b"a"), header(b"a")), Some(true));
         assert_eq!(is_same_batch(header(b"a"), header(b"b")), Some(false));
-        let compacted = header(b"b").map(|it| Header { last_offset_delta: 3, ..it });
+        let compacted = header(b"b").map(|it| BatchHeader { last_offset_delta: 3, ..it });
         assert_eq!(is_same_batch(header(b"a"), compacted), None);
     }
 }

@@ -12,14 +12,14 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Bytes, BytesMut};
 use protocol::{
-    batch::{Builder, Header},
+    batch::{BatchBuilder, BatchHeader},
     records::control::{ControlRecord, EndTxnMarker},
 };
 use storage::{
-    aborted::{self, Aborted},
+    aborted::{self, AbortedTxn},
     checkpoint::render_epochs,
-    index::{Entry, OffsetEntry, TimeEntry, decode_ascending},
-    producers::{Producers, decode_snapshot},
+    index::{IndexEntry, OffsetEntry, TimeEntry, decode_ascending},
+    producers::{ProducerTable, decode_snapshot},
 };
 use uuid::Uuid;
 
@@ -150,7 +150,7 @@ pub fn origin(segment_id: Uuid, topic_id: Uuid) -> u64 {
 pub fn with_first_epoch(batches: Bytes) -> Bytes {
     let mut batches = BytesMut::from(batches);
     let mut rest = &mut batches[..];
-    while let Ok(header) = Header::parse(rest)
+    while let Ok(header) = BatchHeader::parse(rest)
         && let Some((batch, behind)) = rest.split_at_mut_checked(header.size)
     {
         batch[LEADER_EPOCH].fill(0);
@@ -193,7 +193,7 @@ impl Link {
 impl RestoredSegment<'_> {
     /// `source` has the index files of a copy's source.
     pub fn index_files(&self, source: Option<IndexFiles>) -> IndexFiles {
-        let no_producers = Bytes::from(Producers::default().encode());
+        let no_producers = Bytes::from(ProducerTable::default().encode());
         let mut files = source.unwrap_or_else(|| IndexFiles {
             offset_index: Bytes::new(),
             time_index: Bytes::new(),
@@ -250,7 +250,7 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
     let mut end_offset = previous.end_offset;
     for (at, transaction) in open.iter().enumerate() {
         end_offset += 1;
-        let mut marker = Builder::new()
+        let mut marker = BatchBuilder::new()
             .base_offset(end_offset)
             .leader_epoch(0)
             .producer(transaction.producer_id, transaction.producer_epoch, -1)
@@ -260,7 +260,7 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
         if let Some(marker) = marker.build() {
             batches.extend_from_slice(marker.bytes());
         }
-        let aborted = Aborted {
+        let aborted = AbortedTxn {
             producer_id: transaction.producer_id,
             first_offset: transaction.first_offset,
             last_offset: end_offset,
@@ -282,7 +282,7 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
 }
 
 /// Cuts an index file behind the entries that are wanted.
-fn keep<E: Entry>(file: &mut Bytes, is_wanted: impl FnMut(&E) -> bool) {
+fn keep<E: IndexEntry>(file: &mut Bytes, is_wanted: impl FnMut(&E) -> bool) {
     let count = decode_ascending::<E>(file).partition_point(is_wanted);
     file.truncate(count * E::SIZE);
 }

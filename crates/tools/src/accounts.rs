@@ -10,7 +10,7 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use security::sasl::client::Login;
+use security::sasl::client::SaslCredentials;
 
 use self::plan::{Plan, Policy, Step};
 use crate::{Connection, Failure, console::Console, refuse, required};
@@ -43,7 +43,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     };
     let mut client = options.connection.open("sordini-accounts", console).await?;
     if options.prune
-        && matches!(client.sasl_credentials(), Some(Login::Scram { by_token: true, .. }))
+        && matches!(client.sasl_credentials(), Some(SaslCredentials::Scram { by_token: true, .. }))
     {
         return refuse(
             "--prune could remove the owner of this delegation token. Authenticate with a password.",

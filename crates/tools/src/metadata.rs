@@ -13,7 +13,7 @@ use controller::quorum::recover::{self, Plan, Source};
 use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
 use storage::{
     directory, disk,
-    properties::{Identity, decode_uuid, encode_uuid},
+    properties::{NodeIdentity, decode_uuid, encode_uuid},
 };
 use uuid::Uuid;
 
@@ -128,7 +128,7 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
 }
 
 /// The stopped controller, and the id of its metadata directory.
-fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
+fn identify(config: &Config) -> Result<(NodeIdentity, Uuid), Failure> {
     let node_id = config.node_id;
     let home = &config.metadata_log_dir;
     let disk = disk::real();
@@ -150,7 +150,7 @@ fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
         ));
     };
     let directory_id = directory::id(&*disk, home).map_err(Failure::refused)?;
-    Ok((Identity { cluster_id, node_id }, directory_id.unwrap_or_default()))
+    Ok((NodeIdentity { cluster_id, node_id }, directory_id.unwrap_or_default()))
 }
 
 fn read_sources(

@@ -16,7 +16,7 @@ use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use storage::{
     directory::{self, Directory},
     disk,
-    properties::{Identity, decode_uuid, encode_uuid},
+    properties::{NodeIdentity, decode_uuid, encode_uuid},
 };
 
 use crate::{Failure, console::Console, features as levels, refuse};
@@ -130,7 +130,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
     if new.is_empty() {
         return console.line("All of the log directories are already formatted.");
     }
-    let identity = Identity { cluster_id: options.cluster_id.clone(), node_id: config.node_id };
+    let identity = NodeIdentity { cluster_id: options.cluster_id.clone(), node_id: config.node_id };
     for path in new {
         let has_voters =
             *path == config.metadata_log_dir && config.is_controller && !initial.is_empty();

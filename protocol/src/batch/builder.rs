@@ -3,8 +3,8 @@
 use super::{
     Batch,
     header::{
-        CODEC_MASK, CONTROL, DELETE_HORIZON, HEADER_SIZE, Header, LOG_APPEND_TIME, MAGIC, NONE,
-        TRANSACTIONAL, TimestampType,
+        BatchHeader, CODEC_MASK, CONTROL, DELETE_HORIZON, HEADER_SIZE, LOG_APPEND_TIME, MAGIC,
+        NONE, TRANSACTIONAL, TimestampType,
     },
     write_crc,
 };
@@ -17,10 +17,9 @@ use crate::{
 ///
 /// Records get the offset deltas 0, 1, 2 and so on, unless [`Self::push_at`] places them. The broker uses the builder for the batches that
 /// it writes itself: those of its internal logs, transaction markers, and recompressed and compacted batches.
-// RENAME: BatchBuilder released
 #[derive(Debug, Clone)]
-pub struct Builder {
-    pub(super) header: Header,
+pub struct BatchBuilder {
+    pub(super) header: BatchHeader,
     level: Option<i32>,
     /// The last offset delta was fixed by [`Self::spanning`] or [`Self::like`], and does not follow the last record.
     has_fixed_span: bool,
@@ -28,17 +27,17 @@ pub struct Builder {
     bytes: Vec<u8>,
 }
 
-impl Default for Builder {
-    fn default() -> Builder {
-        Builder::new()
+impl Default for BatchBuilder {
+    fn default() -> BatchBuilder {
+        BatchBuilder::new()
     }
 }
 
-impl Builder {
+impl BatchBuilder {
     /// Starts an uncompressed batch at offset 0, with no producer and leader epoch -1.
-    pub fn new() -> Builder {
-        Builder {
-            header: Header {
+    pub fn new() -> BatchBuilder {
+        BatchBuilder {
+            header: BatchHeader {
                 base_offset: 0,
                 size: HEADER_SIZE,
                 leader_epoch: -1,
@@ -63,26 +62,26 @@ impl Builder {
     ///
     /// Recompression uses it, and so does compaction, which keeps some of the records and the whole header so that producers' sequence
     /// numbers survive.
-    pub fn like(header: &Header) -> Builder {
+    pub fn like(header: &BatchHeader) -> BatchBuilder {
         let max_timestamp = match header.timestamp_type() {
             TimestampType::CreateTime => i64::from(NONE),
             TimestampType::LogAppendTime => header.max_timestamp,
         };
-        let header = Header { size: HEADER_SIZE, record_count: 0, max_timestamp, ..*header };
-        Builder { header, level: None, has_fixed_span: true, bytes: vec![0; HEADER_SIZE] }
+        let header = BatchHeader { size: HEADER_SIZE, record_count: 0, max_timestamp, ..*header };
+        BatchBuilder { header, level: None, has_fixed_span: true, bytes: vec![0; HEADER_SIZE] }
     }
 
-    pub fn base_offset(mut self, offset: i64) -> Builder {
+    pub fn base_offset(mut self, offset: i64) -> BatchBuilder {
         self.header.base_offset = offset;
         self
     }
 
-    pub fn leader_epoch(mut self, epoch: i32) -> Builder {
+    pub fn leader_epoch(mut self, epoch: i32) -> BatchBuilder {
         self.header.leader_epoch = epoch;
         self
     }
 
-    pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> Builder {
+    pub fn producer(mut self, id: i64, epoch: i16, base_sequence: i32) -> BatchBuilder {
         self.header.producer_id = id;
         self.header.producer_epoch = epoch;
         self.header.base_sequence = base_sequence;
@@ -90,24 +89,24 @@ impl Builder {
     }
 
     /// Compresses the records at `level`, or at Kafka's default for the codec if that is `None`.
-    pub fn compression(mut self, codec: Compression, level: Option<i32>) -> Builder {
+    pub fn compression(mut self, codec: Compression, level: Option<i32>) -> BatchBuilder {
         self.header.attributes = self.header.attributes & !CODEC_MASK | codec.id();
         self.level = level;
         self
     }
 
-    pub fn transactional(mut self) -> Builder {
+    pub fn transactional(mut self) -> BatchBuilder {
         self.header.attributes |= TRANSACTIONAL;
         self
     }
 
-    pub fn control(mut self) -> Builder {
+    pub fn control(mut self) -> BatchBuilder {
         self.header.attributes |= CONTROL;
         self
     }
 
     /// Gives every record the timestamp `now`, in ms, whatever its own timestamp is.
-    pub fn log_append_time(mut self, now: i64) -> Builder {
+    pub fn log_append_time(mut self, now: i64) -> BatchBuilder {
         self.header.attributes |= LOG_APPEND_TIME;
         self.header.max_timestamp = now;
         self
@@ -117,7 +116,7 @@ impl Builder {
     ///
     /// # Panics
     /// If a record has been added. The horizon is stored as the base timestamp, from which the records' timestamp deltas count.
-    pub fn delete_horizon(mut self, at: i64) -> Builder {
+    pub fn delete_horizon(mut self, at: i64) -> BatchBuilder {
         assert!(self.is_empty(), "the delete horizon is set before the first record");
         self.header.attributes |= DELETE_HORIZON;
         self.header.base_timestamp = at;
@@ -125,14 +124,14 @@ impl Builder {
     }
 
     /// Ends the batch `last_offset_delta` after its base offset, whatever the last record is.
-    pub fn spanning(mut self, last_offset_delta: i32) -> Builder {
+    pub fn spanning(mut self, last_offset_delta: i32) -> BatchBuilder {
         self.header.last_offset_delta = last_offset_delta;
         self.has_fixed_span = true;
         self
     }
 
     /// Sets the max timestamp, in ms, of a batch that has no record left to derive it from.
-    pub fn max_timestamp(mut self, timestamp: i64) -> Builder {
+    pub fn max_timestamp(mut self, timestamp: i64) -> BatchBuilder {
         self.header.max_timestamp = timestamp;
         self
     }
@@ -215,7 +214,7 @@ impl Builder {
 
     /// Returns the finished batch, or `None` if it has neither records nor a span of offsets, or exceeds 2 GiB.
     pub fn build(self) -> Option<Batch> {
-        let Builder { mut header, level, mut bytes, .. } = self;
+        let BatchBuilder { mut header, level, mut bytes, .. } = self;
         if header.check().is_err() {
             return None;
         }

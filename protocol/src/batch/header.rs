@@ -35,9 +35,8 @@ pub enum TimestampType {
 }
 
 /// The decoded header of a record batch.
-// RENAME: BatchHeader released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Header {
+pub struct BatchHeader {
     pub base_offset: i64,
     /// The size of the whole batch in bytes, including the 12 of the prefix. It is at least [`HEADER_SIZE`].
     pub size: usize,
@@ -55,12 +54,12 @@ pub struct Header {
     pub record_count: i32,
 }
 
-impl Header {
+impl BatchHeader {
     /// Parses the header at the start of `bytes`, which need not contain the rest of the batch.
     ///
     /// It checks the magic byte, that the size is at least [`HEADER_SIZE`], that the codec is known, that the offsets do not overflow and
     /// that the record count fits them. It does not check the CRC, which needs the whole batch.
-    pub fn parse(bytes: &[u8]) -> Result<Header, BatchError> {
+    pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         // The length and the magic byte are at the same position in every format. A message in an old format may be shorter than this
         // header, and the error should then name its format, not its size.
         if let Some(length) = bytes.get(8..).and_then(<[u8]>::first_chunk)
@@ -82,7 +81,7 @@ impl Header {
             .and_then(|length| length.checked_add(PREFIX_SIZE))
             .filter(|size| *size >= HEADER_SIZE)
             .ok_or(BatchError::Length(length))?;
-        let header = Header {
+        let header = BatchHeader {
             base_offset: i64::from_be_bytes(field(header, 0)),
             size,
             leader_epoch: i32::from_be_bytes(field(header, 12)),

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Batch, BatchError, BoundedWriter, Builder, Header, TimestampType};
+use super::{Batch, BatchBuilder, BatchError, BatchHeader, BoundedWriter, TimestampType};
 use crate::{
     compression::{self, Compression, DecompressError},
     varint,
@@ -18,17 +18,15 @@ use crate::{
 const PIECE_SIZE: usize = 16 << 10;
 
 /// The records of one batch, which can be read several times.
-// RENAME: BatchScanner
-pub struct Scanner {
-    header: Header,
+pub struct BatchScanner {
+    header: BatchHeader,
     /// The compression of `records`, which is `None` if they have been decompressed already.
     codec: Compression,
     records: Bytes,
 }
 
-/// The facts that [`Scanner::scan`] reports about a record.
-// RENAME: ScannedRecord
-pub struct Scanned<H> {
+/// The facts that [`BatchScanner::scan`] reports about a record.
+pub struct ScannedRecord<H> {
     pub offset: i64,
     pub has_key: bool,
     /// False for a tombstone.
@@ -37,9 +35,9 @@ pub struct Scanned<H> {
     pub key: Option<H>,
 }
 
-impl Scanner {
+impl BatchScanner {
     /// Decompresses the records now, once, if they take at most `in_memory_max` bytes. Larger ones are decompressed again on each pass.
-    pub fn new(batch: &Batch, in_memory_max: usize) -> Result<Scanner, BatchError> {
+    pub fn new(batch: &Batch, in_memory_max: usize) -> Result<BatchScanner, BatchError> {
         let header = batch.header;
         let stored = batch.records_bytes();
         let (codec, records) = match header.compression() {
@@ -50,14 +48,14 @@ impl Scanner {
                 Err(err) => return Err(BatchError::decompress(codec, err)),
             },
         };
-        Ok(Scanner { header, codec, records })
+        Ok(BatchScanner { header, codec, records })
     }
 
     /// Calls `each` for every record, in order. `hasher` is called with a record's offset, and returns the hasher for its key.
     pub fn scan<H: Hasher>(
         &self,
         hasher: impl Fn(i64) -> Option<H>,
-        each: impl FnMut(Scanned<H>),
+        each: impl FnMut(ScannedRecord<H>),
     ) -> Result<(), BatchError> {
         match self.codec {
             Compression::None => scan(&self.header, SliceSource::new(&self.records), hasher, each),
@@ -69,7 +67,7 @@ impl Scanner {
     /// [like](Builder::like) the batch. Returns `None` if the result would take more than `size_max` bytes.
     pub fn retain(
         &self,
-        builder: Builder,
+        builder: BatchBuilder,
         is_kept: &dyn Fn(usize) -> bool,
         size_max: usize,
     ) -> Result<Option<Batch>, BatchError> {
@@ -88,7 +86,7 @@ impl Scanner {
     fn retain_from(
         &self,
         source: impl ByteSource,
-        builder: Builder,
+        builder: BatchBuilder,
         is_kept: &dyn Fn(usize) -> bool,
         size_max: usize,
     ) -> Result<Option<Batch>, BatchError> {
@@ -110,10 +108,10 @@ impl Scanner {
 }
 
 fn scan<H: Hasher>(
-    header: &Header,
+    header: &BatchHeader,
     mut source: impl ByteSource,
     hasher: impl Fn(i64) -> Option<H>,
-    mut each: impl FnMut(Scanned<H>),
+    mut each: impl FnMut(ScannedRecord<H>),
 ) -> Result<(), BatchError> {
     for _ in 0..header.record_count {
         let head = walk::head(&mut source, usize::MAX)?;
@@ -127,7 +125,7 @@ fn scan<H: Hasher>(
         }
         source.skip(left)?;
         let has_value = walk::tail(&mut source, &head)?;
-        each(Scanned { offset, has_key: key_size.is_some(), has_value, key });
+        each(ScannedRecord { offset, has_key: key_size.is_some(), has_value, key });
     }
     if source.at_end()? {
         Ok(())
@@ -138,11 +136,11 @@ fn scan<H: Hasher>(
 
 /// A reader of the encoded records that are kept. Only their timestamp deltas change.
 struct RetainedRecords<'a, S> {
-    header: &'a Header,
+    header: &'a BatchHeader,
     source: S,
     is_kept: &'a dyn Fn(usize) -> bool,
     /// The builder accumulates the new header, and holds no records.
-    builder: Builder,
+    builder: BatchBuilder,
     next_index: usize,
     /// The unread part of the current record's rewritten fields, up to its key.
     head: Vec<u8>,
@@ -217,7 +215,7 @@ mod tests {
     fn streamed_records_are_scanned_and_retained_as_those_in_memory() {
         let long = Vec::from_iter((0..3 * PIECE_SIZE + 1).map(|it| it.to_le_bytes()[0] / 3));
         let fields = [Some(&long[..]), Some(&b""[..]), None, Some(&long[..]), Some(&long[1..])];
-        let push = |mut builder: Builder, indexes: &[u8]| {
+        let push = |mut builder: BatchBuilder, indexes: &[u8]| {
             for &at in indexes {
                 let key = fields[usize::from(at)];
                 let value = fields[usize::from(4 - at)];
@@ -234,11 +232,13 @@ mod tests {
         for (codec, in_memory_max) in
             Compression::ALL.into_iter().flat_map(|it| [(it, 0), (it, 1 << 20)])
         {
-            let batch =
-                push(Builder::new().base_offset(10).compression(codec, None), &[0, 1, 2, 3, 4]);
-            let scanner = Scanner::new(&batch, in_memory_max).unwrap();
+            let batch = push(
+                BatchBuilder::new().base_offset(10).compression(codec, None),
+                &[0, 1, 2, 3, 4],
+            );
+            let scanner = BatchScanner::new(&batch, in_memory_max).unwrap();
             let mut seen = Vec::new();
-            let each = |it: Scanned<DefaultHasher>| {
+            let each = |it: ScannedRecord<DefaultHasher>| {
                 seen.push((it.offset, it.has_value, it.key.map(|it| it.finish())))
             };
             scanner.scan(|_| Some(DefaultHasher::new()), each).unwrap();
@@ -246,8 +246,8 @@ mod tests {
             assert!(seen[0].2 == seen[3].2 && seen[0].2 != seen[4].2 && seen[1].2.is_some());
 
             for builder in [
-                Builder::like(batch.header()),
-                Builder::like(batch.header()).delete_horizon(1 << 40),
+                BatchBuilder::like(batch.header()),
+                BatchBuilder::like(batch.header()).delete_horizon(1 << 40),
             ] {
                 let retain = |size_max| {
                     scanner.retain(builder.clone(), &|at| at % 2 == 1, size_max).unwrap()

@@ -1,7 +1,7 @@
 //! The fuzz bodies, each on a bounded number of inputs that come closer than chance would.
 
 use proptest::{collection::vec, prelude::*, sample::select};
-use sordini_protocol::{batch::Builder, compression::Compression, versions::SERVED};
+use sordini_protocol::{batch::BatchBuilder, compression::Compression, versions::SERVED};
 
 #[path = "../../fuzz/bodies.rs"]
 mod bodies;
@@ -79,7 +79,7 @@ fn batch() -> impl Strategy<Value = Vec<u8>> {
     let codec = select(&Compression::ALL[..]);
     (codec, vec(record, 0..20), vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)).prop_map(
         |(codec, records, changes)| {
-            let mut builder = Builder::new().compression(codec, None);
+            let mut builder = BatchBuilder::new().compression(codec, None);
             for (timestamp, header, value) in &records {
                 let headers: &[(&[u8], Option<&[u8]>)] = &[(b"h", Some(b"v"))];
                 let headers = if *header { headers } else { &[] };

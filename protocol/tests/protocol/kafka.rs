@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 use sordini_protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     compression::Compression,
     records::{
         control::{ControlRecord, EndTxnMarker},
@@ -17,7 +17,7 @@ use sordini_protocol::{
         metadata::MetadataRecord,
         transaction::TransactionRecord,
     },
-    validate::{self, Rules},
+    validate::{self, ValidationRules},
 };
 
 const LIMIT: usize = 1 << 20;
@@ -49,7 +49,7 @@ fn what_the_java_client_produced_is_read_whatever_its_codec() {
 
 #[test]
 fn what_the_java_client_produced_passes_for_a_clients_batch() {
-    let rules = Rules {
+    let rules = ValidationRules {
         keyed: false,
         timestamps: Some(0..=i64::MAX),
         record_max: LIMIT,
@@ -205,7 +205,7 @@ fn read_and_written(batch: &Batch) -> Vec<&'static str> {
 
 /// The batch built anew from its records.
 fn again(batch: &Batch) -> Batch {
-    let mut builder = Builder::like(batch.header());
+    let mut builder = BatchBuilder::like(batch.header());
     for record in batch.records(LIMIT).unwrap().map(Result::unwrap) {
         let headers: Vec<_> = record.headers.iter().collect();
         let headers: Vec<_> =

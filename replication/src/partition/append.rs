@@ -9,24 +9,23 @@ use std::{
 };
 
 use network::{run_queue::may_block, task};
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 use storage::{
     lock_order::RankedGuard,
-    producers::{Checks, Origin, VerificationGuard},
+    producers::{AppendChecks, AppendOrigin, VerificationGuard},
 };
 use tokio::sync::oneshot;
 
-use super::{Error, Isolation, Partition, marker::Marker, role::RoleGuard};
+use super::{Error, FetchIsolation, Partition, marker::TxnMarker, role::RoleGuard};
 use crate::{
-    admission::{Admitted, Rules},
+    admission::{AdmissionRules, AdmittedBatch},
     refused_batches::RefusedBatches,
     watermark::Waiter,
 };
 
 /// The result of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: AppendedBatch released
-pub struct Appended {
+pub struct AppendedBatch {
     pub base_offset: i64,
     /// The offset after the batch. The batch is committed when the high watermark reaches it.
     pub end_offset: i64,
@@ -41,7 +40,7 @@ pub struct Appended {
 /// Appends.
 impl Partition {
     /// Returns the rules that a client's batch must pass before it is appended.
-    pub fn rules(&self) -> Arc<Rules> {
+    pub fn rules(&self) -> Arc<AdmissionRules> {
         self.rules.load_full()
     }
 
@@ -55,11 +54,11 @@ impl Partition {
     /// With `acks_all`, nothing is written unless the ISR has `min.insync.replicas` members.
     pub fn append(
         &self,
-        admitted: &Admitted,
-        origin: impl Into<Checks>,
+        admitted: &AdmittedBatch,
+        origin: impl Into<AppendChecks>,
         acks_all: bool,
         now: i64,
-    ) -> Result<Appended, Error> {
+    ) -> Result<AppendedBatch, Error> {
         let mut role = self.lock()?;
         self.append_batch(
             &mut role,
@@ -72,7 +71,7 @@ impl Partition {
     }
 
     /// Appends a transaction marker as the leader.
-    pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
+    pub fn append_marker(&self, marker: &TxnMarker, now: i64) -> Result<AppendedBatch, Error> {
         let (batch, origin) = marker.batch(now);
         self.append_batch(&mut self.lock()?, &batch, origin, true, None, now)
     }
@@ -82,9 +81,9 @@ impl Partition {
         &self,
         batch: &Batch,
         leader_epoch: i32,
-        origin: Origin,
+        origin: AppendOrigin,
         now: i64,
-    ) -> Result<Appended, Error> {
+    ) -> Result<AppendedBatch, Error> {
         let mut role = self.lock()?;
         if self.leadership().leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
@@ -110,7 +109,7 @@ impl Partition {
     /// [`storage::log::Log::announce`].
     pub fn announce(
         &self,
-        header: &Header,
+        header: &BatchHeader,
         bumps: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
@@ -128,11 +127,11 @@ impl Partition {
         &self,
         role: &mut RoleGuard<'_>,
         batch: &Batch,
-        checks: impl Into<Checks>,
+        checks: impl Into<AppendChecks>,
         acks_all: bool,
         log_append_time: Option<i64>,
         now: i64,
-    ) -> Result<Appended, Error> {
+    ) -> Result<AppendedBatch, Error> {
         let leadership = self.check_leader()?;
         if acks_all && leadership.is_under_min_isr() {
             return Err(Error::NotEnoughReplicas {
@@ -153,7 +152,7 @@ impl Partition {
             // If the write has hung, another broker may lead by now.
             self.check_not_suspended()?;
         }
-        Ok(Appended {
+        Ok(AppendedBatch {
             base_offset: appended.base_offset,
             end_offset,
             leader_epoch: leadership.leader_epoch,
@@ -176,7 +175,7 @@ impl Partition {
 /// The wait for a commit.
 impl Partition {
     /// Returns whether `appended` may be acknowledged at once. With `replicated`, the high watermark must have passed it.
-    pub fn is_committed(&self, appended: &Appended, replicated: bool) -> bool {
+    pub fn is_committed(&self, appended: &AppendedBatch, replicated: bool) -> bool {
         (!appended.flush || self.commit_if_flushed(appended))
             && (!replicated || matches!(self.is_replicated(appended), Ok(true)))
     }
@@ -185,7 +184,7 @@ impl Partition {
     /// passed it.
     pub async fn committed(
         self: &Arc<Self>,
-        appended: &Appended,
+        appended: &AppendedBatch,
         replicated: bool,
         deadline: Instant,
     ) -> Result<(), Error> {
@@ -208,7 +207,7 @@ impl Partition {
             return self.check_min_isr_after_append();
         }
         let waiter = Arc::new(Waiter::default());
-        let _registration = self.listen(Isolation::ReadUncommitted, &waiter);
+        let _registration = self.listen(FetchIsolation::ReadUncommitted, &waiter);
         let replication = async {
             while !self.is_replicated(appended)? {
                 waiter.woken().await;
@@ -222,7 +221,7 @@ impl Partition {
     /// Makes all waits for followers time out, now and later, because the node stops. Waits for the disk continue. This call does not take
     /// the partition's lock.
     pub fn end_replication(&self) {
-        if !self.is_alone() {
+        if !self.is_only_replica() {
             self.is_replication_over.store(true, SeqCst);
             self.watermarks.wake_high();
         }
@@ -230,7 +229,7 @@ impl Partition {
 
     /// Returns whether the high watermark has passed `appended`. Fails if another broker has led since, because other records may have
     /// those offsets.
-    fn is_replicated(&self, appended: &Appended) -> Result<bool, Error> {
+    fn is_replicated(&self, appended: &AppendedBatch) -> Result<bool, Error> {
         // The high watermark must be read first: under a later leader, it moves only after the role has changed.
         let has_passed = appended.end_offset <= self.watermarks.high();
         if !self.role.has_led_since(appended.leader_epoch) {
@@ -288,15 +287,13 @@ impl Partition {
     }
 
     /// Returns whether the topic sets `flush.messages`.
-    // RENAME: has_flush_messages
-    pub(crate) fn is_synced(&self) -> bool {
+    pub(crate) fn has_flush_messages(&self) -> bool {
         self.flush_policy.is_set()
     }
 
     /// Flushes the log if unflushed records hold back the high watermark. No producer waits for records that were found after a kill,
     /// fetched from the last leader, or written under another configuration, so nothing else would flush them. Waits for the disk.
-    // RENAME: flush_if_required
-    pub(crate) fn flush_if_held(&self) {
+    pub(crate) fn flush_if_required(&self) {
         let log = self.log();
         let log_end = log.end_offset();
         // A failed flush takes the log directory offline.
@@ -306,7 +303,7 @@ impl Partition {
     }
 
     /// Returns whether `appended` is on disk, and advances the high watermark if it is.
-    fn commit_if_flushed(&self, appended: &Appended) -> bool {
+    fn commit_if_flushed(&self, appended: &AppendedBatch) -> bool {
         let is_flushed = appended.end_offset <= self.log().flushed_offset();
         if is_flushed {
             self.commit_flushed();

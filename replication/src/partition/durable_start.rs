@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicI64, Ordering::Relaxed},
 };
 
-use super::{Error, Home, Partition};
+use super::{Error, LogLocation, Partition};
 
 /// Makes the log start offsets of these partitions durable, with one write for each log directory. Returns an outcome for each
 /// partition, in their order. Waits for the disk.
@@ -44,7 +44,7 @@ impl DurableStart {
     }
 
     /// Takes over `start`, whose checkpoint has been written. `home` is where the log is now.
-    pub(super) fn confirm(&self, start: &PendingStart, home: &Arc<Home>) {
+    pub(super) fn confirm(&self, start: &PendingStart, home: &Arc<LogLocation>) {
         // A truncation in the meantime may have written a lower start offset, also in a directory that the log has moved to.
         if Arc::ptr_eq(&start.home, home) && start.home.log.truncations() == start.truncation_count
         {
@@ -55,13 +55,13 @@ impl DurableStart {
 
 /// A log start offset that is about to be written to the checkpoint.
 pub(super) struct PendingStart {
-    home: Arc<Home>,
+    home: Arc<LogLocation>,
     offset: i64,
     truncation_count: u64,
 }
 
 impl PendingStart {
-    pub(super) fn new(home: Arc<Home>) -> Self {
+    pub(super) fn new(home: Arc<LogLocation>) -> Self {
         Self { offset: home.log.start_offset(), truncation_count: home.log.truncations(), home }
     }
 }

@@ -1,8 +1,8 @@
 //! The errors of a partition.
 
-use storage::error::{Error as StorageError, Kind};
+use storage::error::{Error as StorageError, ErrorClass};
 
-use crate::admission::Refusal;
+use crate::admission::BatchRefusal;
 
 /// The reason why a partition has refused or failed a request.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,7 @@ pub enum Error {
     NotAReplica { leader: i32, epoch: i32 },
     /// The batch has failed validation.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] BatchRefusal),
     #[error("{0}")]
     Storage(StorageError),
     #[error("the broker is shutting down")]
@@ -37,17 +37,16 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the kind of a storage error, and [`Kind::Other`] for any other error.
-    pub fn kind(&self) -> Kind {
+    /// Returns the kind of a storage error, and [`ErrorClass::Other`] for any other error.
+    pub fn kind(&self) -> ErrorClass {
         match self {
             Self::Storage(err) => err.kind(),
-            _ => Kind::Other,
+            _ => ErrorClass::Other,
         }
     }
 
     /// Returns whether the leader's fetch response is at fault, and not the follower's log.
-    // RENAME: is_caused_by_response
-    pub(crate) fn is_of_the_answer(&self) -> bool {
+    pub(crate) fn is_caused_by_response(&self) -> bool {
         matches!(
             self,
             Self::Storage(

@@ -5,17 +5,17 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use controller::decisions::recovery::{LogEnd, Report};
+use controller::decisions::recovery::{LogEnd, ReplicaLogReport};
 use protocol::batch::Batch;
 use storage::{
     error::Error as StorageError,
     log::{Log, LogState},
-    producers::Producers,
+    producers::ProducerTable,
 };
 use tracing::{error, info, warn};
 
 use super::{Error, LeaderPurge, Partition, readers::Event};
-use crate::replica::follower::{self, EpochEnd, Position, Wanted};
+use crate::replica::follower::{self, EpochEnd, FetchPosition, PartitionRequest};
 
 /// The offsets of the leader's log, from its fetch response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,20 +28,19 @@ pub struct LeaderState {
 impl Partition {
     /// Returns the position that a fetch request reports to the leader. Its start offset is one that survives a crash: see
     /// [`checkpoint_start_offsets`](super::checkpoint_start_offsets).
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> FetchPosition {
         self.position_of(&self.log())
     }
 
     /// Returns the end of the log, for the controller's election. If the partition has no leader, no response of an earlier leader changes
     /// that end any more.
-    // RENAME: log_end_report
-    pub(crate) fn report(&self) -> Report {
+    pub(crate) fn log_end_report(&self) -> ReplicaLogReport {
         let leadership = self.leadership();
         let log = self.log();
         let mut end = LogEnd::new(log.end_offset(), log.epochs());
         end.start_offset = Some(self.position_of(&log).log_start_offset);
         end.high_watermark = Some(self.high_watermark());
-        Report { leader_epoch: leadership.leader_epoch, log: Some(end) }
+        ReplicaLogReport { leader_epoch: leadership.leader_epoch, log: Some(end) }
     }
 
     /// Prepares the log for a new leader.
@@ -64,11 +63,11 @@ impl Partition {
     /// sent them, and they may not continue this log (KAFKA-18723).
     pub fn append_fetched(
         &self,
-        request: &Wanted,
+        request: &PartitionRequest,
         batches: &[Batch],
         leader: LeaderState,
         now: i64,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         let is_later = |batch: &Batch| request.leader_epoch < batch.header().leader_epoch;
         let count = batches.iter().position(is_later).unwrap_or(batches.len());
         let batches = &batches[..count];
@@ -106,26 +105,26 @@ impl Partition {
     }
 
     /// Flushes the log if the topic requires that. The leader of such a topic may count only the records that are on disk.
-    pub async fn flush_fetched(&self, position: Position, now: i64) -> Result<(), Error> {
+    pub async fn flush_fetched(&self, position: FetchPosition, now: i64) -> Result<(), Error> {
         if self.log().flush_due(now) { self.flush(position.offset).await } else { Ok(()) }
     }
 
     /// Makes the producers of the batches below `end` expire when the leader's `producers` do.
     pub(crate) fn begin_backlog(
         &self,
-        request: &Wanted,
-        producers: Option<&Producers>,
+        request: &PartitionRequest,
+        producers: Option<&ProducerTable>,
         end: i64,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         self.apply_response(request, |log| Ok(log.begin_backlog(producers, end)?))
     }
 
     /// Runs `change` under the partition's lock, if the log still ends where it did when `request` was sent. Returns the new position.
     fn apply_response(
         &self,
-        request: &Wanted,
+        request: &PartitionRequest,
         change: impl FnOnce(&Log) -> Result<(), Error>,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         let role = self.lock()?;
         let log = self.followed_log(request.leader_epoch)?;
         role.assert_invariants(&self.name, &self.leadership);
@@ -144,9 +143,9 @@ impl Partition {
         Ok(self.log())
     }
 
-    fn position_of(&self, log: &Log) -> Position {
+    fn position_of(&self, log: &Log) -> FetchPosition {
         let log_start_offset = self.durable_start.lower_to(log.start_offset());
-        Position {
+        FetchPosition {
             offset: log.end_offset(),
             last_epoch: log.latest_epoch().unwrap_or(-1),
             log_start_offset,
@@ -164,7 +163,12 @@ impl Partition {
 
     /// Removes the records from offset `to` on, because the leader does not have them. A member of the ISR refuses to remove committed
     /// records.
-    pub fn truncate_to(&self, request: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
+    pub fn truncate_to(
+        &self,
+        request: &PartitionRequest,
+        to: i64,
+        now: i64,
+    ) -> Result<FetchPosition, Error> {
         let high_watermark = self.high_watermark();
         let leadership = self.leadership();
         // Only an unclean election may lose committed records, and it leaves no follower in the ISR.
@@ -190,18 +194,23 @@ impl Partition {
     }
 
     /// Deletes all records, because the leader's log begins at `start`, after the end of this one.
-    pub fn start_over(&self, request: &Wanted, start: i64, now: i64) -> Result<Position, Error> {
-        self.start_over_with(request, start, Producers::default(), now)
+    pub fn start_over(
+        &self,
+        request: &PartitionRequest,
+        start: i64,
+        now: i64,
+    ) -> Result<FetchPosition, Error> {
+        self.start_over_with(request, start, ProducerTable::default(), now)
     }
 
     /// Deletes all records as [`Self::start_over`] does, and takes over the leader's producer state at `start`.
     pub(crate) fn start_over_with(
         &self,
-        request: &Wanted,
+        request: &PartitionRequest,
         start: i64,
-        producers: Producers,
+        producers: ProducerTable,
         now: i64,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         self.apply_response(request, |log| {
             warn!(
                 partition = %self.name,
@@ -220,11 +229,11 @@ impl Partition {
     /// `state.offset`. Waits for the disk.
     pub fn begin_at_tier(
         &self,
-        request: &Wanted,
+        request: &PartitionRequest,
         start: i64,
         state: &LogState,
         now: i64,
-    ) -> Result<Position, Error> {
+    ) -> Result<FetchPosition, Error> {
         self.apply_response(request, |log| {
             log.begin_at(start, state, now)?;
             info!(partition = %self.name, start, local_start = state.offset, "the replica begins after the remote segments");
@@ -342,13 +351,13 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::Builder;
-    use storage::producers::Origin;
+    use protocol::batch::BatchBuilder;
+    use storage::producers::AppendOrigin;
 
     use super::{
         super::{
-            Isolation,
-            readers::{Changes, Interest},
+            FetchIsolation,
+            readers::{ChangedPartitions, ReadSubscription},
             tests::{MARKER, NODE, leadership, partition},
         },
         *,
@@ -360,14 +369,14 @@ mod tests {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let leader = partition(dirs.0.path());
         leader.append_marker(&MARKER, 0).unwrap();
-        leader.lead(leadership(NODE, 5), 0);
+        leader.set_leadership(leadership(NODE, 5), 0);
         leader.append_marker(&MARKER, 0).unwrap();
         let follower = partition(dirs.1.path());
-        follower.lead(leadership(2, 4), 0);
+        follower.set_leadership(leadership(2, 4), 0);
         let position = fetch(&follower, &leader, 4);
         assert_eq!((position.offset, position.last_epoch), (1, 3));
         assert_eq!(follower.high_watermark(), 1);
-        follower.lead(leadership(2, 5), 0);
+        follower.set_leadership(leadership(2, 5), 0);
         let position = fetch(&follower, &leader, 5);
         assert_eq!((position.offset, position.last_epoch), (2, 5));
     }
@@ -377,17 +386,17 @@ mod tests {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let leader = partition(dirs.0.path());
         let follower = partition(dirs.1.path());
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         for _ in 0..3 {
             batch.push(0, None, Some(b"value"), &[]);
         }
         let batch = batch.build().unwrap();
-        leader.append_own(&batch, 3, Origin::Client, 0).unwrap();
-        follower.lead(leadership(2, 4), 0);
+        leader.append_own(&batch, 3, AppendOrigin::Client, 0).unwrap();
+        follower.set_leadership(leadership(2, 4), 0);
         follower.log().truncate_fully(1, 0).unwrap();
         follower.watermarks.reset_high(1);
 
-        let wanted = Wanted { leader_epoch: 4, position: follower.position() };
+        let wanted = PartitionRequest { leader_epoch: 4, position: follower.position() };
         let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
         let overlapping = [batch.clone(), batch];
         let appended = follower.append_fetched(&wanted, &overlapping, state, 0);
@@ -401,16 +410,16 @@ mod tests {
     fn a_start_offset_inside_the_first_batch_is_checkpointed_again() {
         let dir = tempfile::tempdir().unwrap();
         let follower = partition(dir.path());
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         (0..3).for_each(|_| batch.push(0, None, Some(b"value"), &[]));
         let batch = batch.build().unwrap();
-        follower.lead(leadership(2, 4), 0);
+        follower.set_leadership(leadership(2, 4), 0);
         follower.log().truncate_fully(1, 0).unwrap();
         follower.watermarks.reset_high(1);
         let start = follower.start_to_checkpoint().unwrap();
         follower.note_checkpointed(&start).unwrap();
 
-        let wanted = Wanted { leader_epoch: 4, position: follower.position() };
+        let wanted = PartitionRequest { leader_epoch: 4, position: follower.position() };
         let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
         let position = follower.append_fetched(&wanted, &[batch], state, 0).unwrap();
         assert_eq!((position.log_start_offset, follower.log().start_offset()), (0, 1));
@@ -426,11 +435,11 @@ mod tests {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let leader = partition(dirs.0.path());
         let follower = partition(dirs.1.path());
-        follower.lead(leadership(2, 4), 0);
-        let mut batch = Builder::new().producer(7, 0, 0).transactional();
+        follower.set_leadership(leadership(2, 4), 0);
+        let mut batch = BatchBuilder::new().producer(7, 0, 0).transactional();
         batch.push(0, None, Some(b"value"), &[]);
         let batch = batch.build().unwrap();
-        leader.append_own(&batch, 3, Origin::Client, 0).unwrap();
+        leader.append_own(&batch, 3, AppendOrigin::Client, 0).unwrap();
         leader.append_marker(&MARKER, 0).unwrap();
         assert_eq!(fetch(&follower, &leader, 4).offset, 2);
         // A transaction that was still known would hold back a reader whose high watermark is below its marker.
@@ -443,19 +452,20 @@ mod tests {
         let leader = partition(dirs.0.path());
         leader.append_marker(&MARKER, 0).unwrap();
         let follower = Arc::new(partition(dirs.1.path()));
-        follower.lead(leadership(2, 4), 0);
+        follower.set_leadership(leadership(2, 4), 0);
         assert_eq!(fetch(&follower, &leader, 4).offset, 1);
-        let changes = Arc::<Changes>::default();
-        let interest = Interest::new(&follower, Isolation::ReadUncommitted, &changes, 7);
+        let changes = Arc::<ChangedPartitions>::default();
+        let interest =
+            ReadSubscription::new(&follower, FetchIsolation::ReadUncommitted, &changes, 7);
         interest.listen();
-        let request = Wanted { leader_epoch: 4, position: follower.position() };
+        let request = PartitionRequest { leader_epoch: 4, position: follower.position() };
         follower.truncate_to(&request, 0, 0).unwrap();
         assert_eq!(changes.take(), [7]);
     }
 
     /// Appends the leader's records to the follower, as a fetch in `leader_epoch` does.
-    fn fetch(follower: &Partition, leader: &Partition, leader_epoch: i32) -> Position {
-        let request = Wanted { leader_epoch, position: follower.position() };
+    fn fetch(follower: &Partition, leader: &Partition, leader_epoch: i32) -> FetchPosition {
+        let request = PartitionRequest { leader_epoch, position: follower.position() };
         let log = leader.log();
         let sent = log.read(request.position.offset, 1 << 20, true, log.end_offset());
         let batches = Batch::whole(sent.and_then(|slice| slice.read()).unwrap()).unwrap();

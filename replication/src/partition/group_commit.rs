@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use network::run_queue;
-use storage::directory::Flushed;
+use storage::directory::FlushCallback;
 use tokio::sync::oneshot;
 
-use super::{Appended, Partition};
+use super::{AppendedBatch, Partition};
 
 /// The flushes that the appends of one request wait for.
 #[derive(Debug, Default)]
@@ -19,13 +19,13 @@ impl GroupCommit {
     /// Begins the flushes that these appends need. Their high watermarks move afterwards, even if the result is dropped. The caller must
     /// run in tokio's runtime.
     pub fn begin<'a>(
-        appends: impl IntoIterator<Item = (&'a Arc<Partition>, &'a Appended)>,
+        appends: impl IntoIterator<Item = (&'a Arc<Partition>, &'a AppendedBatch)>,
     ) -> Self {
         let ends = appends
             .into_iter()
             .filter(|(_, appended)| appended.flush)
             .map(|(partition, appended)| (Arc::clone(partition), appended.end_offset));
-        let commit_after = |(partitions, flushed): Flushes| {
+        let commit_after = |(partitions, flushed): DirectoryFlushes| {
             let first = Arc::clone(&partitions[0]);
             let (done, committed) = oneshot::channel();
             // The task shares the run queue with the fetches, so a waiting fetch runs once, after all high watermarks have moved.
@@ -53,11 +53,12 @@ impl GroupCommit {
 }
 
 /// The partitions of one log directory, at least one, and a channel that closes when their flushes have succeeded or failed.
-// RENAME: DirectoryFlushes
-pub(crate) type Flushes = (Vec<Arc<Partition>>, oneshot::Receiver<()>);
+pub(crate) type DirectoryFlushes = (Vec<Arc<Partition>>, oneshot::Receiver<()>);
 
 /// Begins to flush each partition up to its offset.
-pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) -> Vec<Flushes> {
+pub(crate) fn flush_together(
+    ends: impl Iterator<Item = (Arc<Partition>, i64)>,
+) -> Vec<DirectoryFlushes> {
     let mut remaining: Vec<_> =
         ends.map(|(partition, end)| (partition.home.load_full(), partition, end)).collect();
     let mut groups = Vec::new();
@@ -70,7 +71,7 @@ pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) 
         directory.flush_all_then(in_directory.map(|(home, partition, end)| {
             partitions.push(partition);
             let sender = Arc::clone(&sender);
-            (Arc::clone(&home.log), end, Box::new(move |_| drop(sender)) as Flushed)
+            (Arc::clone(&home.log), end, Box::new(move |_| drop(sender)) as FlushCallback)
         }));
         groups.push((partitions, flushed));
     }

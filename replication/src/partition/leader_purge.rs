@@ -1,14 +1,14 @@
 //! The tombstones and markers that compaction has purged from a leader's log, as the leader reports them to a follower.
 
 use bytes::{Buf, BufMut, Bytes};
-use storage::log::Purges;
+use storage::log::PurgeState;
 
 /// The purges in a leader's log, with the process of the leader that reports them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderPurge {
     pub leader: i32,
     pub broker_epoch: i64,
-    pub purges: Purges,
+    pub purges: PurgeState,
 }
 
 impl LeaderPurge {
@@ -30,7 +30,7 @@ impl LeaderPurge {
         Some(Self {
             leader: field.try_get_i32().ok()?,
             broker_epoch: field.try_get_i64().ok()?,
-            purges: Purges {
+            purges: PurgeState {
                 end_offset: field.try_get_i64().ok()?,
                 serial: field.try_get_u64().ok()?,
                 // Version 0.4.0 sends none of the following fields.

@@ -11,12 +11,12 @@ use storage::{error::Error as StorageError, log::LogState};
 use tracing::error;
 
 use super::{
-    Error, Isolation, LeaderEnd, Leadership, Partition, marker::Marker, readers::Event,
+    Error, FetchIsolation, LeaderEnd, Leadership, Partition, marker::TxnMarker, readers::Event,
     role::RoleGuard,
 };
 pub use crate::released::leading::*;
 use crate::{
-    replica::leader::{NotAReplica, Position},
+    replica::leader::{FollowerPosition, NotAReplica},
     watermark::Waiter,
 };
 
@@ -44,10 +44,9 @@ impl IsrProposal {
 impl Partition {
     /// Records a follower's fetch, which may advance the high watermark. `leader_epoch` is the epoch in which the caller has found that the
     /// logs have not diverged. Returns whether there is a new [`Partition::proposed_isr`].
-    // RENAME: record_follower_fetch released
-    pub fn followed(
+    pub fn record_follower_fetch(
         &self,
-        position: &Position,
+        position: &FollowerPosition,
         leader_epoch: i32,
         now: i64,
     ) -> Result<bool, Error> {
@@ -65,7 +64,8 @@ impl Partition {
         // A follower deletes nothing above the high watermark. A log's start offset goes back when the log learns that it is tiered.
         let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
             && starts_before(self.log().start_offset());
-        let position = Position { may_join: position.may_join && !lacks_deletion, ..*position };
+        let position =
+            FollowerPosition { may_join: position.may_join && !lacks_deletion, ..*position };
         let changes = leader
             .fetched(&position, log_end, high_watermark, now)
             .map_err(|NotAReplica| not_a_replica())?;
@@ -104,8 +104,7 @@ impl Partition {
     }
 
     /// Records that these members of the ISR have lost power. They leave the ISR at the next check for laggards.
-    // RENAME: record_power_loss
-    pub(crate) fn doubt(&self, broker_ids: &[i32]) {
+    pub(crate) fn record_power_loss(&self, broker_ids: &[i32]) {
         if let Ok(mut role) = self.lock()
             && let Some(leader) = role.leader_mut()
         {
@@ -197,15 +196,14 @@ impl Partition {
 
     /// Waits until all live replicas and the ISR have deleted the records before `start`, as the leader already has. Returns the low
     /// watermark. The other replicas delete the records before they join the ISR.
-    // RENAME: wait_for_deletion released
-    pub async fn deleted(
+    pub async fn wait_for_deletion(
         self: &Arc<Self>,
         start: i64,
         is_alive: impl Fn(i32) -> bool,
         deadline: Instant,
     ) -> Result<i64, Error> {
         let waiter = Arc::new(Waiter::default());
-        let _registration = self.listen(Isolation::ReadUncommitted, &waiter);
+        let _registration = self.listen(FetchIsolation::ReadUncommitted, &waiter);
         let deletion = async {
             loop {
                 let low_watermark = self.commit_low_watermark(&is_alive)?;
@@ -247,7 +245,7 @@ impl Partition {
     /// Waits until the partition has another leader, or its handover has been abandoned.
     pub async fn wait_for_handover(self: &Arc<Self>) {
         let waiter = Arc::new(Waiter::default());
-        let _registration = self.listen(Isolation::ReadUncommitted, &waiter);
+        let _registration = self.listen(FetchIsolation::ReadUncommitted, &waiter);
         while self.is_handed_over() {
             waiter.woken().await;
         }
@@ -297,8 +295,7 @@ impl Partition {
     }
 
     /// Lets the leader serve requests, although the log's end may be unconfirmed.
-    // RENAME: release_hold
-    pub fn release(&self) {
+    pub fn release_hold(&self) {
         self.tiered_end.release();
     }
 
@@ -312,8 +309,7 @@ impl Partition {
     ///
     /// # Errors
     /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
-    // RENAME: resume_after_remote
-    pub fn resume(
+    pub fn resume_after_remote(
         &self,
         expected: LeaderEnd,
         start: i64,
@@ -335,7 +331,7 @@ impl Partition {
         let aborted_count = self.end_open_transactions(&mut role, |_, _| Some(false), now)?;
         self.confirm_end();
         drop(role);
-        self.flush_if_held();
+        self.flush_if_required();
         self.wake();
         Ok(aborted_count)
     }
@@ -357,7 +353,7 @@ impl Partition {
     pub(crate) fn end_after_undelete(&self, ended: Vec<EndedTransaction>, now: i64) {
         if self.ended_transactions.set(ended) {
             self.write_missing_markers(&mut self.role.lock(), now);
-            self.flush_if_held();
+            self.flush_if_required();
         }
     }
 
@@ -387,7 +383,7 @@ impl Partition {
         for (producer_id, producer) in log.producers(now)? {
             let Some(first_offset) = producer.current_txn_first_offset else { continue };
             let Some(commit) = is_committed(producer_id, first_offset) else { continue };
-            let marker = Marker {
+            let marker = TxnMarker {
                 producer_id,
                 producer_epoch: producer.epoch,
                 commit,
@@ -409,7 +405,7 @@ mod tests {
 
     use super::{
         super::{
-            Source,
+            ReadSource,
             tests::{MARKER, NODE, leadership, partition},
         },
         *,
@@ -419,37 +415,38 @@ mod tests {
     async fn consumers_and_producers_wait_for_the_whole_isr() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let size = |isolation| {
-            let read = partition.read(0, 1 << 20, true, (isolation, Source::Leader), 0).unwrap();
+            let read =
+                partition.read(0, 1 << 20, true, (isolation, ReadSource::Leader), 0).unwrap();
             read.slice.map_or(0, |slice| slice.size())
         };
-        assert_eq!(size(Isolation::ReadUncommitted), 0);
-        assert_ne!(size(Isolation::LogEnd), 0);
+        assert_eq!(size(FetchIsolation::ReadUncommitted), 0);
+        assert_ne!(size(FetchIsolation::LogEnd), 0);
         assert!(!partition.is_committed(&appended, true));
 
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
-        partition.followed(&follower_at(0), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(0), 4, 0).unwrap();
         assert!(is_pending(&mut waiting).await);
-        partition.followed(&follower_at(1), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         waiting.await.unwrap();
-        assert_ne!(size(Isolation::ReadUncommitted), 0);
+        assert_ne!(size(FetchIsolation::ReadUncommitted), 0);
     }
 
     #[tokio::test]
     async fn too_few_in_sync_replicas_refuse_a_write_or_say_so_after_it() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
-        partition.followed(&follower_at(1), 4, 0).unwrap();
-        partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
+        partition.set_leadership(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
         assert!(matches!(waiting.await, Err(Error::NotEnoughReplicasAfterAppend)));
 
         let refused = partition.append_marker(&MARKER, 0);
@@ -461,7 +458,7 @@ mod tests {
         assert_eq!(leader_only.unwrap().end_offset, 2);
         assert_eq!(partition.high_watermark(), 1);
         partition.accept_isr(&proposed(5), 6, vec![NODE, 2], 0);
-        partition.followed(&follower_at(2), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(2), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 2);
     }
 
@@ -471,12 +468,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         let before = Leadership { min_insync_replicas: 1, ..with_follower(4, &[NODE, 2]) };
-        partition.lead(before, 0);
+        partition.set_leadership(before, 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.accept_isr(&proposed(4), 5, vec![NODE], 0);
         assert_eq!(partition.high_watermark(), 0);
         let granted = Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) };
-        partition.lead(granted, 0);
+        partition.set_leadership(granted, 0);
         assert_eq!(partition.high_watermark(), 0, "two are required by now");
     }
 
@@ -484,17 +481,17 @@ mod tests {
     async fn an_append_wakes_followers_and_a_new_watermark_does_not() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let follower = Arc::new(Waiter::default());
         let client = Arc::new(Waiter::default());
         let _listening = (
-            partition.listen(Isolation::LogEnd, &follower),
-            partition.listen(Isolation::ReadUncommitted, &client),
+            partition.listen(FetchIsolation::LogEnd, &follower),
+            partition.listen(FetchIsolation::ReadUncommitted, &client),
         );
         partition.append_marker(&MARKER, 0).unwrap();
         follower.woken().await;
         assert!(is_pending(&mut Box::pin(client.woken())).await);
-        partition.followed(&follower_at(1), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         client.woken().await;
         assert!(is_pending(&mut Box::pin(follower.woken())).await);
     }
@@ -504,22 +501,22 @@ mod tests {
     async fn records_that_another_leader_may_have_truncated_are_not_acknowledged() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
-        partition.lead(leadership(2, 5), 0);
-        partition.lead(with_follower(6, &[NODE, 2]), 0);
-        partition.followed(&follower_at(1), 6, 0).unwrap();
+        partition.set_leadership(leadership(2, 5), 0);
+        partition.set_leadership(with_follower(6, &[NODE, 2]), 0);
+        partition.record_follower_fetch(&follower_at(1), 6, 0).unwrap();
         assert_eq!(partition.high_watermark(), 1);
         assert!(!partition.is_committed(&appended, true));
         assert!(matches!(waiting.await, Err(Error::NotLeader { .. })));
 
         // The same leader in another epoch has the same records.
         let appended = partition.append_marker(&MARKER, 0).unwrap();
-        partition.lead(with_follower(7, &[NODE, 2]), 0);
-        partition.followed(&follower_at(2), 7, 0).unwrap();
+        partition.set_leadership(with_follower(7, &[NODE, 2]), 0);
+        partition.record_follower_fetch(&follower_at(2), 7, 0).unwrap();
         assert!(partition.is_committed(&appended, true));
     }
 
@@ -527,17 +524,17 @@ mod tests {
     async fn records_are_deleted_when_living_followers_have_deleted_them() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.followed(&follower_at(1), 4, 0).unwrap();
-        partition.lead(with_follower(5, &[NODE]), 0);
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
+        partition.set_leadership(with_follower(5, &[NODE]), 0);
         assert_eq!(partition.delete_records(1).unwrap(), 1);
         let deadline = Instant::now() + Duration::from_secs(60);
-        assert_eq!(partition.deleted(1, |_| false, deadline).await.unwrap(), 1);
-        let mut waiting = Box::pin(partition.deleted(1, |_| true, deadline));
+        assert_eq!(partition.wait_for_deletion(1, |_| false, deadline).await.unwrap(), 1);
+        let mut waiting = Box::pin(partition.wait_for_deletion(1, |_| true, deadline));
         assert!(is_pending(&mut waiting).await);
-        let deleted = Position { start_offset: 1, ..follower_at(1) };
-        partition.followed(&deleted, 5, 0).unwrap();
+        let deleted = FollowerPosition { start_offset: 1, ..follower_at(1) };
+        partition.record_follower_fetch(&deleted, 5, 0).unwrap();
         assert_eq!(waiting.await.unwrap(), 1);
     }
 
@@ -545,26 +542,26 @@ mod tests {
     async fn no_member_of_the_isr_lacks_an_acknowledged_deletion() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.followed(&follower_at(1), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         partition.delete_records(1).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
-        let deleted = || Box::pin(partition.deleted(1, |_| false, deadline));
+        let deleted = || Box::pin(partition.wait_for_deletion(1, |_| false, deadline));
         assert!(is_pending(&mut deleted()).await, "a fenced member");
 
-        partition.lead(with_follower(5, &[NODE]), 0);
-        assert!(partition.followed(&follower_at(1), 5, 0).unwrap());
+        partition.set_leadership(with_follower(5, &[NODE]), 0);
+        assert!(partition.record_follower_fetch(&follower_at(1), 5, 0).unwrap());
         assert!(is_pending(&mut deleted()).await, "a proposed member");
         partition.reject_isr(&partition.proposed_isr().unwrap());
         assert_eq!(deleted().await.unwrap(), 1);
-        assert!(!partition.followed(&follower_at(1), 5, 0).unwrap());
+        assert!(!partition.record_follower_fetch(&follower_at(1), 5, 0).unwrap());
 
-        partition.lead(leadership(2, 6), 0);
-        partition.lead(with_follower(7, &[NODE]), 0);
-        assert!(!partition.followed(&follower_at(1), 7, 0).unwrap(), "a new leader");
-        let caught_up = Position { start_offset: 1, ..follower_at(1) };
-        assert!(partition.followed(&caught_up, 7, 0).unwrap());
+        partition.set_leadership(leadership(2, 6), 0);
+        partition.set_leadership(with_follower(7, &[NODE]), 0);
+        assert!(!partition.record_follower_fetch(&follower_at(1), 7, 0).unwrap(), "a new leader");
+        let caught_up = FollowerPosition { start_offset: 1, ..follower_at(1) };
+        assert!(partition.record_follower_fetch(&caught_up, 7, 0).unwrap());
     }
 
     /// The end of tiering raises the start offset in this way, and an ISR below its minimum does not move the high watermark.
@@ -572,30 +569,33 @@ mod tests {
     fn a_follower_needs_no_start_offset_above_the_high_watermark() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
-        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.log().delete_records(1).unwrap();
-        partition.lead(with_follower(6, &[NODE]), 0);
-        assert!(partition.followed(&follower_at(1), 6, 0).unwrap());
+        partition.set_leadership(with_follower(6, &[NODE]), 0);
+        assert!(partition.record_follower_fetch(&follower_at(1), 6, 0).unwrap());
     }
 
     #[test]
     fn a_proposal_ends_when_the_metadata_changes_the_partition() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
-        partition.lead(with_follower(4, &[NODE]), 0);
-        assert!(partition.followed(&follower_at(0), 4, 0).unwrap());
+        partition.set_leadership(with_follower(4, &[NODE]), 0);
+        assert!(partition.record_follower_fetch(&follower_at(0), 4, 0).unwrap());
         let proposal = partition.proposed_isr().expect("the follower wants in");
         assert_eq!((proposal.partition_epoch, proposal.isr.len()), (4, 2));
-        partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
+        partition.set_leadership(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
         assert_eq!(partition.proposed_isr(), None);
         // The controller's response arrives late.
         partition.accept_isr(&proposal, 5, vec![NODE, 2], 0);
         assert_eq!(partition.leadership().isr, [NODE]);
-        assert!(partition.followed(&follower_at(0), 4, 0).unwrap());
+        assert!(partition.record_follower_fetch(&follower_at(0), 4, 0).unwrap());
         partition.reject_isr(&proposal);
         assert!(partition.proposed_isr().is_some(), "it was another proposal");
-        assert!(matches!(partition.followed(&follower_at(0), 3, 0), Err(Error::FencedLeaderEpoch)));
+        assert!(matches!(
+            partition.record_follower_fetch(&follower_at(0), 3, 0),
+            Err(Error::FencedLeaderEpoch)
+        ));
     }
 
     /// Another broker may have led in the missed epoch, and the follower may have truncated its log.
@@ -604,16 +604,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
         // One in-sync replica is too few to commit anything.
-        partition.lead(with_follower(4, &[NODE]), 0);
+        partition.set_leadership(with_follower(4, &[NODE]), 0);
         let (batch, origin) = MARKER.batch(0);
         let appended =
             partition.append_batch(&mut partition.lock().unwrap(), &batch, origin, false, None, 0);
         assert_eq!(appended.unwrap().end_offset, 1);
-        partition.followed(&follower_at(1), 4, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         assert_eq!(partition.high_watermark(), 0);
-        partition.lead(with_follower(6, &[NODE, 2]), 0);
+        partition.set_leadership(with_follower(6, &[NODE, 2]), 0);
         assert_eq!(partition.high_watermark(), 0);
-        partition.followed(&follower_at(1), 6, 0).unwrap();
+        partition.record_follower_fetch(&follower_at(1), 6, 0).unwrap();
         assert_eq!(partition.high_watermark(), 1);
     }
 
@@ -623,8 +623,14 @@ mod tests {
     }
 
     /// Returns the position of the follower, node 2, with this log end offset.
-    fn follower_at(end_offset: i64) -> Position {
-        Position { broker_id: 2, broker_epoch: 7, end_offset, start_offset: 0, may_join: true }
+    fn follower_at(end_offset: i64) -> FollowerPosition {
+        FollowerPosition {
+            broker_id: 2,
+            broker_epoch: 7,
+            end_offset,
+            start_offset: 0,
+            may_join: true,
+        }
     }
 
     fn with_follower(leader_epoch: i32, isr: &[i32]) -> Leadership {

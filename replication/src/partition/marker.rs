@@ -1,15 +1,16 @@
 //! Transaction markers.
 
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::control::{ControlRecord, EndTxnMarker},
 };
-use storage::producers::Origin;
+use storage::producers::AppendOrigin;
+
+pub use crate::released::partition_marker::*;
 
 /// The commit or abort of a transaction, which its coordinator sends to each of the transaction's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: TxnMarker released
-pub struct Marker {
+pub struct TxnMarker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub commit: bool,
@@ -19,14 +20,14 @@ pub struct Marker {
     pub transaction_version: i16,
 }
 
-impl Marker {
+impl TxnMarker {
     /// Returns the control batch, and the origin with which it is appended.
-    pub fn batch(&self, now: i64) -> (Batch, Origin) {
+    pub fn batch(&self, now: i64) -> (Batch, AppendOrigin) {
         let marker = EndTxnMarker { coordinator_epoch: self.coordinator_epoch };
         let record =
             if self.commit { ControlRecord::Commit(marker) } else { ControlRecord::Abort(marker) };
         let (key, value) = record.encode();
-        let mut batch = Builder::new()
+        let mut batch = BatchBuilder::new()
             .producer(self.producer_id, self.producer_epoch, -1)
             .transactional()
             .control();
@@ -34,7 +35,7 @@ impl Marker {
         let Some(batch) = batch.build() else {
             unreachable!("a marker is a few dozen bytes");
         };
-        let origin = Origin::Coordinator { transaction_version: self.transaction_version };
+        let origin = AppendOrigin::Coordinator { transaction_version: self.transaction_version };
         (batch, origin)
     }
 }

@@ -5,15 +5,14 @@
 
 use std::sync::Arc;
 
-use storage::{aborted::Aborted, error::Error as StorageError, log::Slice};
+use storage::{aborted::AbortedTxn, error::Error as StorageError, log::LogSlice};
 
 use super::{Error, Partition};
 use crate::watermark::Waiter;
 
 /// The part of the log that a reader may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: FetchIsolation released
-pub enum Isolation {
+pub enum FetchIsolation {
     /// The reader sees the records below the high watermark.
     ReadUncommitted,
     /// The reader sees the records below the last stable offset, and gets a list of the aborted transactions among them.
@@ -24,8 +23,7 @@ pub enum Isolation {
 
 /// The replicas that may serve a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: ReadSource released
-pub enum Source {
+pub enum ReadSource {
     Leader,
     /// A follower may serve the read too (KIP-392). Its high watermark may be behind the leader's.
     AnyReplica,
@@ -33,31 +31,29 @@ pub enum Source {
 
 /// The result of a read, with the partition's offsets at that time.
 #[derive(Debug)]
-// RENAME: LogReadInfo released
-pub struct Read {
+pub struct LogReadInfo {
     /// The leader epoch at the time of the read.
     pub leader_epoch: i32,
     /// The offset up to which the reader's isolation lets it read.
     pub end_offset: i64,
     /// The records, or `None` if there is nothing to read at the offset yet.
-    pub slice: Option<Slice>,
+    pub slice: Option<LogSlice>,
     pub high_watermark: i64,
     pub last_stable_offset: i64,
     pub log_start_offset: i64,
     /// The aborted transactions within the slice. Only a read with [`FetchIsolation::ReadCommitted`] has them.
-    pub aborted: Option<Vec<Aborted>>,
+    pub aborted: Option<Vec<AbortedTxn>>,
 }
 
 /// A waiter's registration with the high watermark or the log end offset. Dropping it ends the registration.
 #[derive(Debug)]
-// RENAME: WatermarkRegistration released
-pub struct Listening {
+pub struct WatermarkRegistration {
     partition: Arc<Partition>,
-    isolation: Isolation,
+    isolation: FetchIsolation,
     waiter: Arc<Waiter>,
 }
 
-impl Drop for Listening {
+impl Drop for WatermarkRegistration {
     fn drop(&mut self) {
         self.partition.watermarks.for_isolation(self.isolation).forget(&self.waiter);
     }
@@ -71,9 +67,9 @@ impl Partition {
         offset: i64,
         max_bytes: usize,
         min_one: bool,
-        (isolation, source): (Isolation, Source),
+        (isolation, source): (FetchIsolation, ReadSource),
         now: i64,
-    ) -> Result<Read, Error> {
+    ) -> Result<LogReadInfo, Error> {
         let leader_epoch = self.check_source(self.leadership(), source)?.leader_epoch;
         let home = self.home.load();
         let log = &home.log;
@@ -84,11 +80,11 @@ impl Partition {
             "the last stable offset {last_stable_offset} is beyond the high watermark {high_watermark}"
         );
         let end_offset = match isolation {
-            Isolation::ReadUncommitted => high_watermark,
-            Isolation::ReadCommitted => last_stable_offset,
-            Isolation::LogEnd => self.watermarks.log_end(),
+            FetchIsolation::ReadUncommitted => high_watermark,
+            FetchIsolation::ReadCommitted => last_stable_offset,
+            FetchIsolation::LogEnd => self.watermarks.log_end(),
         };
-        let lists_aborted = isolation == Isolation::ReadCommitted;
+        let lists_aborted = isolation == FetchIsolation::ReadCommitted;
         let (slice, aborted) = if end_offset <= offset || (max_bytes == 0 && !min_one) {
             // A reader that has caught up, or has no room, touches no segment.
             log.check_readable(offset)?;
@@ -101,7 +97,7 @@ impl Partition {
             let slice = log.read(offset, max_bytes, min_one, end_offset)?;
             (Some(slice), Vec::new())
         };
-        Ok(Read {
+        Ok(LogReadInfo {
             leader_epoch,
             end_offset,
             slice: slice.filter(|slice| !slice.is_empty()),
@@ -113,18 +109,22 @@ impl Partition {
     }
 
     /// Wakes `waiter` whenever a reader with this isolation may see more, until the result is dropped.
-    pub fn listen(self: &Arc<Self>, isolation: Isolation, waiter: &Arc<Waiter>) -> Listening {
+    pub fn listen(
+        self: &Arc<Self>,
+        isolation: FetchIsolation,
+        waiter: &Arc<Waiter>,
+    ) -> WatermarkRegistration {
         self.watermarks.for_isolation(isolation).register(waiter);
-        Listening { partition: Arc::clone(self), isolation, waiter: Arc::clone(waiter) }
+        WatermarkRegistration { partition: Arc::clone(self), isolation, waiter: Arc::clone(waiter) }
     }
 
     /// Checks that this broker leads, and that the client's `epoch` is current or -1. Returns the current epoch.
     pub fn check_epoch(&self, epoch: i32) -> Result<i32, Error> {
-        self.check_epoch_at(epoch, Source::Leader)
+        self.check_epoch_at(epoch, ReadSource::Leader)
     }
 
     /// Checks that `source` lets this broker serve a read, and that the client's `epoch` is current or -1. Returns the current epoch.
-    pub fn check_epoch_at(&self, epoch: i32, source: Source) -> Result<i32, Error> {
+    pub fn check_epoch_at(&self, epoch: i32, source: ReadSource) -> Result<i32, Error> {
         let leadership = self.leadership();
         let current = leadership.leader_epoch;
         if (0..current).contains(&epoch) && !leadership.is_closed() {
@@ -153,11 +153,11 @@ impl Partition {
     }
 
     /// Returns the offset up to which a reader with this isolation may read.
-    pub fn end_for(&self, isolation: Isolation, now: i64) -> Result<i64, Error> {
+    pub fn end_for(&self, isolation: FetchIsolation, now: i64) -> Result<i64, Error> {
         Ok(match isolation {
-            Isolation::LogEnd => self.log().end_offset(),
-            Isolation::ReadUncommitted => self.high_watermark(),
-            Isolation::ReadCommitted => {
+            FetchIsolation::LogEnd => self.log().end_offset(),
+            FetchIsolation::ReadUncommitted => self.high_watermark(),
+            FetchIsolation::ReadCommitted => {
                 self.log().last_stable_offset(self.high_watermark(), now)?
             }
         })

@@ -12,13 +12,12 @@ use std::sync::{
 use storage::lock_order::RankedMutex;
 use tokio::sync::Notify;
 
-use super::{Isolation, Partition, ranks};
+use super::{FetchIsolation, Partition, ranks};
 pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
-// RENAME: ChangedPartitions released
-pub struct Changes {
+pub struct ChangedPartitions {
     changed: RankedMutex<Vec<u64>, { ranks::CHANGED_PARTITIONS }>,
     /// A partition signals this when it has new records for the reader, or a new leader.
     arrived: Notify,
@@ -26,7 +25,7 @@ pub struct Changes {
     is_woken: AtomicBool,
 }
 
-impl Changes {
+impl ChangedPartitions {
     /// Waits until a partition has new records for the reader, or a new leader. A wake-up since the last call counts.
     pub async fn arrived(&self) {
         self.arrived.notified().await;
@@ -52,22 +51,21 @@ impl Changes {
 
 /// A reader's subscription to one partition. [`Self::listen`] arms it, and dropping it cancels it.
 #[derive(Debug)]
-// RENAME: ReadSubscription released
-pub struct Interest {
+pub struct ReadSubscription {
     partition: Weak<Partition>,
     reader: Arc<Reader>,
 }
 
-impl Interest {
+impl ReadSubscription {
     pub fn new(
         partition: &Arc<Partition>,
-        isolation: Isolation,
-        changes: &Arc<Changes>,
+        isolation: FetchIsolation,
+        changes: &Arc<ChangedPartitions>,
         number: u64,
     ) -> Self {
         let reader = Reader {
             isolation,
-            wakes_on_commit: isolation != Isolation::LogEnd,
+            wakes_on_commit: isolation != FetchIsolation::LogEnd,
             changes: Arc::clone(changes),
             number,
         };
@@ -78,11 +76,11 @@ impl Interest {
     #[doc(hidden)]
     pub fn of_serving_follower(
         partition: &Arc<Partition>,
-        changes: &Arc<Changes>,
+        changes: &Arc<ChangedPartitions>,
         number: u64,
     ) -> Self {
         let reader = Reader {
-            isolation: Isolation::LogEnd,
+            isolation: FetchIsolation::LogEnd,
             wakes_on_commit: true,
             changes: Arc::clone(changes),
             number,
@@ -95,7 +93,7 @@ impl Interest {
     }
 
     /// Returns whether the subscription is for this isolation and this partition, and not for an earlier partition of the same name.
-    pub fn is_for(&self, partition: &Arc<Partition>, isolation: Isolation) -> bool {
+    pub fn is_for(&self, partition: &Arc<Partition>, isolation: FetchIsolation) -> bool {
         std::ptr::eq(self.partition.as_ptr(), Arc::as_ptr(partition))
             && self.reader.isolation == isolation
     }
@@ -108,7 +106,7 @@ impl Interest {
     }
 }
 
-impl Drop for Interest {
+impl Drop for ReadSubscription {
     fn drop(&mut self) {
         if let Some(partition) = self.partition.upgrade() {
             partition.watermarks.readers().forget(&self.reader);
@@ -119,9 +117,9 @@ impl Drop for Interest {
 /// The part of a subscription that the partition keeps while the reader listens.
 #[derive(Debug)]
 struct Reader {
-    isolation: Isolation,
+    isolation: FetchIsolation,
     wakes_on_commit: bool,
-    changes: Arc<Changes>,
+    changes: Arc<ChangedPartitions>,
     /// The number that the reader has given to the partition.
     number: u64,
 }
@@ -189,7 +187,7 @@ impl Readers {
 impl Listener {
     /// Returns whether the reader keeps listening.
     fn on_event(&mut self, event: Event) -> bool {
-        let is_follower = self.reader.isolation == Isolation::LogEnd;
+        let is_follower = self.reader.isolation == FetchIsolation::LogEnd;
         let wakes = match event {
             // Consumers see records only once they are committed.
             Event::Appended if !is_follower => return true,
@@ -220,8 +218,9 @@ mod tests {
     fn a_reader_is_notified_of_the_next_change_only() {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
-        let changes = Arc::<Changes>::default();
-        let interest = Interest::new(&partition, Isolation::ReadUncommitted, &changes, 7);
+        let changes = Arc::<ChangedPartitions>::default();
+        let interest =
+            ReadSubscription::new(&partition, FetchIsolation::ReadUncommitted, &changes, 7);
         partition.append_marker(&MARKER, 0).unwrap();
         assert!(changes.take().is_empty(), "it does not listen yet");
         interest.listen();
@@ -244,13 +243,13 @@ mod tests {
     async fn a_reader_is_woken_once_for_all_partitions_of_a_produce() {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let partitions = dirs.each_ref().map(|dir| Arc::new(partition(dir.path())));
-        let changes = Arc::<Changes>::default();
+        let changes = Arc::<ChangedPartitions>::default();
         let interests = partitions
             .each_ref()
-            .map(|it| Interest::new(it, Isolation::ReadUncommitted, &changes, 7));
+            .map(|it| ReadSubscription::new(it, FetchIsolation::ReadUncommitted, &changes, 7));
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 {
-            interests.iter().for_each(Interest::listen);
+            interests.iter().for_each(ReadSubscription::listen);
             let mut arrived = std::pin::pin!(changes.arrived());
             assert!(arrived.as_mut().poll(&mut context).is_pending());
             for partition in &partitions {
@@ -266,8 +265,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
-        let changes = Arc::<Changes>::default();
-        let interest = Interest::new(&partition, Isolation::ReadCommitted, &changes, 7);
+        let changes = Arc::<ChangedPartitions>::default();
+        let interest =
+            ReadSubscription::new(&partition, FetchIsolation::ReadCommitted, &changes, 7);
         interest.listen();
         partition.delete_records(1).unwrap();
         tokio::select! {
@@ -276,11 +276,11 @@ mod tests {
             () = std::future::ready(()) => (),
         }
         // The reader still listens, although it has not read the partition again.
-        partition.lead(leadership(2, 4), 0);
+        partition.set_leadership(leadership(2, 4), 0);
         changes.arrived().await;
         assert_eq!(changes.take(), [7]);
         interest.listen();
-        partition.lead(leadership(NODE, 5), 0);
+        partition.set_leadership(leadership(NODE, 5), 0);
         changes.arrived().await;
     }
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 use network::disk_lock::{DiskLock, MutexGuard};
 use storage::{lock_order::RankedGuard, log::Log};
 
-use super::{Leadership, Name, leadership::LeadershipView, ranks, watermarks::Watermarks};
-use crate::replica::leader::Leader;
+use super::{Leadership, PartitionName, leadership::LeadershipView, ranks, watermarks::Watermarks};
+use crate::replica::leader::FollowerTracker;
 
 /// The value of `led_since` while this broker does not lead. It is later than any real epoch.
 const NEVER: i32 = i32::MAX;
@@ -19,7 +19,7 @@ pub(super) enum Role {
     /// This broker leads, and there is no other replica. The high watermark is the log end offset.
     Alone,
     /// This broker leads, and tracks its followers and the ISR.
-    Leader(Leader),
+    Leader(FollowerTracker),
     /// Another broker leads, or none does.
     Follower,
 }
@@ -75,14 +75,14 @@ impl RoleGuard<'_> {
     }
 
     /// Returns the state of the followers and the ISR, if this broker leads and has followers.
-    pub(super) fn leader(&self) -> Option<&Leader> {
+    pub(super) fn leader(&self) -> Option<&FollowerTracker> {
         match &*self.role {
             Role::Leader(leader) => Some(leader),
             Role::Alone | Role::Follower => None,
         }
     }
 
-    pub(super) fn leader_mut(&mut self) -> Option<&mut Leader> {
+    pub(super) fn leader_mut(&mut self) -> Option<&mut FollowerTracker> {
         match &mut *self.role {
             Role::Leader(leader) => Some(leader),
             Role::Alone | Role::Follower => None,
@@ -121,7 +121,7 @@ impl RoleGuard<'_> {
             leader.assign(replicas, isr, now);
         } else {
             watermarks.reset_log_end(epoch_start);
-            let mut leader = Leader::new(view.node_id(), replicas, isr, epoch_start, now);
+            let mut leader = FollowerTracker::new(view.node_id(), replicas, isr, epoch_start, now);
             leader.deleted_before = log.start_offset();
             *self.role = Role::Leader(leader);
         }
@@ -139,7 +139,7 @@ impl RoleGuard<'_> {
 
     /// Asserts in a debug build that the role fits the leadership.
     #[track_caller]
-    pub(super) fn assert_invariants(&self, name: &Name, view: &LeadershipView) {
+    pub(super) fn assert_invariants(&self, name: &PartitionName, view: &LeadershipView) {
         if !cfg!(debug_assertions) {
             return;
         }

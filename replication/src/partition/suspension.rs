@@ -50,15 +50,15 @@ mod tests {
         time::{Duration, Instant},
     };
 
-    use storage::error::Kind;
+    use storage::error::ErrorClass;
 
     use crate::partition::{
-        Config, Error, Leadership, Partition,
+        Error, Leadership, Partition, PartitionConfig,
         tests::{MARKER, NODE, leadership, partition},
     };
 
-    fn config(partition: &Partition) -> Config {
-        Config {
+    fn config(partition: &Partition) -> PartitionConfig {
+        PartitionConfig {
             log: storage::config::Config::default(),
             rules: (*partition.rules()).clone(),
             min_insync_replicas: 1,
@@ -80,12 +80,12 @@ mod tests {
             });
             is_locked.recv().unwrap();
             partition.suspend();
-            assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
-            assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), Kind::Hung);
-            partition.lead(leadership(NODE + 1, 4), 0);
+            assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
+            assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), ErrorClass::Hung);
+            partition.set_leadership(leadership(NODE + 1, 4), 0);
             drop(stuck);
         });
-        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
+        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
 
         partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();
@@ -101,11 +101,11 @@ mod tests {
             isr: vec![NODE, NODE + 1],
             ..leadership(NODE, 4)
         };
-        partition.lead(replicated, 0);
+        partition.set_leadership(replicated, 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
         let committed = partition.committed(&appended, true, deadline);
         let (outcome, ()) = tokio::join!(biased; committed, async { partition.suspend() });
-        assert_eq!(outcome.unwrap_err().kind(), Kind::Hung);
+        assert_eq!(outcome.unwrap_err().kind(), ErrorClass::Hung);
     }
 }

@@ -5,7 +5,7 @@
 use storage::log::Log;
 
 use super::{
-    Error, Isolation,
+    Error, FetchIsolation,
     readers::{Event, Readers},
 };
 use crate::watermark::Watermark;
@@ -38,10 +38,10 @@ impl Watermarks {
     }
 
     /// Returns the watermark that moves when a reader with this isolation may see more.
-    pub(super) fn for_isolation(&self, isolation: Isolation) -> &Watermark {
+    pub(super) fn for_isolation(&self, isolation: FetchIsolation) -> &Watermark {
         match isolation {
-            Isolation::ReadUncommitted | Isolation::ReadCommitted => &self.high,
-            Isolation::LogEnd => &self.log_end,
+            FetchIsolation::ReadUncommitted | FetchIsolation::ReadCommitted => &self.high,
+            FetchIsolation::LogEnd => &self.log_end,
         }
     }
 

@@ -6,7 +6,7 @@ use cluster::{ClusterImage, Configs, Resource, ResourceKind, Topic, is_tiered};
 use protocol::topic_name;
 
 use super::ConfigOf;
-use crate::partition::Config;
+use crate::partition::PartitionConfig;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -27,7 +27,7 @@ impl ConfigResolver {
     pub(super) fn for_image<'a>(
         &'a self,
         image: &'a ClusterImage,
-    ) -> impl FnMut(&str) -> Config + 'a {
+    ) -> impl FnMut(&str) -> PartitionConfig + 'a {
         static NO_OVERRIDES: Configs = Configs::new();
         let mut resolved = HashMap::new();
         move |topic| {
@@ -72,7 +72,7 @@ impl ConfigResolver {
         is_tiered(image, topic) && overrides.is_some_and(|it| self.log_config(it).tiering.is_none())
     }
 
-    fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> Config {
+    fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> PartitionConfig {
         let mut config = (self.config_of)(overrides);
         // An ISR and its minimum must come from one image, because the controller names eligible leader replicas by both. The broker's
         // own configuration may be an image behind.

@@ -11,14 +11,14 @@ use std::{
     sync::Arc,
 };
 
-use cluster::Removal;
-use controller::decisions::undelete::plan::{Deletion, Holder, Report};
+use cluster::TopicRemoval;
+use controller::decisions::undelete::plan::{DeletedCopiesReport, Deletion, Holder};
 use network::clock;
 use storage::{
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     error::Error,
     lock_order::RankedMutex,
-    log::Shutdown,
+    log::ShutdownKind,
     properties::encode_uuid,
 };
 use tracing::{error, info, warn};
@@ -28,7 +28,7 @@ use super::{
     deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, DeletionNote, LACKS_TIERING},
     ranks,
 };
-use crate::partition::Home;
+use crate::partition::LogLocation;
 
 const LOG: &str = "sordini_replication::partitions::deleted";
 
@@ -93,16 +93,16 @@ impl DeletedLogs {
             state.insert(DeletedTopic {
                 directory: Arc::clone(directory),
                 note,
-                shutdown: Shutdown::PowerLost,
+                shutdown: ShutdownKind::PowerLost,
                 expired_at: None,
             });
         }
         for log in logs.iter().filter(|log| !noted_folders.contains(&log.name)) {
             let delay_ms = match log.state {
-                State::Deleted => UNDATED,
+                FolderState::Deleted => UNDATED,
                 // The broker stopped before a move between directories had completed this copy.
-                State::Future => 0,
-                State::Live | State::Stray => continue,
+                FolderState::Future => 0,
+                FolderState::Live | FolderState::Stray => continue,
             };
             state.logs.push(PendingRemoval::new(directory, log.name.clone(), now, delay_ms));
         }
@@ -132,7 +132,7 @@ impl DeletedLogs {
 
     pub(super) fn take_topic(
         &self,
-        removal: &Removal,
+        removal: &TopicRemoval,
         directory: &Directory,
     ) -> Option<DeletedTopic> {
         self.state.lock().topics.remove(&(removal.topic.id, removal.offset, directory.id()))
@@ -155,7 +155,7 @@ impl DeletedLogs {
     }
 
     /// Returns whether the remote segments of a deleted topic are to be kept, and whether a directory has a note of this deletion.
-    pub(super) fn note_status(&self, removal: &Removal) -> NoteStatus {
+    pub(super) fn note_status(&self, removal: &TopicRemoval) -> NoteStatus {
         let state = self.state.lock();
         let mut topics = state.topics.range(keys_of(removal.topic.id));
         NoteStatus {
@@ -183,7 +183,7 @@ impl DeletedLogs {
         name: Option<&str>,
         broker_id: i32,
         broker_epoch: i64,
-    ) -> Vec<Report> {
+    ) -> Vec<DeletedCopiesReport> {
         let state = self.state.lock();
         let is_requested = |topic: &&DeletedTopic| {
             topic.expired_at.is_none() && name.is_none_or(|name| name == topic.note.deletion.topic)
@@ -194,7 +194,7 @@ impl DeletedLogs {
                 copy.flaw = Some("is in a log directory that has failed".to_owned());
                 copy.remains = None;
             }
-            Report {
+            DeletedCopiesReport {
                 holder: Holder { broker_id, broker_epoch, directory: directory.id() },
                 deletion: note.deletion.clone(),
                 kept_until: note.retained_until(state.retention_ms),
@@ -327,7 +327,7 @@ impl PendingRemoval {
     }
 
     /// Returns the removal of an open log that was renamed to `folder`.
-    pub(super) fn of_open_log(home: &Home, folder: String, now: i64) -> Self {
+    pub(super) fn of_open_log(home: &LogLocation, folder: String, now: i64) -> Self {
         let delay_ms = home.log.config().file_delete_delay_ms;
         Self::new(&home.directory, folder, now, delay_ms).with_size(home.log.size())
     }

@@ -6,7 +6,7 @@ use controller::decisions::undelete::plan::{Deletion, LogCopy};
 use serde::{Deserialize, Serialize};
 use storage::{
     directory::Directory,
-    log::{Log, Shutdown},
+    log::{Log, ShutdownKind},
     properties::encode_uuid,
 };
 use tracing::warn;
@@ -22,7 +22,7 @@ pub(super) struct DeletedTopic {
     pub(super) directory: Arc<Directory>,
     pub(super) note: DeletionNote,
     /// The worst that may have happened to the logs since the note was written. It is `Clean` once this process has checked them.
-    pub(super) shutdown: Shutdown,
+    pub(super) shutdown: ShutdownKind,
     /// The time (ms) at which this process removed the logs for their age. That is final, even if the retention is raised afterwards.
     pub(super) expired_at: Option<i64>,
 }

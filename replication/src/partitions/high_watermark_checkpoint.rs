@@ -4,7 +4,9 @@
 
 use std::sync::{Arc, Weak};
 
-use storage::{checkpoint::Offsets, directory::Directory, error::Error, lock_order::RankedMutex};
+use storage::{
+    checkpoint::OffsetsByLog, directory::Directory, error::Error, lock_order::RankedMutex,
+};
 use tracing::error;
 
 use super::{
@@ -53,7 +55,7 @@ impl HighWatermarkCheckpoint {
         }
         *written = source;
         // Offline replicas keep their entries, by which the next start knows that they had logs.
-        let mut offsets: Offsets = replicas
+        let mut offsets: OffsetsByLog = replicas
             .topics()
             .flat_map(|topic| topic.offline())
             .filter_map(|(_, name)| {

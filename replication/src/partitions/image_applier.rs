@@ -27,7 +27,7 @@ use super::{
     tiered,
     unclaimed_logs::UnclaimedLogs,
 };
-use crate::partition::{Name, Partition};
+use crate::partition::{Partition, PartitionName};
 
 const LOG: &str = "sordini_replication::partitions::applying";
 
@@ -405,7 +405,11 @@ impl<'a> ImageApplication<'a> {
                 };
                 parts.roles.registration_note().prepare_for(topic.id, &config);
                 openings.push(LogOpening {
-                    name: Name { topic: Arc::clone(&topic.name), topic_id: topic.id, index },
+                    name: PartitionName {
+                        topic: Arc::clone(&topic.name),
+                        topic_id: topic.id,
+                        index,
+                    },
                     is_new: !is_first
                         && state.is_none()
                         && found_in.is_empty()
@@ -540,7 +544,7 @@ struct TopicChanges<'a> {
 
 /// Gives replicated partitions the high watermarks from the checkpoints, or from the notes of an undeleted topic.
 fn restore_high_watermarks(partitions: &[Arc<Partition>], restored: &RestoredWatermarks) {
-    let replicated = || partitions.iter().filter(|partition| !partition.is_alone());
+    let replicated = || partitions.iter().filter(|partition| !partition.is_only_replica());
     replicated().for_each(|partition| partition.restore_high_watermark());
     if restored.is_empty() {
         return;

@@ -11,9 +11,9 @@ use std::{path::PathBuf, sync::Arc};
 use cluster::{ClusterImage, PartitionInfo, is_assigned, may_be_online};
 use controller::{decisions::recovery::last_resort, metadata::log::LOG_NAME};
 use storage::{
-    directory::{Directory, space::Purpose},
-    disk::Space,
-    log::Shutdown,
+    directory::{Directory, space::WritePurpose},
+    disk::DiskSpace,
+    log::ShutdownKind,
 };
 
 /// The directories of `log.dirs`. The list does not change while the broker runs, so each part that needs it has a clone.
@@ -76,7 +76,7 @@ impl LogDirectories {
                 directory.remembers(name)
                     || directory.may_be_replacement() && was_here
                     // An eligible replica leads without a comparison. After a crash, its log may just not have been created yet.
-                    || is_eligible && directory.shutdown() == Shutdown::Clean
+                    || is_eligible && directory.shutdown() == ShutdownKind::Clean
             };
             return self.is_assigned_offline(info) || self.assigned(info).is_some_and(had_log);
         }
@@ -133,7 +133,7 @@ impl LogDirectories {
                 position,
                 is_hung: directory.is_hung(),
                 is_cordoned: image.has_cordoned(self.node_id, directory.id()),
-                is_full: !directory.fits(Purpose::Produce, 0),
+                is_full: !directory.fits(WritePurpose::Produce, 0),
                 space: directory.known_space(),
                 log_count: log_counts[position],
             });
@@ -161,7 +161,7 @@ struct CandidateDirectory {
     is_hung: bool,
     is_cordoned: bool,
     is_full: bool,
-    space: Option<Space>,
+    space: Option<DiskSpace>,
     log_count: usize,
 }
 
@@ -204,7 +204,7 @@ mod tests {
                     is_hung: false,
                     is_cordoned: false,
                     is_full: disks[position].0 < 50,
-                    space: Some(Space { total: 1000, usable: disks[position].0 }),
+                    space: Some(DiskSpace { total: 1000, usable: disks[position].0 }),
                     log_count: disks[position].1 + gains[position],
                 });
             gains[best(&candidates).unwrap()] += 1;

@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use cluster::EndedTransaction;
 use storage::{
-    directory::{Directory, State},
-    error::{Error, Kind},
+    directory::{Directory, FolderState},
+    error::{Error, ErrorClass},
     log::Log,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{deleted_logs::PendingRemoval, replica_table::ReplicaState};
-use crate::partition::{Config, Home, Leadership, Name, Partition};
+use crate::partition::{Leadership, LogLocation, Partition, PartitionConfig, PartitionName};
 
 const LOG: &str = "sordini_replication::partitions::opening";
 
 /// A log that is to be opened or created.
 pub(super) struct LogOpening {
-    pub(super) name: Name,
+    pub(super) name: PartitionName,
     /// The directories that have a log of this name, the most likely one first. Such a log may belong to an earlier topic of that name.
     pub(super) found_in: Vec<Arc<Directory>>,
     /// The directory for a new log. It is `None` if no directory works, or if the log may be in one that has failed.
     pub(super) new_directory: Option<Arc<Directory>>,
-    pub(super) config: Config,
+    pub(super) config: PartitionConfig,
     pub(super) leadership: Leadership,
     /// This broker has seen the partition's creation, so the partition has no earlier records.
     pub(super) is_new: bool,
@@ -34,7 +34,7 @@ pub(super) struct LogOpening {
 
 /// The outcome of a [`LogOpening`].
 pub(super) struct OpenedReplica {
-    pub(super) name: Name,
+    pub(super) name: PartitionName,
     pub(super) state: ReplicaState,
     /// The partition's logs in other directories, which have been renamed for deletion.
     pub(super) duplicates: Vec<PendingRemoval>,
@@ -55,7 +55,7 @@ impl LogOpening {
         let mut duplicates = Vec::new();
         let opened = self.open(set_topic_id, &mut duplicates, now);
         let Self { name, config, leadership, found_in, is_new, ended_transactions, .. } = self;
-        let is_ahead = |home: &Home| Some(leadership.leader_epoch) < home.log.latest_epoch();
+        let is_ahead = |home: &LogLocation| Some(leadership.leader_epoch) < home.log.latest_epoch();
         let state = match opened {
             // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
             Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
@@ -80,7 +80,7 @@ impl LogOpening {
                 error!(target: LOG, partition = %name, "the partition is offline: its log directory has failed, or no directory works");
                 ReplicaState::Offline
             }
-            Err(err) if err.kind() == Kind::NoRoom => {
+            Err(err) if err.kind() == ErrorClass::NoRoom => {
                 warn!(target: LOG, partition = %name, "the new replica is offline until its disk has room for a log");
                 ReplicaState::Lost
             }
@@ -107,7 +107,7 @@ impl LogOpening {
         set_topic_id: impl Fn(&Directory, &str, Uuid) -> Result<(), Error>,
         duplicates: &mut Vec<PendingRemoval>,
         now: i64,
-    ) -> Result<Option<Home>, Error> {
+    ) -> Result<Option<LogLocation>, Error> {
         let name = self.name.to_string();
         let mut own: Vec<(&Arc<Directory>, Option<Uuid>)> = Vec::new();
         for directory in &self.found_in {
@@ -138,7 +138,7 @@ impl LogOpening {
             duplicates.extend(self.delete_duplicate(other, &log, now));
         }
         let directory = Arc::clone(directory);
-        Ok(Some(Home { log, directory }))
+        Ok(Some(LogLocation { log, directory }))
     }
 
     /// Deletes a second log of the partition, which a stop between the two renames of a move has left. If it stayed, a later start could
@@ -152,12 +152,15 @@ impl LogOpening {
         let name = self.name.to_string();
         let dir = other.path().display();
         let renamed = other.open_log(&name, self.config.log.clone(), now).and_then(|second| {
-            let state =
-                if second.end_offset() <= log.end_offset() { State::Deleted } else { State::Stray };
+            let state = if second.end_offset() <= log.end_offset() {
+                FolderState::Deleted
+            } else {
+                FolderState::Stray
+            };
             Ok((state, other.rename(&second, &name, state)?))
         });
         match renamed {
-            Ok((State::Deleted, renamed)) => {
+            Ok((FolderState::Deleted, renamed)) => {
                 info!(target: LOG, name, %dir, "deleted a log that an unfinished move between directories has left");
                 Some(PendingRemoval::new(other, renamed, now, self.config.log.file_delete_delay_ms))
             }
@@ -178,7 +181,7 @@ pub(super) fn set_aside_as_stray(directory: &Directory, name: &str, now: i64) {
     let dir = directory.path().display();
     let renamed = directory
         .open_log(name, storage::config::Config::default(), now)
-        .and_then(|log| directory.rename(&log, name, State::Stray));
+        .and_then(|log| directory.rename(&log, name, FolderState::Stray));
     match renamed {
         Ok(renamed) => {
             warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");

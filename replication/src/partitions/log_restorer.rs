@@ -15,10 +15,10 @@ use controller::decisions::undelete::{
     plan::{HOLD_MS, LogCopy, OpenTransaction},
 };
 use storage::{
-    directory::Returning,
+    directory::RestorableLog,
     error::Error,
     lock_order::RankedMutex,
-    log::{Log, Shutdown, Start},
+    log::{Log, RecoveryInput, ShutdownKind},
 };
 use tracing::{error, info};
 use uuid::Uuid;
@@ -203,7 +203,7 @@ impl LogRestorer {
             let readable = copy.readable().filter(|_| copy.flaw.is_none() || takes_remains());
             if let Some((folder, copy)) = copy.folder.clone().zip(readable) {
                 restored.insert(name.clone(), copy.high_watermark);
-                logs.push(Returning {
+                logs.push(RestorableLog {
                     folder,
                     name,
                     start_offset: copy.start_offset,
@@ -237,8 +237,8 @@ impl LogRestorer {
 
     /// Recovers and syncs each copy, and gives it a flaw unless it has all the records that the note describes.
     fn check_copies(&self, kept: &mut DeletedTopic, now: i64) {
-        let shutdown = std::mem::replace(&mut kept.shutdown, Shutdown::Clean);
-        if shutdown == Shutdown::Clean {
+        let shutdown = std::mem::replace(&mut kept.shutdown, ShutdownKind::Clean);
+        if shutdown == ShutdownKind::Clean {
             return;
         }
         let directory = &kept.directory;
@@ -248,7 +248,7 @@ impl LogRestorer {
             let Some(folder) = copy.folder.clone() else {
                 continue;
             };
-            let start = Start {
+            let start = RecoveryInput {
                 shutdown,
                 recovery_point: copy.flushed_offset,
                 log_start_offset: copy.start_offset,

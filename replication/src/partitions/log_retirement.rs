@@ -8,9 +8,9 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use cluster::{ClusterImage, Removal};
+use cluster::{ClusterImage, TopicRemoval};
 use controller::decisions::undelete::plan::{Deletion, LogCopy};
-use storage::{directory::State, log::Shutdown};
+use storage::{directory::FolderState, log::ShutdownKind};
 use tracing::{error, warn};
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ use super::{
     replica_table::log_name,
     unclaimed_logs::UnclaimedLogs,
 };
-use crate::partition::{Home, Partition};
+use crate::partition::{LogLocation, Partition};
 
 const LOG: &str = "sordini_replication::partitions::keeping";
 
@@ -40,7 +40,7 @@ pub(super) struct LogRetirement<'a> {
 /// A log of a deleted topic that has not been renamed yet.
 struct RetiringLog {
     index: i32,
-    home: Home,
+    home: LogLocation,
     copy: LogCopy,
 }
 
@@ -55,25 +55,25 @@ impl LogRetirement<'_> {
     ) {
         let is_first = previous.offset < 0;
         let new_state = if is_first || image.has_jumped_since(previous) {
-            State::Stray
+            FolderState::Stray
         } else {
-            State::Deleted
+            FolderState::Deleted
         };
         let mut by_topic: HashMap<Uuid, Vec<RetiringLog>> = HashMap::new();
         for partition in closed {
             let name = partition.name();
-            let home = Home::clone(&partition.home());
+            let home = LogLocation::clone(&partition.home());
             if image.removal(name.topic_id).is_some() {
                 let copy = describe_log(&home.log, partition.high_watermark());
                 let log = RetiringLog { index: name.index, home, copy };
                 by_topic.entry(name.topic_id).or_default().push(log);
-            } else if new_state == State::Stray
+            } else if new_state == FolderState::Stray
                 && self.moved.set_aside(image, name, &home).is_some()
             {
                 continue;
             } else if let Some(folder) =
                 rename(&home, new_state.name_of(&name.to_string()), new_state)
-                && new_state == State::Deleted
+                && new_state == FolderState::Deleted
             {
                 self.deleted.schedule([PendingRemoval::of_open_log(&home, folder, self.now)]);
             }
@@ -89,7 +89,7 @@ impl LogRetirement<'_> {
     }
 
     /// Opens the logs of a deleted topic that were found at startup.
-    fn open_unclaimed(&mut self, removal: &Removal) -> Vec<RetiringLog> {
+    fn open_unclaimed(&mut self, removal: &TopicRemoval) -> Vec<RetiringLog> {
         let mut logs = Vec::new();
         for (&index, info) in &removal.topic.partitions {
             let name = log_name(&removal.topic, index);
@@ -99,7 +99,7 @@ impl LogRetirement<'_> {
                     return true;
                 }
                 let may_lack_records = directory.has_lost_segments(&name)
-                    || directory.shutdown() == Shutdown::PowerLost && 1 < info.replicas.len();
+                    || directory.shutdown() == ShutdownKind::PowerLost && 1 < info.replicas.len();
                 let config = self.configs.log_config(&removal.configs);
                 let Ok(log) = directory.open_log(&name, config, self.now) else {
                     return true;
@@ -111,7 +111,7 @@ impl LogRetirement<'_> {
                         .then(|| "may have lost records before the broker's start".to_owned()),
                     ..describe_log(&log, high_watermark)
                 };
-                let home = Home { log, directory: Arc::clone(directory) };
+                let home = LogLocation { log, directory: Arc::clone(directory) };
                 logs.push(RetiringLog { index, home, copy });
                 false
             });
@@ -122,9 +122,9 @@ impl LogRetirement<'_> {
     /// Writes a note of the deletion in each directory that has some of the `logs`, and renames them.
     fn keep_for_undelete(
         &self,
-        removal: &Removal,
+        removal: &TopicRemoval,
         mut logs: Vec<RetiringLog>,
-        new_state: State,
+        new_state: FolderState,
         deleted_at: i64,
     ) {
         let status = self.deleted.note_status(removal);
@@ -151,7 +151,7 @@ impl LogRetirement<'_> {
                         keeps_remote: status.keeps_remote,
                         copies: Default::default(),
                     },
-                    shutdown: Shutdown::Killed,
+                    shutdown: ShutdownKind::Killed,
                     expired_at: None,
                 });
             write_note_and_rename(&mut topic, here, new_state);
@@ -160,7 +160,11 @@ impl LogRetirement<'_> {
     }
 }
 
-fn write_note_and_rename(topic: &mut DeletedTopic, mut logs: Vec<RetiringLog>, new_state: State) {
+fn write_note_and_rename(
+    topic: &mut DeletedTopic,
+    mut logs: Vec<RetiringLog>,
+    new_state: FolderState,
+) {
     for log in &mut logs {
         log.copy.folder = Some(new_state.name_of(&log.home.log.name()));
         topic.note.copies.insert(log.index, log.copy.clone());
@@ -174,12 +178,12 @@ fn write_note_and_rename(topic: &mut DeletedTopic, mut logs: Vec<RetiringLog>, n
 }
 
 /// Renames a log to `folder`, and returns that name unless the rename fails.
-fn rename(home: &Home, folder: String, new_state: State) -> Option<String> {
+fn rename(home: &LogLocation, folder: String, new_state: FolderState) -> Option<String> {
     let name = home.log.name();
     let dir = home.directory.path().display();
     match home.directory.rename_to(&home.log, folder, new_state) {
         Ok(renamed) => {
-            if new_state == State::Stray {
+            if new_state == FolderState::Stray {
                 warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
             }
             Some(renamed)

@@ -10,26 +10,25 @@ use std::{path::PathBuf, sync::Arc};
 
 use cluster::{ClusterImage, PartitionInfo};
 use storage::{
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     lock_order::RankedMutex,
 };
 use tracing::{error, info};
 
 use super::{config_resolver::ConfigResolver, deleted_logs::PendingRemoval, ranks};
-use crate::partition::{Home, Name};
+use crate::partition::{LogLocation, PartitionName};
 
 const LOG: &str = "sordini_replication::partitions::keeping";
 
 pub(super) struct MovedLogs {
     node_id: i32,
-    unconfirmed: RankedMutex<Vec<Moved>, { ranks::MOVED_LOGS }>,
+    unconfirmed: RankedMutex<Vec<MovedLog>, { ranks::MOVED_LOGS }>,
 }
 
 /// A stray log of a partition that the metadata has on other brokers.
 #[doc(hidden)]
-// RENAME: MovedLog
-pub struct Moved {
-    pub name: Name,
+pub struct MovedLog {
+    pub name: PartitionName,
     /// The leader epoch of the last record, and the offset after it. It is `None` for a log without records.
     pub end: Option<(i32, i64)>,
     directory: Arc<Directory>,
@@ -43,7 +42,7 @@ impl MovedLogs {
     }
 
     /// Returns the logs that were set aside since the last call.
-    pub(super) fn take(&self) -> Vec<Moved> {
+    pub(super) fn take(&self) -> Vec<MovedLog> {
         std::mem::take(&mut *self.unconfirmed.lock())
     }
 
@@ -57,13 +56,13 @@ impl MovedLogs {
     ) -> Option<()> {
         let (topic, index) = folder.rsplit_once('-')?;
         let topic = image.topic(topic)?;
-        let name = Name {
+        let name = PartitionName {
             topic: Arc::clone(&topic.name),
             topic_id: directory.topic_id(folder).ok()??,
             index: index.parse().ok()?,
         };
         self.remote_partition(image, &name).filter(|_| name.topic_id == topic.id)?;
-        let home = Home {
+        let home = LogLocation {
             log: directory.open_log(folder, Default::default(), now).ok()?,
             directory: Arc::clone(directory),
         };
@@ -72,8 +71,13 @@ impl MovedLogs {
 
     /// Renames a log to a stray one, and keeps it for [`Self::take`]. Returns `None` if the log still has its name, because `image` does
     /// not show that its replica has moved, or because the rename has failed.
-    pub(super) fn set_aside(&self, image: &ClusterImage, name: &Name, home: &Home) -> Option<()> {
-        let Home { log, directory } = home;
+    pub(super) fn set_aside(
+        &self,
+        image: &ClusterImage,
+        name: &PartitionName,
+        home: &LogLocation,
+    ) -> Option<()> {
+        let LogLocation { log, directory } = home;
         // The removal of a replica raises the leader epoch. Metadata without a later epoch is older than this log.
         self.remote_partition(image, name)
             .filter(|info| log.latest_epoch() < Some(info.leader_epoch))?;
@@ -86,9 +90,9 @@ impl MovedLogs {
             Some((epoch, end_offset))
         };
         // After an error, the caller tries to rename the log again, and reports the error.
-        let folder = directory.rename(log, &name.to_string(), State::Stray).ok()?;
+        let folder = directory.rename(log, &name.to_string(), FolderState::Stray).ok()?;
         info!(target: LOG, partition = %name, folder, "the replica was moved away: its log stays until the leader confirms its records");
-        self.unconfirmed.lock().push(Moved {
+        self.unconfirmed.lock().push(MovedLog {
             name: name.clone(),
             end,
             directory: Arc::clone(directory),
@@ -102,14 +106,14 @@ impl MovedLogs {
     fn remote_partition<'a>(
         &self,
         image: &'a ClusterImage,
-        name: &Name,
+        name: &PartitionName,
     ) -> Option<&'a PartitionInfo> {
         let info = image.topic_by_id(name.topic_id)?.partitions.get(&name.index)?;
         (!info.replicas.contains(&self.node_id)).then_some(&**info)
     }
 }
 
-impl Moved {
+impl MovedLog {
     pub fn path(&self) -> PathBuf {
         self.directory.path().join(&self.folder)
     }

@@ -6,7 +6,9 @@ use std::{
 };
 
 use cluster::{ClusterImage, PartitionInfo, Topic};
-use controller::decisions::recovery::{BrokerReport, Key, Report, awaits_sync, wants_reports};
+use controller::decisions::recovery::{
+    BrokerReport, Key, ReplicaLogReport, awaits_sync, wants_reports,
+};
 use storage::lock_order::RankedMutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -61,9 +63,11 @@ impl RecoveryReports {
             if info.has_leader() {
                 report.synced.extend(self.synced_epochs.lock().get_key_value(&key));
             } else if let Some(partition) = state.partition() {
-                report.logs.insert(key, partition.report());
+                report.logs.insert(key, partition.log_end_report());
             } else if state.is_lost() && !self.directories.may_be_in_failed_directory(info) {
-                report.logs.insert(key, Report { leader_epoch: info.leader_epoch, log: None });
+                report
+                    .logs
+                    .insert(key, ReplicaLogReport { leader_epoch: info.leader_epoch, log: None });
             }
         }
         report

@@ -3,7 +3,7 @@
 //! The note names a broker epoch, and counts only for that epoch. A copy from an earlier process therefore claims nothing.
 
 use cluster::ClusterImage;
-use storage::{directory::Registration, lock_order::RankedMutex};
+use storage::{directory::StoredRegistration, lock_order::RankedMutex};
 use tracing::error;
 use uuid::Uuid;
 
@@ -12,7 +12,7 @@ use super::{
     ranks,
     replica_table::{ReplicaTable, TopicPartitions},
 };
-use crate::partition::Config;
+use crate::partition::PartitionConfig;
 
 const LOG: &str = "sordini_replication::partitions::recovery";
 
@@ -25,7 +25,7 @@ pub(super) struct RegistrationNote {
 #[derive(Default)]
 struct NoteState {
     /// The note as it was last written. It is `None` until the broker has registered in a cluster with other brokers.
-    written: Option<Registration>,
+    written: Option<StoredRegistration>,
     /// More topics may be synced than the note says.
     is_stale: bool,
 }
@@ -52,10 +52,10 @@ impl RegistrationNote {
             && 1 < image.brokers.len()
             && let Some(broker) = image.brokers.get(&self.node_id)
         {
-            let note = Registration {
+            let note = StoredRegistration {
                 broker_epoch: broker.epoch,
                 incarnation_ids: vec![broker.incarnation_id],
-                ..Registration::default()
+                ..StoredRegistration::default()
             };
             self.write(&mut state, note);
             state.is_stale = true;
@@ -64,7 +64,7 @@ impl RegistrationNote {
 
     /// Prepares the note for a topic's new config, and must be called before a log gets that config. The note never names a topic whose
     /// records are acknowledged before they are synced.
-    pub(super) fn prepare_for(&self, topic_id: Uuid, config: &Config) {
+    pub(super) fn prepare_for(&self, topic_id: Uuid, config: &PartitionConfig) {
         let mut state = self.state.lock();
         let Some(note) = &state.written else { return };
         let is_named = note.synced_topics.contains(&topic_id);
@@ -93,7 +93,7 @@ impl RegistrationNote {
             return;
         };
         let replicas = table.load();
-        let note = Registration {
+        let note = StoredRegistration {
             broker_epoch: written.broker_epoch,
             incarnation_ids: written.incarnation_ids.clone(),
             synced_topics: replicas.topics().filter(|it| is_synced(it)).map(|it| it.id()).collect(),
@@ -103,7 +103,7 @@ impl RegistrationNote {
         }
     }
 
-    fn write(&self, state: &mut NoteState, note: Registration) {
+    fn write(&self, state: &mut NoteState, note: StoredRegistration) {
         for directory in self.directories.online() {
             // A directory that fails takes no more records, so its last note stays true.
             if let Err(err) = directory.note_registration(&note) {

@@ -22,10 +22,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::batch::{Batch, BatchError, Header};
+use protocol::batch::{Batch, BatchError, BatchHeader};
 use storage::{
-    directory::{Directory, State, space::Purpose},
-    error::{Error, Kind},
+    directory::{Directory, FolderState, space::WritePurpose},
+    error::{Error, ErrorClass},
     lock_order::RankedMutex,
     log::Log,
 };
@@ -33,7 +33,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{ranks, relocation_throttle::RelocationThrottle};
-use crate::partition::{Home, Partition};
+use crate::partition::{LogLocation, Partition};
 
 /// A move reads and writes this many bytes at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -132,7 +132,7 @@ impl Relocations {
                 size += other.remaining_bytes();
             }
         }
-        to.fits(Purpose::Move, size)
+        to.fits(WritePurpose::Move, size)
     }
 
     pub(super) fn set_rate_limit(&self, bytes_per_second: Option<u64>) {
@@ -157,7 +157,7 @@ impl Relocations {
         &self,
         relocation: &Arc<Relocation>,
         clock: fn() -> i64,
-        on_moved: impl Fn(&Home, Option<String>),
+        on_moved: impl Fn(&LogLocation, Option<String>),
     ) {
         let Relocation { partition, to, .. } = &**relocation;
         let name = partition.name().to_string();
@@ -185,7 +185,7 @@ impl Relocations {
             Err(RelocationError::Cancelled | RelocationError::Diverged) => {
                 info!(partition = name, %dir, "the move was cancelled")
             }
-            Err(RelocationError::Failed(err)) if err.kind() == Kind::NoRoom => {
+            Err(RelocationError::Failed(err)) if err.kind() == ErrorClass::NoRoom => {
                 warn!(partition = name, %dir, "the move is given up, because the log directory has no room for the replica any more");
             }
             Err(RelocationError::Failed(err)) => {
@@ -206,7 +206,7 @@ impl Relocations {
         name: &str,
         truncations: u64,
         clock: fn() -> i64,
-        on_moved: impl Fn(&Home, Option<String>),
+        on_moved: impl Fn(&LogLocation, Option<String>),
     ) -> Result<(), RelocationError> {
         let Relocation { partition, to, copy, is_cancelled, is_switching } = relocation;
         let original = partition.log();
@@ -214,7 +214,7 @@ impl Relocations {
         let log = match copy.get() {
             Some(log) => log,
             None => {
-                let log = to.open_log(&State::Future.name_of(name), config, clock())?;
+                let log = to.open_log(&FolderState::Future.name_of(name), config, clock())?;
                 copy.get_or_init(|| log)
             }
         };
@@ -224,7 +224,7 @@ impl Relocations {
         let check = || {
             if is_cancelled.load(Ordering::Acquire) {
                 Err(RelocationError::Cancelled)
-            } else if to.fits(Purpose::Move, relocation.remaining_bytes()) {
+            } else if to.fits(WritePurpose::Move, relocation.remaining_bytes()) {
                 Ok(())
             } else {
                 Err(Error::no_room(to.path()).into())
@@ -249,7 +249,7 @@ impl Relocations {
 
         let mut renamed = Ok(String::new());
         is_switching.store(true, Ordering::SeqCst);
-        let switched = partition.rehome(|home, led_epoch| {
+        let switched = partition.replace_log(|home, led_epoch| {
             check()?;
             if to.is_hung() {
                 return Err(RelocationError::Cancelled);
@@ -258,7 +258,7 @@ impl Relocations {
                 return Err(RelocationError::Diverged);
             }
             while copy_chunk(&home.log, log, clock())? {}
-            log.succeed(&home.log, clock())?;
+            log.take_over_from(&home.log, clock())?;
             log.set_config((*home.log.config()).clone());
             log.delete_records(home.log.start_offset())?;
             if let Some(leader_epoch) = led_epoch {
@@ -266,14 +266,14 @@ impl Relocations {
             }
             to.flush(log, log.end_offset())?;
             to.own_topic_id(name, partition.name().topic_id)?;
-            to.rename(log, name, State::Live)?;
+            to.rename(log, name, FolderState::Live)?;
             // The copy has replaced the original: from here on nothing makes the move fail.
             let cleaned = home.directory.cleaned_offset(name);
             if let Some(Err(err)) = cleaned.map(|offset| to.set_cleaned_offset(name, offset)) {
                 warn!(partition = name, %err, "cannot record how far the log is compacted; it will be compacted from its start");
             }
-            renamed = home.directory.rename(&home.log, name, State::Deleted);
-            Ok::<_, RelocationError>(Home {
+            renamed = home.directory.rename(&home.log, name, FolderState::Deleted);
+            Ok::<_, RelocationError>(LogLocation {
                 log: Arc::clone(log),
                 directory: Arc::clone(to),
             })
@@ -383,6 +383,6 @@ fn read_batches(log: &Log, offset: i64) -> Result<Vec<Batch>, Error> {
 
 /// Takes the next batch off `bytes`. Returns `None` at their end, or if the last batch is incomplete.
 fn next_batch(bytes: &mut Bytes) -> Option<Result<Batch, BatchError>> {
-    let size = Header::parse(bytes).ok()?.size;
+    let size = BatchHeader::parse(bytes).ok()?.size;
     (size <= bytes.len()).then(|| Batch::parse(bytes.split_to(size)))
 }

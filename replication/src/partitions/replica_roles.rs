@@ -14,7 +14,7 @@ use super::{
     replica_table::{ReplicaState, ReplicaTable},
 };
 use crate::{
-    partition::{Config, Leadership, Partition},
+    partition::{Leadership, Partition, PartitionConfig},
     replica::fetchers::Fetchers,
 };
 
@@ -153,9 +153,9 @@ impl ReplicaRoles {
                 let Some(partition) = local.state(index).and_then(ReplicaState::partition) else {
                     continue;
                 };
-                partition.lead(leadership(info, &config), now);
+                partition.set_leadership(leadership(info, &config), now);
                 if !info.last_known_eligible_leader_replicas.is_empty() {
-                    partition.doubt(&info.last_known_eligible_leader_replicas);
+                    partition.record_power_loss(&info.last_known_eligible_leader_replicas);
                 }
                 if old.is_none() {
                     self.note.prepare_for(topic.id, &config);
@@ -188,7 +188,7 @@ impl ReplicaRoles {
     }
 }
 
-pub(super) fn leadership(info: &PartitionInfo, config: &Config) -> Leadership {
+pub(super) fn leadership(info: &PartitionInfo, config: &PartitionConfig) -> Leadership {
     Leadership {
         leader: info.leader,
         leader_epoch: info.leader_epoch,

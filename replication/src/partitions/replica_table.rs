@@ -45,8 +45,7 @@ pub(super) enum ReplicaState {
 
 /// The reason why this broker cannot serve a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: MissingPartition released
-pub enum Missing {
+pub enum MissingPartition {
     /// The topic or the partition does not exist.
     Unknown,
     /// Only other brokers have replicas of the partition. `leader` is -1 while it has no leader.
@@ -157,17 +156,17 @@ impl TopicPartitions {
         self.topic.id
     }
 
-    pub fn get(&self, index: i32) -> Result<Arc<Partition>, Missing> {
+    pub fn get(&self, index: i32) -> Result<Arc<Partition>, MissingPartition> {
         if let Ok(position) = usize::try_from(index)
             && let Some(Some(partition)) = self.online.get(position)
         {
             return Ok(Arc::clone(partition));
         }
         if let Some(state) = self.state(index) {
-            return state.partition().cloned().ok_or(Missing::Offline);
+            return state.partition().cloned().ok_or(MissingPartition::Offline);
         }
-        let info = self.topic.partitions.get(&index).ok_or(Missing::Unknown)?;
-        Err(Missing::Elsewhere { leader: info.leader, epoch: info.leader_epoch }) // A released name.
+        let info = self.topic.partitions.get(&index).ok_or(MissingPartition::Unknown)?;
+        Err(MissingPartition::Elsewhere { leader: info.leader, epoch: info.leader_epoch }) // A released name.
     }
 
     /// Returns the online partitions, in the order of their indexes.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use storage::{
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     error::Error,
 };
 
@@ -18,7 +18,7 @@ impl UnclaimedLogs {
     /// Adds the logs that a directory has at startup, apart from the metadata log.
     pub(super) fn load(&mut self, directory: &Arc<Directory>) -> Result<(), Error> {
         for log in directory.logs()? {
-            if log.state == State::Live && !is_metadata_log(&log.name) {
+            if log.state == FolderState::Live && !is_metadata_log(&log.name) {
                 self.by_name.entry(log.name).or_default().push(Arc::clone(directory));
             }
         }

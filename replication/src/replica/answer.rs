@@ -9,18 +9,20 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::Batch, error::ErrorCode};
 use storage::{
-    directory::space::Purpose,
-    error::{Error as StorageError, Kind},
+    directory::space::WritePurpose,
+    error::{Error as StorageError, ErrorClass},
 };
 
-use super::follower::{self, EpochEnd, Key, Position, Recovery, Source, Wanted};
+use super::follower::{
+    self, EpochEnd, FetchPosition, FollowerSession, OutOfRangeAction, PartitionKey,
+    PartitionRequest,
+};
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
 pub use crate::released::answer::*; // A released name.
 
 /// The leader's response for one partition.
-// RENAME: PartitionResponse released
 #[derive(Debug)]
-pub enum Answer {
+pub enum PartitionResponse {
     /// The batches that continue the follower's log. There may be none.
     Records(Vec<Batch>, LeaderState),
     /// The logs have diverged. The leader names an epoch that both logs may have, and the end offset of that epoch in its own log.
@@ -49,7 +51,13 @@ pub enum FetchError {
 impl FetchError {
     /// Pauses the partition in the fetch session, for as long as an error of this kind may last. After a backoff it returns the number of
     /// consecutive errors. It returns 0 if the partition waits for a new leader epoch instead.
-    pub fn settle(&self, session: &mut Source, key: Key, backoff_max_ms: i64, now: i64) -> u32 {
+    pub fn settle(
+        &self,
+        session: &mut FollowerSession,
+        key: PartitionKey,
+        backoff_max_ms: i64,
+        now: i64,
+    ) -> u32 {
         match self {
             Self::Later(_) => return session.back_off_after_refusal(key, backoff_max_ms, now),
             Self::OutOfRange | Self::MovedToTier | Self::Unusable(_) => {
@@ -63,22 +71,22 @@ impl FetchError {
 
     /// Whether this broker's disk has no room for the records.
     pub(super) fn is_no_room(&self) -> bool {
-        matches!(self, Self::Here(err) if err.kind() == Kind::NoRoom)
+        matches!(self, Self::Here(err) if err.kind() == ErrorClass::NoRoom)
     }
 }
 
 impl From<PartitionError> for FetchError {
     fn from(err: PartitionError) -> Self {
-        if err.is_of_the_answer() { Self::Unusable(err.to_string()) } else { Self::Here(err) }
+        if err.is_caused_by_response() { Self::Unusable(err.to_string()) } else { Self::Here(err) }
     }
 }
 
-impl Answer {
+impl PartitionResponse {
     /// Parses the leader's response to `request`.
     pub fn read(
         data: PartitionData,
         partition: &Partition,
-        request: &Wanted,
+        request: &PartitionRequest,
     ) -> Result<Self, FetchError> {
         match ErrorCode::try_from_code(data.error_code) {
             // The end of this log has diverged from the leader's, so the rest of the response must not be applied (KAFKA-14704).
@@ -122,9 +130,9 @@ impl Answer {
     pub fn apply(
         self,
         partition: &Partition,
-        request: &Wanted,
+        request: &PartitionRequest,
         now: i64,
-    ) -> Result<Position, FetchError> {
+    ) -> Result<FetchPosition, FetchError> {
         let position = match self {
             Self::Records(batches, leader) => {
                 let home = partition.home();
@@ -141,10 +149,10 @@ impl Answer {
                 partition.truncate_to(request, partition.truncation_offset(leader), now)
             }
             Self::Bounds(leader) => match follower::recover(request.position.offset, leader) {
-                Recovery::Truncate(to) => partition.truncate_to(request, to, now),
-                Recovery::StartOver(start) => partition.start_over(request, start, now),
+                OutOfRangeAction::Truncate(to) => partition.truncate_to(request, to, now),
+                OutOfRangeAction::StartOver(start) => partition.start_over(request, start, now),
                 // The leader may refuse the offset again, so the error makes the partition back off.
-                Recovery::Retry => return Err(FetchError::OutOfRange),
+                OutOfRangeAction::Retry => return Err(FetchError::OutOfRange),
             },
         };
         Ok(position?)
@@ -153,8 +161,8 @@ impl Answer {
 
 /// Returns the purpose that decides how much disk space an append may use. Only a member of the ISR may write clients' records into the
 /// reserve.
-pub(super) fn write_purpose(partition: &Partition) -> Purpose {
-    if partition.is_in_isr() { Purpose::Follow } else { Purpose::Produce }
+pub(super) fn write_purpose(partition: &Partition) -> WritePurpose {
+    if partition.is_in_isr() { WritePurpose::Follow } else { WritePurpose::Produce }
 }
 
 fn parse_batches(records: Bytes) -> Result<Vec<Batch>, FetchError> {
@@ -189,9 +197,9 @@ mod tests {
 
     /// Returns the backoffs, in ms, of a partition that gets `error` a hundred times in a row.
     fn backoffs(error: &FetchError) -> Vec<i64> {
-        let mut session = Source::default();
+        let mut session = FollowerSession::default();
         let key = (Uuid::nil(), 0);
-        let position = Position { offset: 0, last_epoch: -1, log_start_offset: 0 };
+        let position = FetchPosition { offset: 0, last_epoch: -1, log_start_offset: 0 };
         session.follow(key, 1, position);
         let wait = |_| {
             error.settle(&mut session, key, BACKOFF_MAX_MS, 0);

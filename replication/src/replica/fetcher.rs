@@ -32,19 +32,19 @@ use network::{
 };
 use protocol::error::ErrorCode;
 use storage::{
-    directory::space::{Class, Purpose},
-    error::Kind,
+    directory::space::{LogClass, WritePurpose},
+    error::ErrorClass,
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{Answer, FetchError, write_purpose}, // A released name.
+    answer::{FetchError, PartitionResponse, write_purpose}, // A released name.
     cache_releaser::CacheReleaser,
     fetchers::{
         FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
     },
-    follower::{Key, Position, Source, Wanted},
+    follower::{FetchPosition, FollowerSession, PartitionKey, PartitionRequest},
     full_disk::FullDiskBackoff,
     move_budget::MoveProgress,
     requests::{caller, fetch_request, forgotten_topics},
@@ -100,7 +100,7 @@ pub(super) async fn run(
         broker,
         kind,
         transfer,
-        session: Source::default(),
+        session: FollowerSession::default(),
         partitions: HashMap::new(),
         moves: HashMap::new(),
         awaiting_flush: HashMap::new(),
@@ -200,16 +200,16 @@ struct Fetcher {
     kind: FetcherKind,
     transfer: PartitionTransfer,
     cache_releaser: CacheReleaser,
-    session: Source,
-    partitions: HashMap<Key, FetchedPartition>,
+    session: FollowerSession,
+    partitions: HashMap<PartitionKey, FetchedPartition>,
     /// The partitions that the balancer is moving to this broker.
-    moves: HashMap<Key, MoveProgress>,
+    moves: HashMap<PartitionKey, MoveProgress>,
     /// The moved partitions that are paused until their logs are flushed, each with the offset that the flush must reach.
-    awaiting_flush: HashMap<Key, i64>,
+    awaiting_flush: HashMap<PartitionKey, i64>,
     /// The partitions that are paused until their logs have been copied from the leader again, because they have missed a purge.
-    awaiting_copy: BTreeSet<Key>,
+    awaiting_copy: BTreeSet<PartitionKey>,
     /// The paused partitions that go to the [`FetcherKind::Backlog`] fetcher as soon as no request is in flight.
-    pending_transfers: Vec<(Key, Arc<FetchProgress>)>,
+    pending_transfers: Vec<(PartitionKey, Arc<FetchProgress>)>,
     /// The time, in ms, of the last [`Self::resume_due`]. The next request uses it as `now`, so that it resumes no partition unchecked.
     resumed_at: i64,
     start_offsets: StartOffsetWriter,
@@ -231,7 +231,7 @@ struct FetchedPartition {
 
 /// The facts about one partition of a Fetch response that are needed after its records have been appended.
 struct ReceivedPartition {
-    key: Key,
+    key: PartitionKey,
     partition: Arc<Partition>,
     progress: Arc<FetchProgress>,
     from_offset: i64,
@@ -247,7 +247,7 @@ struct ReceivedPartition {
 struct SideFetch {
     response: PendingResponse,
     /// The partitions of the request, sorted by key.
-    requests: Vec<(Key, Wanted)>,
+    requests: Vec<(PartitionKey, PartitionRequest)>,
 }
 
 type PendingResponse =
@@ -281,7 +281,7 @@ impl Fetcher {
         }
     }
 
-    fn leave(&mut self, key: Key) {
+    fn leave(&mut self, key: PartitionKey) {
         self.session.leave(key);
         self.full_disk.remove(key);
         self.moves.remove(&key);
@@ -322,7 +322,7 @@ impl Fetcher {
         self.session.wake(now);
     }
 
-    fn wait_for_copy(&mut self, key: Key, partition: &Partition) {
+    fn wait_for_copy(&mut self, key: PartitionKey, partition: &Partition) {
         if partition.missed_purge().is_some() {
             self.awaiting_copy.insert(key);
             self.session.throttle(key, self.context.now() + COPY_CHECK_MS);
@@ -359,7 +359,7 @@ impl Fetcher {
                 self.update_position(key, &partition, partition.position());
             }
         }
-        let next = self.session.ask(self.resumed_at);
+        let next = self.session.next_request(self.resumed_at);
         let mut request = fetch_request(&self.context.settings, next.wanted)
             .with_session_id(next.session_id)
             .with_session_epoch(next.session_epoch)
@@ -409,7 +409,7 @@ impl Fetcher {
             }
         };
         match ErrorCode::try_from_code(response.error_code) {
-            None => self.session.answered(response.session_id),
+            None => self.session.on_response(response.session_id),
             // The next request begins a new session, and lists all partitions.
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
                 self.session.lost();
@@ -480,7 +480,7 @@ impl Fetcher {
         &mut self,
         peer: &mut Peer,
         response: FetchResponse,
-        side_requests: Option<&[(Key, Wanted)]>,
+        side_requests: Option<&[(PartitionKey, PartitionRequest)]>,
     ) {
         let now = self.context.settings.now;
         let mut unflushed = Vec::new();
@@ -488,7 +488,7 @@ impl Fetcher {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let request = match side_requests {
-                    None => self.session.asked(key),
+                    None => self.session.last_request(key),
                     Some(requests) => requests
                         .binary_search_by_key(&key, |(key, _)| *key)
                         .ok()
@@ -513,7 +513,7 @@ impl Fetcher {
                     progress,
                 };
                 self.full_disk.remove(key);
-                let parsed = Answer::read(data, &received.partition, &request);
+                let parsed = PartitionResponse::read(data, &received.partition, &request);
                 if self.needs_backlog_fetcher(&received.partition, request, &parsed) {
                     self.session.fail(key);
                     self.pending_transfers.push((key, received.progress));
@@ -527,7 +527,7 @@ impl Fetcher {
                 };
                 // The log may have grown although the response has no records, if the fetcher that this one has replaced appended to it.
                 let has_grown =
-                    |position: &Position| 0 < size || received.from_offset < position.offset;
+                    |position: &FetchPosition| 0 < size || received.from_offset < position.offset;
                 match reached
                     .filter(|position| has_grown(position) && received.partition.is_flush_due(now))
                 {
@@ -555,7 +555,7 @@ impl Fetcher {
     fn schedule_next_fetch(
         &mut self,
         received: ReceivedPartition,
-        outcome: Result<Position, FetchError>,
+        outcome: Result<FetchPosition, FetchError>,
     ) {
         let ReceivedPartition {
             key,
@@ -605,7 +605,7 @@ impl Fetcher {
     /// the limit delays the next Fetch.
     fn charge_move(
         &mut self,
-        key: Key,
+        key: PartitionKey,
         partition: &Partition,
         size: usize,
         offsets: i64,
@@ -625,7 +625,7 @@ impl Fetcher {
 
     /// Pauses a moved partition until its log is on disk, or for ever if the flush fails. Its next Fetch may complete the move, after which
     /// the old replica is deleted.
-    fn wait_for_flush(&mut self, key: Key, partition: &Partition) {
+    fn wait_for_flush(&mut self, key: PartitionKey, partition: &Partition) {
         let end = partition.position().offset;
         if partition.log().flushed_offset() < end {
             drop(partition.flush(end));
@@ -635,7 +635,12 @@ impl Fetcher {
     }
 
     /// Records the partition's new position, and schedules a checkpoint if its log start offset is not on disk yet.
-    fn update_position(&mut self, key: Key, partition: &Arc<Partition>, position: Position) {
+    fn update_position(
+        &mut self,
+        key: PartitionKey,
+        partition: &Arc<Partition>,
+        position: FetchPosition,
+    ) {
         self.session.moved(key, position);
         if position.log_start_offset < partition.home().log.start_offset() {
             self.start_offsets.add(key, partition);
@@ -648,7 +653,7 @@ impl Fetcher {
     /// load.
     fn transfer_if_needed(
         &mut self,
-        key: Key,
+        key: PartitionKey,
         partition: &Partition,
         progress: &Arc<FetchProgress>,
         lag: i64,
@@ -689,7 +694,7 @@ impl Fetcher {
     /// Pauses a partition after an error, and logs the error if it matters.
     fn handle_error(
         &mut self,
-        key: Key,
+        key: PartitionKey,
         partition: &Partition,
         progress: &FetchProgress,
         error: FetchError,
@@ -722,7 +727,7 @@ impl Fetcher {
                 self.partitions.remove(&key);
             }
             // The partition is followed again when its log directory stops hanging.
-            FetchError::Here(err) if err.kind() == Kind::Hung => (),
+            FetchError::Here(err) if err.kind() == ErrorClass::Hung => (),
             FetchError::Here(err) => {
                 error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.fail();
@@ -739,8 +744,8 @@ impl Fetcher {
 fn has_room(partition: &Partition, size: usize) -> bool {
     let home = partition.home();
     let purpose = match home.log.class() {
-        Class::Records => write_purpose(partition),
-        Class::State | Class::Metadata => Purpose::State,
+        LogClass::Records => write_purpose(partition),
+        LogClass::State | LogClass::Metadata => WritePurpose::State,
     };
     home.directory.fits(purpose, size as u64)
 }

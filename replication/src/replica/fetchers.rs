@@ -23,23 +23,23 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::NO_LEADER;
 pub use cluster::settings::Limits;
-use network::{clock, mutex::lock, stream::Security};
-use storage::error::Kind;
+use network::{clock, mutex::lock, stream::ConnectionSecurity};
+use storage::error::ErrorClass;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
 use super::{
     cache_releaser::UnreleasedBytes,
     fetcher,
-    follower::{Key, Wanted},
+    follower::{PartitionKey, PartitionRequest},
     move_budget::MoveBudget,
     throttle::Throttle,
 };
-use crate::partition::{Error as PartitionError, Name, Partition};
+use crate::partition::{Error as PartitionError, Partition, PartitionName};
+pub use crate::released::replica_fetchers::*;
 
 /// The settings of this broker's replica fetchers.
-// RENAME: FetcherSettings released
-pub struct Settings {
+pub struct FetcherSettings {
     pub node_id: i32,
     /// The epoch of this broker's registration, or -1 until it has registered. A leader admits a replica to the ISR only with the broker
     /// epoch that the cluster knows.
@@ -47,9 +47,9 @@ pub struct Settings {
     /// Returns a broker's `host:port` on the inter-broker listener, or `None` if the cluster knows no such address.
     pub address_of: Box<dyn Fn(i32) -> Option<String> + Send + Sync>,
     /// The TLS and SASL settings for connections to that listener.
-    pub security: Security,
+    pub security: ConnectionSecurity,
     /// Returns whether `follower.replication.throttled.replicas` lists this broker's replica of the partition.
-    pub is_throttled: Box<dyn Fn(&Name) -> bool + Send + Sync>,
+    pub is_throttled: Box<dyn Fn(&PartitionName) -> bool + Send + Sync>,
     /// Returns the wall-clock time, in ms since the Unix epoch.
     pub now: fn() -> i64,
     /// `replica.fetch.wait.max.ms`
@@ -70,37 +70,40 @@ pub struct Settings {
     pub cached_bytes: Option<u64>,
 }
 
-impl Settings {
+impl FetcherSettings {
     pub(super) fn socket_timeout(&self) -> Duration {
         self.patience // A released name.
     }
 }
 
 /// A callback for a partition whose next records the leader has only in remote storage. It also gets the request that the leader refused.
-// RENAME: MovedToTierCallback released
-pub type MovedToTier = dyn Fn(&Arc<Partition>, Wanted) + Send + Sync;
+pub type MovedToTierCallback = dyn Fn(&Arc<Partition>, PartitionRequest) + Send + Sync;
 
 /// A callback that recognizes a partition which the balancer is moving to this broker. It returns the rate, in bytes per second, that all
 /// such moves share.
 #[doc(hidden)]
-pub type MoveRateCallback = dyn Fn(&Name) -> Option<u64> + Send + Sync;
+pub type MoveRateCallback = dyn Fn(&PartitionName) -> Option<u64> + Send + Sync;
 
 /// The settings, rate limits and counters that all fetchers share.
 pub(super) struct FetcherContext {
-    pub(super) settings: Settings,
+    pub(super) settings: FetcherSettings,
     limits: ArcSwap<Limits>,
     throttle: Mutex<Throttle>,
     received_bytes: AtomicU64,
     /// The leaders that a fetcher cannot reach, each with the time at which it lost the connection.
     losses: Mutex<HashMap<i32, Instant>>,
     clock_start: Instant,
-    moved_to_tier: OnceLock<Box<MovedToTier>>,
+    moved_to_tier: OnceLock<Box<MovedToTierCallback>>,
     move_rate: OnceLock<Box<MoveRateCallback>>,
     pub(super) move_budget: Mutex<MoveBudget>,
 }
 
 impl FetcherContext {
-    pub(super) fn notify_moved_to_tier(&self, partition: &Arc<Partition>, request: Wanted) {
+    pub(super) fn notify_moved_to_tier(
+        &self,
+        partition: &Arc<Partition>,
+        request: PartitionRequest,
+    ) {
         if let Some(moved) = self.moved_to_tier.get() {
             moved(partition, request);
         }
@@ -124,7 +127,7 @@ impl FetcherContext {
 
     /// Counts the bytes that were fetched for a partition. If they exceed the replication quota, returns the time at which the partition
     /// may be fetched again.
-    pub(super) fn record_received(&self, name: &Name, bytes: usize) -> Option<i64> {
+    pub(super) fn record_received(&self, name: &PartitionName, bytes: usize) -> Option<i64> {
         let bytes = bytes as u64;
         self.received_bytes.fetch_add(bytes, Ordering::Relaxed);
         let limit = self.limits.load().throttled_rate?;
@@ -151,7 +154,7 @@ pub(super) enum FetcherCommand {
     /// Fetch the partition in this leader epoch.
     Follow(Arc<Partition>, i32, Arc<FetchProgress>),
     /// Stop fetching the partition.
-    Leave(Key),
+    Leave(PartitionKey),
 }
 
 /// The state of a partition that its fetcher shares with [`Fetchers`], for metrics. Each assignment in a new leader epoch has its own.
@@ -173,10 +176,9 @@ impl FetchProgress {
 }
 
 /// A partition that this broker follows.
-// RENAME: FollowedPartition released
 #[derive(Debug)]
-pub struct Followed {
-    pub name: Name,
+pub struct FollowedPartition {
+    pub name: PartitionName,
     pub leader: i32,
     /// The index of the partition's fetcher among those that fetch from this leader.
     pub fetcher: usize,
@@ -187,9 +189,8 @@ pub struct Followed {
 }
 
 /// The activity of one fetcher, for metrics.
-// RENAME: FetcherActivity released
 #[derive(Debug)]
-pub struct Activity {
+pub struct FetcherActivity {
     /// A name that is unique among the fetchers of this broker.
     pub name: String,
     pub started: Instant,
@@ -210,7 +211,7 @@ struct FetchersState {
     running: HashMap<FetcherId, UnboundedSender<FetcherCommand>>,
     /// The start time of each fetcher, and its count of responses.
     activity: HashMap<FetcherId, (Instant, Arc<AtomicU64>)>,
-    assignments: HashMap<Key, Assignment>,
+    assignments: HashMap<PartitionKey, Assignment>,
     stopped: bool,
 }
 
@@ -247,7 +248,7 @@ pub(super) enum FetcherKind {
 
 impl FetcherKind {
     pub(super) fn for_isr_member(partition: &Partition) -> Self {
-        if partition.is_synced() { Self::Synced } else { Self::Current }
+        if partition.has_flush_messages() { Self::Synced } else { Self::Current }
     }
 }
 
@@ -262,7 +263,7 @@ impl PartitionTransfer {
     pub(super) fn assign_to(
         &self,
         context: &Arc<FetcherContext>,
-        key: Key,
+        key: PartitionKey,
         progress: &Arc<FetchProgress>,
         kind: FetcherKind,
     ) -> bool {
@@ -296,7 +297,7 @@ impl fmt::Debug for Fetchers {
 impl Fetchers {
     /// Sets the callback that restores a replica from remote storage through [`Partition::begin_at_tier`]. It must not block, and is called
     /// again for each retry of the fetch. Only the first callback that is set takes effect.
-    pub fn on_moved_to_tier(&self, moved: Box<MovedToTier>) {
+    pub fn on_moved_to_tier(&self, moved: Box<MovedToTierCallback>) {
         let _ = self.context.moved_to_tier.set(moved);
     }
 
@@ -306,7 +307,7 @@ impl Fetchers {
         let _ = self.context.move_rate.set(rate);
     }
 
-    pub fn new(settings: Settings, limits: Limits) -> Self {
+    pub fn new(settings: FetcherSettings, limits: Limits) -> Self {
         let (span, spans_max) = settings.quota_window;
         let context = FetcherContext {
             settings,
@@ -380,7 +381,7 @@ impl Fetchers {
             // The fetcher may still have the partition from the previous epoch.
             state.send(fetcher, FetcherCommand::Leave(key));
             // FencedLeaderEpoch means that there is already a newer epoch, for which another call follows.
-            if !matches!(err, PartitionError::FencedLeaderEpoch) && err.kind() != Kind::Hung {
+            if !matches!(err, PartitionError::FencedLeaderEpoch) && err.kind() != ErrorClass::Hung {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
             }
             return;
@@ -420,14 +421,14 @@ impl Fetchers {
     }
 
     /// Returns all partitions that are fetched from other brokers, in no particular order.
-    pub fn followed(&self) -> Vec<Followed> {
+    pub fn followed(&self) -> Vec<FollowedPartition> {
         let Some(state) = self.lock_if_created() else {
             return Vec::new();
         };
         state
             .assignments
             .values()
-            .map(|assignment| Followed {
+            .map(|assignment| FollowedPartition {
                 name: assignment.partition.name().clone(),
                 leader: assignment.fetcher.broker,
                 fetcher: assignment.fetcher.index,
@@ -438,7 +439,7 @@ impl Fetchers {
     }
 
     /// Returns the activity of the fetchers that have partitions, in no particular order.
-    pub fn activity(&self) -> Vec<Activity> {
+    pub fn activity(&self) -> Vec<FetcherActivity> {
         let Some(state) = self.lock_if_created() else {
             return Vec::new();
         };
@@ -448,7 +449,7 @@ impl Fetchers {
             .activity
             .iter()
             .filter(|(id, _)| used.contains(id))
-            .map(|(id, (started, fetches))| Activity {
+            .map(|(id, (started, fetches))| FetcherActivity {
                 name: format!("{}-{}-{:?}", id.broker, id.index, id.kind),
                 started: *started,
                 fetches: fetches.load(Ordering::Relaxed),
@@ -504,7 +505,7 @@ impl Fetchers {
     }
 
     /// Returns the index of the fetcher that gets the partition.
-    fn fetcher_index(&self, key: Key) -> usize {
+    fn fetcher_index(&self, key: PartitionKey) -> usize {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let fetcher_count = self.context.limits.load().per_broker.max(1) as u64;
@@ -531,7 +532,7 @@ impl FetchersState {
     /// Sends the partition to its fetcher, and starts the fetcher if necessary. `own` is the mutex that holds this state.
     fn assign(
         &mut self,
-        key: Key,
+        key: PartitionKey,
         assignment: Assignment,
         context: &Arc<FetcherContext>,
         own: &Arc<Mutex<FetchersState>>,
@@ -595,13 +596,13 @@ mod tests {
             replicas: vec![2, NODE],
             ..leadership(2, epoch)
         };
-        partition.lead(following(4), 0);
+        partition.set_leadership(following(4), 0);
         fetchers.follow([&partition]);
         assert!(matches!(commands.try_recv(), Ok(FetcherCommand::Follow(_, 4, _))));
 
-        partition.lead(following(5), 0);
+        partition.set_leadership(following(5), 0);
         let led = Arc::clone(&partition);
-        ON_CLOCK_READ.set(Some(Box::new(move || led.lead(leadership(NODE, 6), 0))));
+        ON_CLOCK_READ.set(Some(Box::new(move || led.set_leadership(leadership(NODE, 6), 0))));
         fetchers.follow([&partition]);
         fetchers.follow([&partition]);
         assert!(matches!(commands.try_recv(), Ok(FetcherCommand::Leave(_))));
@@ -609,11 +610,11 @@ mod tests {
     }
 
     fn fetchers() -> Fetchers {
-        let settings = Settings {
+        let settings = FetcherSettings {
             node_id: NODE,
             broker_epoch: Arc::default(),
             address_of: Box::new(|_| None),
-            security: Security::default(),
+            security: ConnectionSecurity::default(),
             is_throttled: Box::new(|_| false),
             now: || {
                 if let Some(action) = ON_CLOCK_READ.take() {

@@ -16,9 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+pub use crate::released::replica_follower::*;
+
 /// A topic id and a partition index.
-// RENAME: PartitionKey released
-pub type Key = (Uuid, i32);
+pub type PartitionKey = (Uuid, i32);
 
 /// The backoff, in ms, after a first error. Each consecutive error doubles it, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN_MS: i64 = 20;
@@ -31,9 +32,8 @@ const QUICK_BACKOFF_MS: i64 = 80;
 const QUICK_RETRIES: u32 = 64;
 
 /// The state of a follower's log that it reports to the leader in a Fetch.
-// RENAME: FetchPosition released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Position {
+pub struct FetchPosition {
     /// The log end offset, which is the next fetch offset.
     pub offset: i64,
     /// The last leader epoch in the log, or -1 if there is none.
@@ -49,35 +49,32 @@ pub struct EpochEnd {
 }
 
 /// The part of a Fetch request for one partition.
-// RENAME: PartitionRequest released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct PartitionRequest {
     pub leader_epoch: i32,
-    pub position: Position,
+    pub position: FetchPosition,
 }
 
 /// The contents of the session's next Fetch request.
-// RENAME: SessionRequest released
 #[derive(Debug, PartialEq, Eq)]
-pub struct Ask {
+pub struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
-    pub wanted: Vec<(Key, Wanted)>,
-    pub forgotten: Vec<Key>,
+    pub wanted: Vec<(PartitionKey, PartitionRequest)>,
+    pub forgotten: Vec<PartitionKey>,
 }
 
 /// The partitions that are fetched from one broker over one connection.
-// RENAME: FollowerSession released
 #[derive(Debug, Default)]
-pub struct Source {
-    partitions: BTreeMap<Key, SessionPartition>,
+pub struct FollowerSession {
+    partitions: BTreeMap<PartitionKey, SessionPartition>,
     /// The partitions that have changed since the session's last request.
-    changed: BTreeSet<Key>,
+    changed: BTreeSet<PartitionKey>,
     /// The partitions that the next request must remove from the leader's side of the session.
-    forgotten: BTreeSet<Key>,
+    forgotten: BTreeSet<PartitionKey>,
     /// The partitions that are paused for a time, sorted by the end of the pause in ms.
-    waiting: BTreeSet<(i64, Key)>,
-    failed: BTreeSet<Key>,
+    waiting: BTreeSet<(i64, PartitionKey)>,
+    failed: BTreeSet<PartitionKey>,
     session_id: i32,
     /// The epoch is 0 if the next request begins a new session. That request carries the old session id, so that the leader can close the
     /// old session.
@@ -86,7 +83,7 @@ pub struct Source {
 
 #[derive(Debug)]
 struct SessionPartition {
-    request: Wanted,
+    request: PartitionRequest,
     state: FetchState,
     /// The leader's side of the session has this partition.
     in_session: bool,
@@ -103,9 +100,9 @@ enum FetchState {
     Failed,
 }
 
-impl Source {
+impl FollowerSession {
     /// Starts fetching the partition from `position`. Does nothing if it is already followed in this leader epoch or a later one.
-    pub fn follow(&mut self, key: Key, leader_epoch: i32, position: Position) {
+    pub fn follow(&mut self, key: PartitionKey, leader_epoch: i32, position: FetchPosition) {
         let known = self.partitions.get(&key);
         if known.is_some_and(|known| leader_epoch <= known.request.leader_epoch) {
             return;
@@ -117,7 +114,7 @@ impl Source {
         self.partitions.insert(
             key,
             SessionPartition {
-                request: Wanted { leader_epoch, position },
+                request: PartitionRequest { leader_epoch, position },
                 state: FetchState::Fetching,
                 in_session,
                 error_count: 0,
@@ -126,7 +123,7 @@ impl Source {
     }
 
     /// Stops fetching the partition.
-    pub fn leave(&mut self, key: Key) {
+    pub fn leave(&mut self, key: PartitionKey) {
         self.stop_waiting(key);
         self.changed.remove(&key);
         if self.partitions.remove(&key).is_some_and(|partition| partition.in_session) {
@@ -138,7 +135,7 @@ impl Source {
         self.partitions.is_empty()
     }
 
-    pub fn keys(&self) -> impl Iterator<Item = Key> {
+    pub fn keys(&self) -> impl Iterator<Item = PartitionKey> {
         self.partitions.keys().copied()
     }
 
@@ -166,8 +163,7 @@ impl Source {
     }
 
     /// Builds the session's next request. The caller must then call `on_response` or [`Self::lost`].
-    // RENAME: next_request released
-    pub fn ask(&mut self, now: i64) -> Ask {
+    pub fn next_request(&mut self, now: i64) -> SessionRequest {
         self.wake(now);
         if self.session_epoch == 0 {
             self.forgotten.clear();
@@ -187,7 +183,7 @@ impl Source {
                 wanted.push((key, partition.request));
             }
         }
-        Ask {
+        SessionRequest {
             session_id: self.session_id,
             session_epoch: self.session_epoch,
             wanted,
@@ -196,8 +192,7 @@ impl Source {
     }
 
     /// Advances the session after the leader's response. `session_id` is 0 if the leader keeps no session.
-    // RENAME: on_response released
-    pub fn answered(&mut self, session_id: i32) {
+    pub fn on_response(&mut self, session_id: i32) {
         self.session_epoch = match self.session_epoch {
             _ if session_id == 0 => 0,
             i32::MAX => 1,
@@ -212,7 +207,7 @@ impl Source {
     }
 
     /// Returns the partitions that have changed since the session's last request.
-    pub fn changed(&self) -> Vec<(Key, Wanted)> {
+    pub fn changed(&self) -> Vec<(PartitionKey, PartitionRequest)> {
         self.changed
             .iter()
             .filter_map(|key| Some((*key, self.partitions.get(key)?.request)))
@@ -220,7 +215,7 @@ impl Source {
     }
 
     /// Whether the partition is still to be fetched with this leader epoch and position.
-    pub fn wants(&self, key: Key, request: Wanted) -> bool {
+    pub fn wants(&self, key: PartitionKey, request: PartitionRequest) -> bool {
         self.partitions.get(&key).is_some_and(|partition| {
             partition.state == FetchState::Fetching && partition.request == request
         })
@@ -228,15 +223,14 @@ impl Source {
 
     /// Returns the partition's part of the session's last request. Returns `None` if the response to it is obsolete, because the partition
     /// has a new leader epoch or is no longer being fetched.
-    // RENAME: last_request released
-    pub fn asked(&self, key: Key) -> Option<Wanted> {
+    pub fn last_request(&self, key: PartitionKey) -> Option<PartitionRequest> {
         let partition = self.partitions.get(&key)?;
         let is_current = partition.state == FetchState::Fetching && !self.changed.contains(&key);
         is_current.then_some(partition.request)
     }
 
     /// Records the partition's new position after a response was applied.
-    pub fn moved(&mut self, key: Key, position: Position) {
+    pub fn moved(&mut self, key: PartitionKey, position: FetchPosition) {
         let Some(partition) = self.partitions.get_mut(&key) else {
             return;
         };
@@ -250,7 +244,7 @@ impl Source {
     }
 
     /// Pauses the partition after an error, for at most `max_ms`. Returns the number of consecutive errors.
-    pub fn back_off(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
+    pub fn back_off(&mut self, key: PartitionKey, max_ms: i64, now: i64) -> u32 {
         let Some(partition) = self.partitions.get_mut(&key) else {
             return 0;
         };
@@ -263,7 +257,12 @@ impl Source {
     }
 
     /// Backs off like [`Self::back_off`], but more briefly at first, because a leader that refuses may be ready at any moment.
-    pub(super) fn back_off_after_refusal(&mut self, key: Key, max_ms: i64, now: i64) -> u32 {
+    pub(super) fn back_off_after_refusal(
+        &mut self,
+        key: PartitionKey,
+        max_ms: i64,
+        now: i64,
+    ) -> u32 {
         let error_count = self.partitions.get(&key).map_or(0, |partition| partition.error_count);
         if error_count < QUICK_RETRIES {
             self.back_off(key, max_ms.min(QUICK_BACKOFF_MS), now)
@@ -273,16 +272,16 @@ impl Source {
     }
 
     /// Pauses the partition until the time `until`, for example because it has exceeded its quota.
-    pub fn throttle(&mut self, key: Key, until: i64) {
+    pub fn throttle(&mut self, key: PartitionKey, until: i64) {
         self.pause(key, FetchState::Waiting(until));
     }
 
     /// Pauses the partition until it has a new leader epoch.
-    pub fn fail(&mut self, key: Key) {
+    pub fn fail(&mut self, key: PartitionKey) {
         self.pause(key, FetchState::Failed);
     }
 
-    fn pause(&mut self, key: Key, state: FetchState) {
+    fn pause(&mut self, key: PartitionKey, state: FetchState) {
         self.stop_waiting(key);
         self.changed.remove(&key);
         let Some(partition) = self.partitions.get_mut(&key) else {
@@ -300,7 +299,7 @@ impl Source {
         }
     }
 
-    fn stop_waiting(&mut self, key: Key) {
+    fn stop_waiting(&mut self, key: PartitionKey) {
         self.failed.remove(&key);
         if let Some(partition) = self.partitions.get(&key)
             && let FetchState::Waiting(until) = partition.state
@@ -326,9 +325,8 @@ pub fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
 }
 
 /// The follower's reaction to a fetch offset that is outside the leader's log.
-// RENAME: OutOfRangeAction released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Recovery {
+pub enum OutOfRangeAction {
     /// The leader's log ends before the follower's, which is truncated to this offset.
     Truncate(i64),
     /// The leader's log starts after the end of the follower's. The follower deletes all its records, and restarts its log at this offset.
@@ -338,19 +336,19 @@ pub enum Recovery {
 }
 
 /// Decides how to recover from OFFSET_OUT_OF_RANGE. `end` is the follower's log end offset, and `leader` the range of the leader's log.
-pub fn recover(end: i64, leader: std::ops::Range<i64>) -> Recovery {
+pub fn recover(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
     if leader.end < end {
-        Recovery::Truncate(leader.end)
+        OutOfRangeAction::Truncate(leader.end)
     } else if end < leader.start {
-        Recovery::StartOver(leader.start)
+        OutOfRangeAction::StartOver(leader.start)
     } else {
-        Recovery::Retry
+        OutOfRangeAction::Retry
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use storage::epochs::Epochs;
+    use storage::epochs::LeaderEpochCache;
 
     use super::*;
 
@@ -445,17 +443,17 @@ mod tests {
 
     #[test]
     fn a_response_from_an_earlier_leader_epoch_does_not_count() {
-        let mut session = Source::default();
+        let mut session = FollowerSession::default();
         let key = key("0");
         session.follow(key, 3, at(5));
-        assert_eq!(session.asked(key), None, "no request was sent yet");
-        session.ask(0);
-        assert_eq!(session.asked(key).map(|request| request.leader_epoch), Some(3));
+        assert_eq!(session.last_request(key), None, "no request was sent yet");
+        session.next_request(0);
+        assert_eq!(session.last_request(key).map(|request| request.leader_epoch), Some(3));
         session.follow(key, 4, at(5));
-        assert_eq!(session.asked(key), None);
-        session.ask(0);
+        assert_eq!(session.last_request(key), None);
+        session.next_request(0);
         session.leave(key);
-        assert_eq!(session.asked(key), None);
+        assert_eq!(session.last_request(key), None);
     }
 
     /// Logs are written as `epoch@first offset ... end`.
@@ -501,16 +499,16 @@ mod tests {
 
     #[test]
     fn a_follower_leaves_an_offset_that_the_leader_does_not_have() {
-        assert_eq!(recover(10, 0..8), Recovery::Truncate(8));
-        assert_eq!(recover(10, 11..20), Recovery::StartOver(11));
-        assert_eq!(recover(10, 10..20), Recovery::Retry);
-        assert_eq!(recover(10, 0..10), Recovery::Retry);
+        assert_eq!(recover(10, 0..8), OutOfRangeAction::Truncate(8));
+        assert_eq!(recover(10, 11..20), OutOfRangeAction::StartOver(11));
+        assert_eq!(recover(10, 10..20), OutOfRangeAction::Retry);
+        assert_eq!(recover(10, 0..10), OutOfRangeAction::Retry);
     }
 
     /// Runs a script. Each line has a command and its expected result: the next request, or the time at which a partition is due.
     #[track_caller]
     fn check(script: &str) {
-        let mut session = Source::default();
+        let mut session = FollowerSession::default();
         for line in script.lines().map(str::trim) {
             let (command, want) = line.split_once('=').expect("command = expectation");
             let words: Vec<&str> = command.split_whitespace().collect();
@@ -531,16 +529,16 @@ mod tests {
                 ["moved", partition, position] => {
                     session.moved(key(partition), at(number(&position[1..])));
                 }
-                ["response", id] => session.answered(id.parse().expect("a session")),
+                ["response", id] => session.on_response(id.parse().expect("a session")),
                 ["lost"] => session.lost(),
-                ["fetch", now] => got = show(&session.ask(number(now))),
+                ["fetch", now] => got = show(&session.next_request(number(now))),
                 _ => panic!("unknown command: {command}"),
             }
             assert_eq!(got, want.trim(), "after `{}`", command.trim());
         }
     }
 
-    fn show(request: &Ask) -> String {
+    fn show(request: &SessionRequest) -> String {
         let mut text = format!("session {}/{}", request.session_id, request.session_epoch);
         for (at, key) in request.forgotten.iter().enumerate() {
             text += &format!("{}{}", if at == 0 { " forget " } else { " " }, key.1);
@@ -552,21 +550,21 @@ mod tests {
         text
     }
 
-    fn key(partition: &str) -> Key {
+    fn key(partition: &str) -> PartitionKey {
         (Uuid::from_u128(9), partition.parse().expect("an index"))
     }
 
-    fn at(offset: i64) -> Position {
-        Position { offset, last_epoch: 0, log_start_offset: 0 }
+    fn at(offset: i64) -> FetchPosition {
+        FetchPosition { offset, last_epoch: 0, log_start_offset: 0 }
     }
 
-    fn log(text: &str) -> (Epochs, i64) {
+    fn log(text: &str) -> (LeaderEpochCache, i64) {
         let (epochs, end) = text.rsplit_once(' ').expect("epochs and an end");
         let entry = |word: &str| {
             let (epoch, start) = word.split_once('@').expect("epoch@offset");
             (epoch.parse().unwrap(), start.parse().unwrap())
         };
         let epochs = epochs.split(' ').map(entry).collect();
-        (Epochs::new(epochs), end.parse().expect("an offset"))
+        (LeaderEpochCache::new(epochs), end.parse().expect("an offset"))
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::follower::Key;
+use super::follower::PartitionKey;
 
 /// The interval, in ms, between two checks for free space.
 const CHECK_INTERVAL_MS: i64 = 250;
@@ -19,7 +19,7 @@ const DROPPED_BYTES_PER_MS: usize = 4000;
 #[derive(Debug, Default)]
 pub(super) struct FullDiskBackoff {
     /// The size in bytes of each partition's records that did not fit.
-    sizes: BTreeMap<Key, usize>,
+    sizes: BTreeMap<PartitionKey, usize>,
     /// The time at which the bytes dropped so far are within [`DROPPED_BYTES_PER_MS`].
     within_rate_at: i64,
     checked_at: i64,
@@ -27,7 +27,7 @@ pub(super) struct FullDiskBackoff {
 
 impl FullDiskBackoff {
     /// Records that `size` bytes did not fit. Returns the time of the partition's next fetch if the disk stays full.
-    pub(super) fn add(&mut self, key: Key, size: usize, now: i64) -> i64 {
+    pub(super) fn add(&mut self, key: PartitionKey, size: usize, now: i64) -> i64 {
         if self.sizes.is_empty() {
             self.checked_at = now;
         }
@@ -37,7 +37,7 @@ impl FullDiskBackoff {
         self.within_rate_at.max(now + PAUSE_MIN_MS)
     }
 
-    pub(super) fn remove(&mut self, key: Key) {
+    pub(super) fn remove(&mut self, key: PartitionKey) {
         self.sizes.remove(&key);
     }
 
@@ -47,12 +47,16 @@ impl FullDiskBackoff {
     }
 
     /// Removes and returns the partitions whose records now fit.
-    pub(super) fn take_fitting(&mut self, now: i64, fits: impl Fn(Key, usize) -> bool) -> Vec<Key> {
+    pub(super) fn take_fitting(
+        &mut self,
+        now: i64,
+        fits: impl Fn(PartitionKey, usize) -> bool,
+    ) -> Vec<PartitionKey> {
         if self.next_check().is_none_or(|due| now < due) {
             return Vec::new();
         }
         self.checked_at = now;
-        let fitting: Vec<Key> = self
+        let fitting: Vec<PartitionKey> = self
             .sizes
             .iter()
             .filter(|(key, size)| fits(**key, **size))

@@ -26,9 +26,8 @@ use controller::decisions::isr::Member;
 pub use crate::released::leader::*;
 
 /// A follower's offsets as its Fetch reports them, together with its state in the cluster image.
-// RENAME: FollowerPosition released
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Position {
+pub struct FollowerPosition {
     pub broker_id: i32,
     /// The follower's broker epoch, or -1 if the request has none.
     pub broker_epoch: i64,
@@ -54,9 +53,8 @@ pub struct FollowerChanges {
 pub struct NotAReplica;
 
 /// Tracks the followers of a partition that this broker leads.
-// RENAME: FollowerTracker released
 #[derive(Debug)]
-pub struct Leader {
+pub struct FollowerTracker {
     node_id: i32,
     /// The offset at which the current leader epoch began.
     epoch_start: i64,
@@ -105,7 +103,7 @@ enum IsrState {
     Joining,
 }
 
-impl Leader {
+impl FollowerTracker {
     /// Starts tracking for a leader epoch that begins at `epoch_start`, the log end offset. The members of the ISR count as caught up at
     /// `now`.
     pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
@@ -150,7 +148,7 @@ impl Leader {
     /// Records a follower's fetch, and proposes to add the follower to the ISR if it has caught up.
     pub fn fetched(
         &mut self,
-        position: &Position,
+        position: &FollowerPosition,
         log_end: i64,
         high_watermark: i64,
         now: i64,
@@ -387,7 +385,7 @@ impl FollowerState {
 }
 
 /// Lists each follower with its state and its log end offset, as in `2 InSync 5, 3 Out -`.
-impl fmt::Display for Leader {
+impl fmt::Display for FollowerTracker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, follower) in self.followers.iter().enumerate() {
             let separator = if at == 0 { "" } else { ", " };
@@ -572,7 +570,7 @@ mod tests {
         let mut log_end = 0;
         let mut watermark = 0;
         let mut replicas = Vec::new();
-        let mut leader = Leader::new(NODE, &[], &[], 0, 0);
+        let mut leader = FollowerTracker::new(NODE, &[], &[], 0, 0);
         for line in script.lines().map(str::trim) {
             let (event, want) = line.rsplit_once(" = ").expect("event = state");
             let words: Vec<&str> = event.split_whitespace().collect();
@@ -581,7 +579,7 @@ mod tests {
             match words[..] {
                 ["lead", all, isr] => {
                     replicas = ids(all);
-                    leader = Leader::new(NODE, &replicas, &ids(isr), log_end, now);
+                    leader = FollowerTracker::new(NODE, &replicas, &ids(isr), log_end, now);
                 }
                 ["replicas", all, isr] => {
                     replicas = ids(all);
@@ -593,7 +591,7 @@ mod tests {
                     log_end = number(end);
                 }
                 ["fetch", id, end] | ["fenced" | "restarted", "fetch", id, end] => {
-                    let position = Position {
+                    let position = FollowerPosition {
                         broker_id: id.parse().expect("an id"),
                         broker_epoch: if words[0] == "restarted" { 8 } else { 7 },
                         end_offset: number(end),

@@ -10,12 +10,15 @@ use network::stream::Caller;
 use uuid::Uuid;
 
 use super::{
-    fetchers::{FetcherId, FetcherKind, Settings},
-    follower::{Key, Wanted},
+    fetchers::{FetcherId, FetcherKind, FetcherSettings},
+    follower::{PartitionKey, PartitionRequest},
 };
 
 /// Returns the client id and the credentials with which a fetcher connects.
-pub(super) fn caller(settings: &Settings, FetcherId { index, kind, .. }: FetcherId) -> Caller {
+pub(super) fn caller(
+    settings: &FetcherSettings,
+    FetcherId { index, kind, .. }: FetcherId,
+) -> Caller {
     let suffix = match kind {
         FetcherKind::Current => "",
         FetcherKind::Synced => "-synced",
@@ -26,7 +29,10 @@ pub(super) fn caller(settings: &Settings, FetcherId { index, kind, .. }: Fetcher
 }
 
 /// Builds a Fetch request for `partitions`, without the fields of a session.
-pub(super) fn fetch_request(settings: &Settings, partitions: Vec<(Key, Wanted)>) -> FetchRequest {
+pub(super) fn fetch_request(
+    settings: &FetcherSettings,
+    partitions: Vec<(PartitionKey, PartitionRequest)>,
+) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for ((topic_id, index), request) in partitions {
         let partition = FetchPartition::default()
@@ -50,7 +56,7 @@ pub(super) fn fetch_request(settings: &Settings, partitions: Vec<(Key, Wanted)>)
         .with_topics(topics)
 }
 
-pub(super) fn forgotten_topics(keys: Vec<Key>) -> Vec<ForgottenTopic> {
+pub(super) fn forgotten_topics(keys: Vec<PartitionKey>) -> Vec<ForgottenTopic> {
     let mut by_topic: HashMap<Uuid, Vec<i32>> = HashMap::new();
     for (topic_id, index) in keys {
         by_topic.entry(topic_id).or_default().push(index);

@@ -2,13 +2,13 @@
 
 use cluster::ClusterImage;
 
-use super::leader::Position;
+use super::leader::FollowerPosition;
 use crate::partition::{Error, Partition};
+pub use crate::released::replica_sender::*;
 
 /// A broker that fetches as a replica.
-// RENAME: FetchingReplica released
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Follower {
+pub struct FetchingReplica {
     broker_id: i32,
     broker_epoch: i64,
     /// The request has an older broker epoch than the current registration.
@@ -16,7 +16,7 @@ pub struct Follower {
     is_active: bool,
 }
 
-impl Follower {
+impl FetchingReplica {
     /// Looks up the broker's registration in `image`. `broker_epoch` is -1 if the request has none.
     pub fn new(image: &ClusterImage, broker_id: i32, broker_epoch: i64) -> Self {
         let registration = image.brokers.get(&broker_id);
@@ -52,8 +52,8 @@ impl Follower {
     }
 
     /// Returns the follower's position, given the fetch offset and the log start offset in its request.
-    pub fn position(&self, end_offset: i64, start_offset: i64) -> Position {
-        Position {
+    pub fn position(&self, end_offset: i64, start_offset: i64) -> FollowerPosition {
+        FollowerPosition {
             broker_id: self.broker_id,
             broker_epoch: self.broker_epoch,
             end_offset,

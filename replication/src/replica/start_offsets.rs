@@ -7,19 +7,19 @@ use std::{collections::HashMap, sync::Arc};
 
 use tokio::task::JoinSet;
 
-use super::follower::Key;
+use super::follower::PartitionKey;
 use crate::partition::{Partition, checkpoint_start_offsets};
 
 #[derive(Default)]
 pub(super) struct StartOffsetWriter {
     /// The partitions that the next checkpoint will include.
-    waiting: HashMap<Key, Arc<Partition>>,
+    waiting: HashMap<PartitionKey, Arc<Partition>>,
     /// The checkpoint that is being written, if any. Its task returns the partitions that it includes.
-    writing: JoinSet<Vec<Key>>,
+    writing: JoinSet<Vec<PartitionKey>>,
 }
 
 impl StartOffsetWriter {
-    pub(super) fn add(&mut self, key: Key, partition: &Arc<Partition>) {
+    pub(super) fn add(&mut self, key: PartitionKey, partition: &Arc<Partition>) {
         self.waiting.insert(key, Arc::clone(partition));
     }
 
@@ -28,7 +28,7 @@ impl StartOffsetWriter {
     }
 
     /// Returns the partitions of a checkpoint that has finished, and starts the next checkpoint.
-    pub(super) fn poll(&mut self) -> Vec<Key> {
+    pub(super) fn poll(&mut self) -> Vec<PartitionKey> {
         // The task fails only when the broker shuts down.
         let written = self.writing.try_join_next().and_then(Result::ok);
         if !self.waiting.is_empty() && !self.is_writing() {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster::{Resource, ResourceKind};
-use config::Refused;
+use config::ConfigRefusal;
 use controller::{
     active::Controller,
     decisions::configs::{OperationKind, changed_list},
@@ -18,7 +18,7 @@ use controller::{
 use kafka_protocol::protocol::StrBytes;
 use security::acl::{Operation, access::Forbidden};
 
-use super::payload_checks::Started;
+use super::payload_checks::NewPayloadChecks;
 use crate::{
     broker::Broker,
     process::workers::block_in_place,
@@ -68,7 +68,7 @@ pub(crate) async fn alter<'a, T, F>(
 where
     F: Future<Output = Result<Vec<Result<(), Refusal>>, ControllerError>>,
 {
-    let started = Started::by_changes(broker, &changes);
+    let started = NewPayloadChecks::by_changes(broker, &changes);
     let mut uncheckable = started.refusals(broker, ctx).await;
     let mut counts: HashMap<(i8, Cow<'a, str>), usize> = HashMap::new();
     for change in &changes {
@@ -223,7 +223,7 @@ impl<'a, T> Change<'a, T> {
         // Reading files takes a while, and others are served meanwhile.
         let checked = block_in_place(|| broker.check_listeners(configs.into_iter()));
         checked.or_else(|refused| match refused {
-            Refused::InvalidRequest(why) | Refused::InvalidConfig(why) => invalid(&why),
+            ConfigRefusal::InvalidRequest(why) | ConfigRefusal::InvalidConfig(why) => invalid(&why),
         })
     }
 

@@ -132,7 +132,7 @@ pub(crate) fn refusal(err: &Error) -> (i16, Option<StrBytes>) {
         ErrorCode::NotController => ErrorCode::NotLeaderOrFollower,
         code => code,
     };
-    (code.code(), err.explained().map(Into::into))
+    (code.code(), err.message_or_default().map(Into::into))
 }
 
 pub(crate) fn not_active() -> Error {

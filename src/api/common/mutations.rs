@@ -41,7 +41,8 @@ impl<'a> MutationQuota<'a> {
         let principal = &self.ctx.principal;
         let client_id = self.ctx.client_id.as_ref();
         let quotas = &self.broker.quotas;
-        let throttle_time = quotas.mutate(principal, client_id, partitions, !self.is_strict);
+        let throttle_time =
+            quotas.charge_mutations(principal, client_id, partitions, !self.is_strict);
         self.throttle_time = self.throttle_time.max(throttle_time);
         throttle_time.is_zero() || !self.is_strict
     }

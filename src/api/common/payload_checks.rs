@@ -18,10 +18,9 @@ use crate::{
 
 /// The topics whose checks of payloads a request starts, each with only those checks.
 #[derive(Default)]
-// RENAME: NewPayloadChecks
-pub(crate) struct Started(Vec<(String, Validation)>);
+pub(crate) struct NewPayloadChecks(Vec<(String, Validation)>);
 
-impl Started {
+impl NewPayloadChecks {
     pub(crate) fn by_request(broker: &Broker, request: &RequestKind) -> Self {
         match request {
             RequestKind::CreateTopics(req) => Self::by_creation(broker, &req.topics),

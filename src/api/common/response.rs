@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::ResponseKind;
-use protocol::{error::ErrorCode, request::Header, response::Encoded, schema::EncodeError};
-use storage::log::Slice;
+use protocol::{error::ErrorCode, request::Header, response::EncodedResponse, schema::EncodeError};
+use storage::log::LogSlice;
 
 use crate::{
     request::quotas::{QuotaUsage, Throttling},
-    services::activity::refusals::fields::{ErrorFields, Named},
+    services::activity::refusals::fields::{ErrorFields, NamedResource},
 };
 
 /// The return value of a handler.
@@ -29,7 +29,7 @@ pub(crate) trait Response: ErrorFields {
 }
 
 /// An encoded response, and the slices that fill its holes.
-pub(crate) type Frame = (Encoded, Vec<Slice>);
+pub(crate) type Frame = (EncodedResponse, Vec<LogSlice>);
 
 /// Implements [`Response`]: `impl_response!(DeleteRecordsResponse, quota: throttled, errors: [topics.partitions.error_code]);`
 ///
@@ -61,16 +61,16 @@ macro_rules! impl_response {
             }
         }
     };
-    (@throttled $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.served()) };
-    (@produced $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.produced(true)) };
-    (@muted $body:ident, $usage:ident) => { Some($usage.served()) };
+    (@throttled $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.charge_request()) };
+    (@produced $body:ident, $usage:ident) => { impl_response!(@raise $body, $usage.charge_produce(true)) };
+    (@muted $body:ident, $usage:ident) => { Some($usage.charge_request()) };
     (@exempt $body:ident, $usage:ident) => { None };
     (@raise $body:ident, $throttling:expr) => {
         Some($crate::request::quotas::throttle_time::raise(&mut $body.throttle_time_ms, $throttling))
     };
     // Through `ResponseKind`, whose encoders are compiled once, in their own crate and optimized for size.
     (@encode $body:ident, $header:ident) => {
-        protocol::response::encode($header, &$body.into()).map(|head| protocol::response::Encoded { head, holes: Vec::new() })
+        protocol::response::encode($header, &$body.into()).map(|head| protocol::response::EncodedResponse { head, holes: Vec::new() })
     };
     (@encode $body:ident, $header:ident, own_schema) => { $body.encode($header) };
 }
@@ -105,7 +105,7 @@ impl From<NodesOnly> for ResponseKind {
 }
 
 impl ErrorFields for NodesOnly {
-    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>)) {
         self.0.each_error(each);
     }
 }

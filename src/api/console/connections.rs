@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use console::reports::{
     Refusal,
-    connections::{Connection, Connections, LISTED_MAX, Report},
+    connections::{Connection, ConnectionReport, Connections, LISTED_MAX},
 };
 use network::clock;
 use security::acl::access::Access;
@@ -16,12 +16,12 @@ pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Connections,
-) -> Result<Report, Refusal> {
+) -> Result<ConnectionReport, Refusal> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, move |broker, access| report(broker, access, &query)).await
 }
 
-fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
+fn report(broker: &Broker, access: &Access, query: &Connections) -> ConnectionReport {
     let image = broker.image();
     let now = clock::now();
     let names = image.topics().map(|it| (topic_key(it.id), &*it.name));
@@ -47,5 +47,5 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
     });
     let unlisted = connections.len().saturating_sub(LISTED_MAX);
     connections.truncate(LISTED_MAX);
-    Report { connections, unlisted }
+    ConnectionReport { connections, unlisted }
 }

@@ -12,7 +12,7 @@ use replication::partition::Partition;
 use storage::{
     config::Config,
     log::LocalSegment,
-    retention::{Candidate, is_postponed},
+    retention::{RetentionCandidate, is_postponed},
 };
 
 use super::{
@@ -125,7 +125,7 @@ fn causes_in_log(
         let segment_bytes = config.segment_bytes;
         causes.push(Cause::ActiveSegment { segment_bytes });
     }
-    let candidate = Candidate {
+    let candidate = RetentionCandidate {
         size: oldest.size_bytes,
         largest_timestamp: oldest.largest_timestamp,
         end_offset: oldest.next_offset,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    records::{Encode, Encoded, Sample},
+    records::{Encode, EncodedPayload, Sample},
 };
 use registry::{
     framing::{SchemaId, prefix},
@@ -24,7 +24,7 @@ pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Encode,
-) -> Result<Encoded, Refusal> {
+) -> Result<EncodedPayload, Refusal> {
     let topic = query.topic.clone();
     let encoded = with_registry(broker, ctx, &topic, move |registry| encode(registry, &query));
     encoded.await?.map_err(Refusal::Failed)
@@ -61,7 +61,7 @@ async fn with_registry<R: Send + 'static>(
     .await
 }
 
-fn encode(registry: &Readable, query: &Encode) -> Result<Encoded, String> {
+fn encode(registry: &Readable, query: &Encode) -> Result<EncodedPayload, String> {
     let Encode { topic, part, schema: name, message, json } = query;
     let id = name.parse().map(SchemaId::Id).or_else(|_| name.parse().map(SchemaId::Guid));
     let id = id.map_err(|_| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
@@ -74,7 +74,7 @@ fn encode(registry: &Readable, query: &Encode) -> Result<Encoded, String> {
     let indexes = indexes(&schema, message)
         .ok_or_else(|| format!("The schema {id} has no message {message}."))?;
     let payload = schema.from_readable_json(&indexes, json);
-    Ok(Encoded {
+    Ok(EncodedPayload {
         payload: payload
             .map_err(|why| format!("The {part} does not fit the schema {id}: {why}."))?,
         framing: match id {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    history::{History, Lines, SIZE, Sampled, Sampling, Subject},
+    history::{History, Lines, SIZE, Sampling, SamplingReport, Subject},
 };
 
 use super::{
@@ -37,7 +37,7 @@ pub(super) async fn sampling(
     broker: &Arc<Broker>,
     _: &Context,
     _: Sampling,
-) -> Result<Sampled, Refusal> {
+) -> Result<SamplingReport, Refusal> {
     let history = &broker.services.history;
-    Ok(Sampled { since_ms: history.since_ms(), fenced_at: history.fenced_at() })
+    Ok(SamplingReport { since_ms: history.since_ms(), fenced_at: history.fenced_at() })
 }

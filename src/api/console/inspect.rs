@@ -10,7 +10,7 @@ use console::reports::{
     groups::{INSPECTED_MAX, Inspect, Log, Next, Position},
 };
 use network::clock;
-use protocol::batch::{HEADER_SIZE, Header};
+use protocol::batch::{BatchHeader, HEADER_SIZE};
 use security::acl::access::Access;
 use storage::log;
 
@@ -83,7 +83,7 @@ fn next_record(log: &log::Log, mut offset: i64, end: i64) -> Option<Next> {
         let mut bytes = [0; HEADER_SIZE];
         let slice = log.read(offset, HEADER_SIZE, true, end).ok()?;
         let size = slice.copy(0, &mut bytes).ok()?;
-        let header = Header::parse(&bytes[..size]).ok()?;
+        let header = BatchHeader::parse(&bytes[..size]).ok()?;
         if !header.is_control() && 0 < header.record_count && !is_aborted(log, &header)? {
             return Some(Next::Record {
                 offset: offset.max(header.base_offset),
@@ -95,7 +95,7 @@ fn next_record(log: &log::Log, mut offset: i64, end: i64) -> Option<Next> {
     None
 }
 
-fn is_aborted(log: &log::Log, header: &Header) -> Option<bool> {
+fn is_aborted(log: &log::Log, header: &BatchHeader) -> Option<bool> {
     if !header.is_transactional() {
         return Some(false);
     }

@@ -15,21 +15,21 @@ use console::{
     records::{
         decoding::Schemas,
         filter::Filter,
-        scan::{self, Found, READ_SIZE, Scanner},
+        scan::{self, READ_SIZE, ScanResult, Scanner},
     },
     reports::{
         Query, Refusal,
         records::{
-            Bounded, Bounds, Decoders, Hit, Outcome, Scan, ScanAs, ScanNested, Scanned, Span,
-            Surplus,
+            Bounds, BoundsReport, Decoders, Hit, Outcome, Scan, ScanAs, ScanNested, ScanReport,
+            Span, Surplus,
         },
     },
     slots::Slot,
 };
 use network::{clock, task};
-use replication::partition::{self, Isolation, Partition, Source};
+use replication::partition::{self, FetchIsolation, Partition, ReadSource};
 use security::acl::{Operation, access::Access};
-use storage::{aborted::Aborted, error::Error as StorageError};
+use storage::{aborted::AbortedTxn, error::Error as StorageError};
 use tokio::time::{sleep, timeout};
 
 use super::kafka::Kafka;
@@ -83,9 +83,9 @@ pub(super) async fn bounds(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Bounds,
-) -> Result<Bounded, Refusal> {
+) -> Result<BoundsReport, Refusal> {
     authorize(ctx, &query.topic)?;
-    let mut bounded = Bounded::default();
+    let mut bounded = BoundsReport::default();
     for index in query.partitions {
         let span = async {
             let partition = led(broker, &query.topic, index)?;
@@ -114,7 +114,7 @@ pub(super) async fn scan<Q: Query + Into<ScanAs>>(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Q,
-) -> Result<Scanned, Refusal> {
+) -> Result<ScanReport, Refusal> {
     step(broker, None, ctx, query.into(), Q::NAME).await
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn scan_kafka<Q: Query + Into<ScanAs>>(
     kafka: &Kafka,
     ctx: &Context,
     query: Q,
-) -> Result<Scanned, Refusal> {
+) -> Result<ScanReport, Refusal> {
     step(&kafka.broker, Some(kafka), ctx, query.into(), Q::NAME).await
 }
 
@@ -132,10 +132,11 @@ async fn step(
     ctx: &Context,
     ScanAs { scan: mut query, decoders }: ScanAs,
     name: &str,
-) -> Result<Scanned, Refusal> {
+) -> Result<ScanReport, Refusal> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
-    let mut scanned = Scanned { spans: std::mem::take(&mut query.spans), ..Scanned::default() };
+    let mut scanned =
+        ScanReport { spans: std::mem::take(&mut query.spans), ..ScanReport::default() };
     let turn = timeout(WAIT_MAX, broker.services.scans.acquire(&ctx.principal, ctx.peer)).await;
     if let Ok(turn) = turn {
         // Regular expressions can take long to compile.
@@ -164,7 +165,7 @@ async fn step(
 
 impl SearchStep {
     /// Reads the partition that has come least far in time, again and again. So the hits of all partitions come in one order.
-    async fn run(self: Arc<Self>, scanned: &mut Scanned) {
+    async fn run(self: Arc<Self>, scanned: &mut ScanReport) {
         let Scan { order, hits_max, surplus, .. } = self.query;
         let rank = |span: &Span| span.reached_ms.map(|time| order.rank(time));
         let spans = scanned.spans.iter().enumerate();
@@ -212,7 +213,7 @@ impl SearchStep {
         self: &Arc<Self>,
         span: &mut Span,
         freshness: &mut Freshness,
-    ) -> Result<Option<Found>, Error> {
+    ) -> Result<Option<ScanResult>, Error> {
         let partition = led(&self.broker, &self.query.topic, span.partition)?;
         let log = partition.log();
         let high_watermark = partition.high_watermark();
@@ -265,7 +266,7 @@ impl SearchStep {
         kafka: &Kafka,
         span: &mut Span,
         freshness: &mut Freshness,
-    ) -> Result<Option<Found>, Refusal> {
+    ) -> Result<Option<ScanResult>, Refusal> {
         if span.is_empty() {
             return Ok(None);
         }
@@ -313,7 +314,7 @@ impl SearchStep {
             offset,
             max_bytes: READ_SIZE,
             // It lists the aborted transactions. Remote segments have no open ones.
-            isolation: Isolation::ReadCommitted,
+            isolation: FetchIsolation::ReadCommitted,
         };
         while !self.is_late() {
             if let Some(records) = tiering.poll_read(partition, wanted)? {
@@ -332,7 +333,7 @@ impl SearchStep {
         span: Span,
         remote: Option<RemoteRecords>,
         freshness: Freshness,
-    ) -> Result<Option<Found>, partition::Error> {
+    ) -> Result<Option<ScanResult>, partition::Error> {
         let (bytes, aborted, high_watermark) = match remote {
             Some(it) => (it.bytes, Some(it.aborted), partition.high_watermark()),
             None => {
@@ -354,7 +355,7 @@ impl SearchStep {
         bytes: Bytes,
         high_watermark: i64,
         freshness: Freshness,
-    ) -> Option<Found> {
+    ) -> Option<ScanResult> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
         let readable = Readable::new(&self.broker.services.registry, &self.access);
@@ -391,7 +392,7 @@ impl SearchStep {
         span: &Span,
     ) -> Result<(Bytes, i64), partition::Error> {
         let offset = scan::next_read(span, self.query.order);
-        let reader = (Isolation::ReadUncommitted, Source::Leader);
+        let reader = (FetchIsolation::ReadUncommitted, ReadSource::Leader);
         let read = partition.read(offset, READ_SIZE, true, reader, clock::now())?;
         let bytes = read.slice.map(|slice| slice.read()).transpose()?;
         Ok((bytes.unwrap_or_default(), read.high_watermark))
@@ -424,7 +425,7 @@ fn led(broker: &Broker, topic: &str, index: i32) -> Result<Arc<Partition>, Error
 fn mark_transactions(
     hits: &mut [Hit],
     partition: &Partition,
-    aborted: Option<Vec<Aborted>>,
+    aborted: Option<Vec<AbortedTxn>>,
 ) -> Result<(), partition::Error> {
     let offsets = (hits.iter().filter(|it| it.transaction.is_some())).map(|it| it.offset);
     let (Some(first), Some(last)) = (offsets.clone().min(), offsets.max()) else {
@@ -434,7 +435,7 @@ fn mark_transactions(
     let now = clock::now();
     // The open ones come first, so that a transaction that is aborted meanwhile is never taken for committed.
     let mut open = Vec::new();
-    if partition.end_for(Isolation::ReadCommitted, now)? <= last {
+    if partition.end_for(FetchIsolation::ReadCommitted, now)? <= last {
         let producers = log.producers(now)?.into_iter();
         open.extend(producers.filter_map(|(id, it)| Some((id, it.current_txn_first_offset?))));
     }
@@ -442,7 +443,7 @@ fn mark_transactions(
     for hit in hits.iter_mut().filter(|it| it.transaction.is_some()) {
         let producer_id = hit.producer_id;
         let offset = hit.offset;
-        let has_hit = |it: &Aborted| {
+        let has_hit = |it: &AbortedTxn| {
             it.producer_id == producer_id && (it.first_offset..it.last_offset).contains(&offset)
         };
         if aborted.iter().any(has_hit) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    refusals::{Refusals, Refused, Report, Resource},
+    refusals::{RefusalReport, Refusals, RefusedRequest, Resource},
 };
 use security::acl::access::Access;
 
@@ -15,7 +15,7 @@ pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Refusals,
-) -> Result<Report, Refusal> {
+) -> Result<RefusalReport, Refusal> {
     describe_cluster(ctx)?;
     let mut report = lock(&broker.services.events.refusals).report(&query);
     report.refusals.retain_mut(|it| {
@@ -26,7 +26,7 @@ pub(super) async fn handle(
 }
 
 /// Removes what the user may not see. The error itself stays, or its client would look healthy.
-fn redact(refused: &mut Refused, access: &Access) {
+fn redact(refused: &mut RefusedRequest, access: &Access) {
     let is_visible = match &refused.resource {
         // A message may name anything.
         Resource::Unnamed => !access.is_guarded(),

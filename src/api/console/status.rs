@@ -5,12 +5,12 @@ use std::sync::Arc;
 use console::reports::{
     Refusal,
     status::{
-        AddressWarnings, Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Scrubs,
-        Space, Status,
+        AddressWarnings, AffectedPartitions, Directory, FullDirectories, HungDirectories,
+        NodeStatus, Scrubs, Space, Status,
     },
 };
 use network::clock;
-use replication::partition::{Name, Partition};
+use replication::partition::{Partition, PartitionName};
 use security::acl::access::Access;
 
 use super::{
@@ -101,7 +101,7 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
         ..NodeStatus::default()
     };
 
-    let add = |affected: &mut Affected, name: &Name| {
+    let add = |affected: &mut AffectedPartitions, name: &PartitionName| {
         affected.add(&name.topic, name.index, |topic| access.sees_topic(topic));
     };
     for followed in broker.partitions().fetchers().followed() {

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use console::reports::{
     Refusal,
     telemetry::{
-        ByClient, INSTANCES_MAX, Instance, Report, SUMMARIZED, SUMMARIZED_MAX, Summaries, Telemetry,
+        ByClient, INSTANCES_MAX, Instance, SUMMARIZED, SUMMARIZED_MAX, Summaries, Telemetry,
+        TelemetryReport,
     },
 };
 use storage::properties::encode_uuid;
@@ -20,15 +21,15 @@ pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Telemetry,
-) -> Result<Report, Refusal> {
+) -> Result<TelemetryReport, Refusal> {
     describe_cluster(ctx)?;
     let Telemetry { client_id, principal } = query;
     blocking(broker, ctx, move |broker, _| {
         let pushes = broker.services.telemetry.instances().pushes().into_iter();
         let pushes = pushes.filter(|it| it.client_id == client_id && *it.principal == *principal);
-        let mut report = Report {
+        let mut report = TelemetryReport {
             instances: pushes.take(INSTANCES_MAX).map(|it| instance(&it, |_| true)).collect(),
-            ..Report::default()
+            ..TelemetryReport::default()
         };
         for activity in broker.connections.activities() {
             if let Some((id, name, ms)) = activity.request_ms()
@@ -50,7 +51,7 @@ pub(super) async fn summaries(
 ) -> Result<ByClient, Refusal> {
     describe_cluster(ctx)?;
     blocking(broker, ctx, |broker, _| {
-        let mut clients: BTreeMap<(String, String), Report> = BTreeMap::new();
+        let mut clients: BTreeMap<(String, String), TelemetryReport> = BTreeMap::new();
         let pushes = broker.services.telemetry.instances().pushes_in_turns();
         for push in pushes.iter().take(SUMMARIZED_MAX) {
             let client = clients.entry((push.client_id.clone(), push.principal.to_string()));
@@ -71,7 +72,7 @@ pub(super) async fn summaries(
     .await
 }
 
-fn note_time(report: &mut Report, host: IpAddr, request_ms: f64) {
+fn note_time(report: &mut TelemetryReport, host: IpAddr, request_ms: f64) {
     let slowest = report.request_ms.entry(host).or_default();
     *slowest = slowest.max(request_ms);
 }

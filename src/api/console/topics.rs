@@ -9,8 +9,8 @@ use console::reports::{
     Refusal,
     history::{BYTES_IN, BYTES_OUT, Line, RECORDS_IN},
     topics::{
-        Cause, Check, Checked, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX,
-        SKEWED_PARTITIONS_MIN, Tiered, TopicCheck, TopicLogs, Topics,
+        Cause, Check, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX,
+        SKEWED_PARTITIONS_MIN, TieringStatus, TopicCheck, TopicCheckReport, TopicLogs, Topics,
     },
 };
 use replication::partition::Partition;
@@ -82,7 +82,7 @@ pub(super) async fn logs(
                 start_offset: log.start_offset(),
                 high_watermark: partition.high_watermark(),
                 size_bytes: sees_sizes.then_some(size),
-                tiered: log.config().tiering.map(|_| Tiered {
+                tiered: log.config().tiering.map(|_| TieringStatus {
                     local_start_offset: log.local_start_offset(),
                     remote_bytes: gauges.map(|it| it.remote_bytes),
                     copy_lag_bytes: gauges.map(|it| it.copy_lag_bytes),
@@ -99,12 +99,12 @@ pub(super) async fn check(
     broker: &Arc<Broker>,
     ctx: &Context,
     Check { topic: only }: Check,
-) -> Result<Checked, Refusal> {
+) -> Result<TopicCheckReport, Refusal> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let now = ctx.now;
     blocking(broker, ctx, move |broker, access| {
         let image = broker.image();
-        let mut checked = Checked::default();
+        let mut checked = TopicCheckReport::default();
         let sees_disks = access.has_cluster(Operation::DESCRIBE);
         let topics =
             image.topics().filter(|it| only.as_deref().is_none_or(|only| only == &*it.name));

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, sync::Arc};
 
 use console::reports::{
     Refusal,
-    transactions::{Failure, Failures, Hold, Report, Transaction, Transactions},
+    transactions::{Failure, Failures, Hold, Transaction, TransactionReport, Transactions},
 };
 use coordinator::transaction::state::{State, Status};
 use network::clock;
@@ -29,7 +29,7 @@ pub(super) async fn handle(
     broker: &Arc<Broker>,
     ctx: &Context,
     query: Transactions,
-) -> Result<Report, Refusal> {
+) -> Result<TransactionReport, Refusal> {
     blocking(broker, ctx, move |broker, access| {
         let is_wanted = |id: &str, state: &State| match &query.id {
             Some(wanted) => wanted == id,
@@ -45,7 +45,7 @@ pub(super) async fn handle(
         found.sort_unstable_by_key(|(_, state)| state.start_timestamp);
         found.truncate(ROWS_MAX);
         let is_loaded = states.loading + states.failed == 0;
-        Report {
+        TransactionReport {
             is_complete: query.id.is_none() && is_loaded && found.len() == count,
             transactions: found.iter().map(|(id, it)| transaction(id, it, access)).collect(),
             holds: holds(broker, access),

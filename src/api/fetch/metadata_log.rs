@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
-use controller::active::{Fetched, Quorum};
+use controller::active::{MetadataFetchResult, Quorum};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, TopicName,
     fetch_request::FetchPartition,
@@ -157,7 +157,7 @@ fn partition_response(
             EpochEndOffset::default().with_epoch(epoch).with_end_offset(end_offset),
         ),
         Err(err) => {
-            if err.is_ours() {
+            if err.is_broker_fault() {
                 error!(target: LOG, %err, "the metadata log cannot be read");
             }
             data.with_error_code(err.code().code())
@@ -215,8 +215,8 @@ fn read(
         }
     }
     Ok(match decisions.fetch(offset, size_max, quorum.high_watermark)? {
-        Fetched::Records(records) => MetadataRead::Records(records),
-        Fetched::Snapshot(id) => MetadataRead::Snapshot(id),
+        MetadataFetchResult::Records(records) => MetadataRead::Records(records),
+        MetadataFetchResult::Snapshot(id) => MetadataRead::Snapshot(id),
     })
 }
 

@@ -3,8 +3,8 @@
 use kafka_protocol::messages::FetchRequest;
 use protocol::{error::ErrorCode, extensions::tag};
 use replication::{
-    partition::{Isolation, Source},
-    replica::sender::Follower,
+    partition::{FetchIsolation, ReadSource},
+    replica::sender::FetchingReplica,
 };
 use security::acl::{
     Operation,
@@ -20,8 +20,8 @@ const RACKS: i16 = 11;
 pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
-    pub(super) isolation: Isolation,
-    pub(super) follower: Option<Follower>,
+    pub(super) isolation: FetchIsolation,
+    pub(super) follower: Option<FetchingReplica>,
     /// The sender is a follower from which consumers may read.
     pub(super) follower_serves_consumers: bool,
     /// The sender is another node, whose reads do not queue behind those of clients.
@@ -33,7 +33,7 @@ pub(super) struct FetchParams {
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
     pub(super) skips_empty_batches: bool,
     /// The replicas that may serve the request.
-    pub(super) source: Source,
+    pub(super) source: ReadSource,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     pub(super) brokers_in_rack: Vec<i32>,
     pub(super) readable: ReadableTopics,
@@ -43,8 +43,8 @@ pub(super) struct FetchParams {
 
 impl FetchParams {
     pub(super) fn new(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
-        let follower =
-            replica(ctx.version, req).map(|(id, epoch)| Follower::new(&broker.image(), id, epoch));
+        let follower = replica(ctx.version, req)
+            .map(|(id, epoch)| FetchingReplica::new(&broker.image(), id, epoch));
         // A response larger than the quota allows would be withheld every time.
         let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
         let quota_max = quota.and_then(|usage| usage.fetch_max());
@@ -68,15 +68,15 @@ impl FetchParams {
             min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
             max_bytes,
             isolation: match req.isolation_level {
-                _ if follower.is_some() => Isolation::LogEnd,
-                0 => Isolation::ReadUncommitted,
-                _ => Isolation::ReadCommitted,
+                _ if follower.is_some() => FetchIsolation::LogEnd,
+                0 => FetchIsolation::ReadUncommitted,
+                _ => FetchIsolation::ReadCommitted,
             },
             follower,
             follower_serves_consumers: follower.is_some() && broker.fixed_config().reads_in_rack,
             source: match follower {
-                None if RACKS <= ctx.version => Source::AnyReplica,
-                _ => Source::Leader,
+                None if RACKS <= ctx.version => ReadSource::AnyReplica,
+                _ => ReadSource::Leader,
             },
             brokers_in_rack: match follower {
                 None => read_replica::brokers_in_rack(broker, &ctx.listener, &req.rack_id),

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use protocol::fetch::{AbortedTransaction, EpochEndOffset, PartitionData, Records};
 use replication::{
     partition::{
-        Error as PartitionError, Partition, Read, Source,
-        readers::{Changes, Interest},
+        Error as PartitionError, LogReadInfo, Partition, ReadSource,
+        readers::{ChangedPartitions, ReadSubscription},
     },
-    replica::sender::Follower,
+    replica::sender::FetchingReplica,
 };
-use storage::{aborted::Aborted, log::Slice};
+use storage::{aborted::AbortedTxn, log::LogSlice};
 
 use super::{FetchParams, remote::RemoteFetch, replication_throttle};
 use crate::{
@@ -34,7 +34,7 @@ pub(super) struct PartitionRead {
     pub(super) is_listening: bool,
     /// The leader has recorded the follower's fetch offset, which happens once for a request.
     is_position_recorded: bool,
-    outcome: Result<Read, Error>,
+    outcome: Result<LogReadInfo, Error>,
     /// The last epoch that both logs have, and its end offset in this one, if the sender's log has diverged.
     divergence: Option<EpochEndOffset>,
     /// The preferred read replica, to which the consumer is redirected.
@@ -78,7 +78,7 @@ impl PartitionRead {
     }
 
     /// Subscribes the session to the partition's next change, and discards the last read.
-    pub(super) fn listen(&mut self, params: &FetchParams, changes: &Arc<Changes>) {
+    pub(super) fn listen(&mut self, params: &FetchParams, changes: &Arc<ChangedPartitions>) {
         let Some(partition) = &self.partition else {
             return;
         };
@@ -90,9 +90,9 @@ impl PartitionRead {
             .filter(|interest| interest.is_for(partition, params.isolation))
             .unwrap_or_else(|| {
                 Arc::new(if params.follower_serves_consumers {
-                    Interest::of_serving_follower(partition, changes, number)
+                    ReadSubscription::of_serving_follower(partition, changes, number)
                 } else {
-                    Interest::new(partition, params.isolation, changes, number)
+                    ReadSubscription::new(partition, params.isolation, changes, number)
                 })
             });
         interest.listen();
@@ -108,7 +108,7 @@ impl PartitionRead {
             return false;
         };
         let is_in_sync =
-            |follower: Follower| self.is_position_recorded && follower.is_in_sync(partition);
+            |follower: FetchingReplica| self.is_position_recorded && follower.is_in_sync(partition);
         read.slice.is_none()
             && self.preferred_replica.is_none()
             && read.end_offset <= self.entry.position.offset
@@ -141,7 +141,9 @@ impl PartitionRead {
         };
         let source = match params.source {
             // A fenced follower may be stale, so it serves no consumers.
-            Source::AnyReplica if !leads(broker, partition) && broker.is_fenced() => Source::Leader,
+            ReadSource::AnyReplica if !leads(broker, partition) && broker.is_fenced() => {
+                ReadSource::Leader
+            }
             source => source,
         };
         let mut outcome = read_local(partition, position, limit, source, params);
@@ -168,7 +170,7 @@ impl PartitionRead {
     pub(super) fn size(&self) -> usize {
         match &self.remote {
             Some(remote) => remote.size(),
-            None => self.slice().map_or(0, Slice::size),
+            None => self.slice().map_or(0, LogSlice::size),
         }
     }
 
@@ -176,7 +178,7 @@ impl PartitionRead {
     pub(super) fn has_more(&self) -> bool {
         match &self.remote {
             Some(remote) => 0 < remote.size(),
-            None => self.slice().is_some_and(Slice::has_more),
+            None => self.slice().is_some_and(LogSlice::has_more),
         }
     }
 
@@ -186,7 +188,7 @@ impl PartitionRead {
     }
 
     /// Records the fetch offset as the follower's log end offset, unless the read has failed or the logs have diverged.
-    fn record_follower_position(&mut self, broker: &Broker, follower: &Follower, now: i64) {
+    fn record_follower_position(&mut self, broker: &Broker, follower: &FetchingReplica, now: i64) {
         let (Some(partition), Ok(read), None) =
             (&self.partition, &mut self.outcome, &self.divergence)
         else {
@@ -194,7 +196,7 @@ impl PartitionRead {
         };
         let requested = &self.entry.position;
         let position = follower.position(requested.offset, requested.start_offset);
-        match partition.followed(&position, read.leader_epoch, now) {
+        match partition.record_follower_fetch(&position, read.leader_epoch, now) {
             Ok(has_proposal) => {
                 if has_proposal {
                     broker.isr_updates.enqueue(partition);
@@ -233,11 +235,11 @@ impl PartitionRead {
         self.inline.is_some()
     }
 
-    pub(super) fn slice(&self) -> Option<&Slice> {
+    pub(super) fn slice(&self) -> Option<&LogSlice> {
         self.outcome.as_ref().ok()?.slice.as_ref()
     }
 
-    pub(super) fn slice_mut(&mut self) -> Option<&mut Slice> {
+    pub(super) fn slice_mut(&mut self) -> Option<&mut LogSlice> {
         self.outcome.as_mut().ok()?.slice.as_mut()
     }
 
@@ -268,7 +270,7 @@ impl PartitionRead {
         &mut self,
         sendfile_min_bytes: usize,
         params: &FetchParams,
-        slices: &mut Vec<Slice>,
+        slices: &mut Vec<LogSlice>,
     ) -> Result<PartitionData, Error> {
         let mut read = std::mem::replace(&mut self.outcome, Err(Error::NotReadYet))?;
         if let Some(records) = self.remote.take().and_then(|remote| remote.claim()) {
@@ -276,7 +278,7 @@ impl PartitionRead {
             read.aborted = read.aborted.and(Some(records.aborted));
         }
         let storage_error = |err| Error::Partition(PartitionError::Storage(err));
-        let mut from_file = |slice: Slice| {
+        let mut from_file = |slice: LogSlice| {
             let index = slices.len();
             let size = slice.size();
             slices.push(slice);
@@ -293,7 +295,7 @@ impl PartitionRead {
             }
             (Some(slice), None) => from_file(slice.sound().map_err(storage_error)?),
         };
-        let transaction = |aborted: Aborted| AbortedTransaction {
+        let transaction = |aborted: AbortedTxn| AbortedTransaction {
             producer_id: aborted.producer_id,
             first_offset: aborted.first_offset,
         };
@@ -323,9 +325,9 @@ fn read_local(
     partition: &Partition,
     position: &FetchPosition,
     ReadLimit { max_bytes, min_one_batch }: ReadLimit,
-    source: Source,
+    source: ReadSource,
     params: &FetchParams,
-) -> Result<(Read, Option<EpochEndOffset>), Error> {
+) -> Result<(LogReadInfo, Option<EpochEndOffset>), Error> {
     partition.check_epoch_at(position.leader_epoch, source)?;
     if let Some(follower) = &params.follower {
         follower.check(partition, position.leader_epoch)?;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use replication::partition::{Isolation, Partition};
+use replication::partition::{FetchIsolation, Partition};
 
 use super::partition_read::ReadLimit;
 use crate::{
@@ -27,7 +27,7 @@ impl RemoteFetch {
         partition: &Arc<Partition>,
         position: &FetchPosition,
         limit: ReadLimit,
-        isolation: Isolation,
+        isolation: FetchIsolation,
     ) -> Result<Self, Error> {
         let tiering = broker.tiering().ok_or(Error::RemoteUnavailable)?;
         let request = RemoteRead {

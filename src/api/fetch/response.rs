@@ -7,10 +7,10 @@ use protocol::{
     fetch::{FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData},
 };
 use replication::partition::{Error as PartitionError, Partition};
-use storage::{error::Kind, log::Slice};
+use storage::{error::ErrorClass, log::LogSlice};
 use tracing::error;
 
-use super::{DelayedFetch, Response, partition_read::PartitionRead, replication_throttle};
+use super::{DelayedFetch, FetchOutcome, partition_read::PartitionRead, replication_throttle};
 use crate::{
     api::common::leader_hints,
     broker::{
@@ -19,7 +19,7 @@ use crate::{
     },
     request::{
         Error,
-        quotas::{Throttling, Verdict, throttle_time},
+        quotas::{FetchVerdict, Throttling, throttle_time},
     },
 };
 
@@ -33,12 +33,12 @@ const PARTITION_OVERHEAD: usize = 50;
 
 impl DelayedFetch {
     /// Charges the client's quota, updates the session, and builds the response from the last reads.
-    pub(super) fn respond(mut self) -> Response {
-        let verdict = self.usage.take().map(|usage| usage.fetched(self.size()));
+    pub(super) fn respond(mut self) -> FetchOutcome {
+        let verdict = self.usage.take().map(|usage| usage.charge_fetch(self.size()));
         let throttling = match verdict {
             None => None,
-            Some(Verdict::Sent(throttling)) => Some(throttling),
-            Some(Verdict::Withheld(throttling)) => return self.throttled_response(throttling),
+            Some(FetchVerdict::Sent(throttling)) => Some(throttling),
+            Some(FetchVerdict::Withheld(throttling)) => return self.throttled_response(throttling),
         };
         self.update_session();
         let mut slices = Vec::new();
@@ -59,7 +59,7 @@ impl DelayedFetch {
             responses: topics,
             ..FetchResponse::default()
         };
-        Response { response, slices, throttling }
+        FetchOutcome { response, slices, throttling }
     }
 
     /// The approximate size of the response, for the quota.
@@ -74,7 +74,7 @@ impl DelayedFetch {
 
     /// An empty response for a client that is over its quota. An existing session stays as it was. A new session is dropped, because
     /// clients ignore its id in such a response.
-    fn throttled_response(&self, throttling: Throttling) -> Response {
+    fn throttled_response(&self, throttling: Throttling) -> FetchOutcome {
         let session_id = if self.plan.incremental {
             self.plan.session_id
         } else {
@@ -86,7 +86,7 @@ impl DelayedFetch {
             session_id,
             ..FetchResponse::default()
         };
-        Response { response, slices: Vec::new(), throttling: Some(throttling) }
+        FetchOutcome { response, slices: Vec::new(), throttling: Some(throttling) }
     }
 
     /// Records each partition's status in the session, and drops the partitions that an incremental response leaves out.
@@ -101,7 +101,7 @@ impl DelayedFetch {
     fn topic_response(
         &self,
         reads: &mut [PartitionRead],
-        slices: &mut Vec<Slice>,
+        slices: &mut Vec<LogSlice>,
     ) -> FetchableTopicResponse {
         let sendfile_min_bytes = self.broker.config().sendfile_min_bytes;
         let partitions: Vec<_> = reads
@@ -124,7 +124,7 @@ impl DelayedFetch {
             Some(partition) if !self.params.is_repair => err.unless_repaired(partition),
             _ => err,
         };
-        if err.is_ours() && !self.params.is_repair {
+        if err.is_broker_fault() && !self.params.is_repair {
             log_failure(&self.broker, partition, key, read.entry.position.offset, &err);
         }
         error_response(key.index, &err, self.version, partition)
@@ -164,13 +164,13 @@ impl DelayedFetch {
     }
 }
 
-impl Response {
+impl FetchOutcome {
     /// The response to a request that fails as a whole, because of its session.
-    pub(super) fn refused(refusal: fetch_sessions::Refusal) -> Self {
+    pub(super) fn refused(refusal: fetch_sessions::SessionError) -> Self {
         let code = match refusal {
-            fetch_sessions::Refusal::NotFound => ErrorCode::FetchSessionIdNotFound,
-            fetch_sessions::Refusal::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
-            fetch_sessions::Refusal::TopicIds => ErrorCode::FetchSessionTopicIdError,
+            fetch_sessions::SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
+            fetch_sessions::SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
+            fetch_sessions::SessionError::TopicIds => ErrorCode::FetchSessionTopicIdError,
         };
         let response = FetchResponse { error_code: code.code(), ..FetchResponse::default() };
         Self { response, slices: Vec::new(), throttling: None }
@@ -245,7 +245,7 @@ fn log_failure(
     if !broker.is_new_fault(&format!("{name}: {err}")) {
         return;
     }
-    let damaged = partition.filter(|_| err.kind() == Kind::Corrupt);
+    let damaged = partition.filter(|_| err.kind() == ErrorClass::Corrupt);
     match damaged.map(|partition| partition.log().next_batch(offset)) {
         Some(Ok(next_offset)) => error!(
             target: LOG,

@@ -10,7 +10,7 @@ use super::TOPIC_IDS;
 use crate::{
     broker::{
         Broker,
-        fetch_sessions::{self, FetchPosition, Plan, Reader, TopicIdPartition},
+        fetch_sessions::{self, FetchClient, FetchPlan, FetchPosition, TopicIdPartition},
     },
     request::Context,
 };
@@ -20,8 +20,8 @@ pub(super) fn plan(
     broker: &Broker,
     ctx: &Context,
     req: FetchRequest,
-    reader: Reader,
-) -> Result<Plan, fetch_sessions::Refusal> {
+    reader: FetchClient,
+) -> Result<FetchPlan, fetch_sessions::SessionError> {
     let key = |topic: &TopicName, topic_id, index| TopicIdPartition {
         topic: topic.clone(),
         topic_id,
@@ -45,7 +45,7 @@ pub(super) fn plan(
         topic.partitions.iter().map(|index| key(&topic.topic, topic.topic_id, *index))
     });
     let count = req.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let mut request = fetch_sessions::Request {
+    let mut request = fetch_sessions::SessionRequest {
         reader,
         session_id: req.session_id,
         epoch: req.session_epoch,

@@ -6,8 +6,8 @@ use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
 
 use super::{
-    Acks, DelayedProduce, Outcome, PartitionBatch, PartitionWrite, Produced, ResolvedRequest,
-    TopicBatches, TopicWrites, producer_order::ProducerOrder,
+    Acks, DelayedProduce, PartitionBatch, PartitionWrite, ProduceOutcome, ProduceStage,
+    ResolvedRequest, TopicBatches, TopicWrites, producer_order::ProducerOrder,
 };
 use crate::{
     broker::Broker, metrics::Counts, request::Error, services::activity::connection::Activity,
@@ -26,7 +26,7 @@ struct Appender<'a> {
 
 impl ResolvedRequest {
     /// Appends to all partitions before it waits for any, so that the waits overlap.
-    pub(super) fn append(self, broker: &Broker, activity: Option<&Activity>) -> Produced {
+    pub(super) fn append(self, broker: &Broker, activity: Option<&Activity>) -> ProduceStage {
         let mut appender = Appender {
             broker,
             activity,
@@ -39,7 +39,7 @@ impl ResolvedRequest {
             self.topics.into_iter().map(|topic| appender.append_topic(topic)).collect();
         if let Some(reason) = appender.close_reason {
             let reason = format!("a produce with acks=0 failed for {reason}");
-            return Produced::Done(Outcome::Close(reason));
+            return ProduceStage::Done(ProduceOutcome::Close(reason));
         }
 
         // A handover may have begun during the append.
@@ -54,21 +54,21 @@ impl ResolvedRequest {
             listener: self.listener,
         };
         if delayed.writes().all(|write| write.is_committed(awaits_replicas)) {
-            return Produced::Done(match self.acks {
-                Acks::None => Outcome::NoResponse,
-                _ => Outcome::Response(delayed.response(broker)),
+            return ProduceStage::Done(match self.acks {
+                Acks::None => ProduceOutcome::NoResponse,
+                _ => ProduceOutcome::Response(delayed.response(broker)),
             });
         }
 
         delayed.flushes = GroupCommit::begin(delayed.writes().filter_map(PartitionWrite::appended));
         if self.acks == Acks::None {
-            return Produced::Flushing(delayed);
+            return ProduceStage::Flushing(delayed);
         }
         // A name is a slice of the request's frame, and would keep the records in memory during the wait.
         for topic in &mut delayed.topics {
             topic.name.0 = topic.name.to_string().into();
         }
-        Produced::Waiting(delayed)
+        ProduceStage::Waiting(delayed)
     }
 }
 
@@ -109,7 +109,7 @@ impl Appender<'_> {
             }
         };
         let validated =
-            validated.unwrap_or(Err(Error::Nonsense("the batch has not been validated")));
+            validated.unwrap_or(Err(Error::Unprocessable("the batch has not been validated")));
         let outcome = validated.and_then(|admitted| {
             if let Some(record_count) = admitted.recompressed_records() {
                 broker.metrics().recompressed(record_count);
@@ -136,7 +136,7 @@ impl Appender<'_> {
 
     /// Logs a refused batch, and records it for the console.
     fn report_refusal(&mut self, topic: &str, index: i32, err: &Error) {
-        self.broker.tell_of_refusal(self.client_id, (topic, index), err);
+        self.broker.log_refusal(self.client_id, (topic, index), err);
         if let Some(activity) = self.activity {
             activity.record_refusal((topic, index), err, self.now);
             // Stale metadata makes these errors ordinary. They matter if a refresh would not lead the client to a leader either.

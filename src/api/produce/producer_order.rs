@@ -15,14 +15,14 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use network::clock;
-use protocol::{batch::Header, error::ErrorCode};
+use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{
-    partition::{Appended, Error as PartitionError, Partition},
+    partition::{AppendedBatch, Error as PartitionError, Partition},
     refused_batches::RefusedBatch,
 };
 use storage::{
     error::Error::OutOfOrderSequence,
-    producers::{Checks, Origin, VerificationGuard},
+    producers::{AppendChecks, AppendOrigin, VerificationGuard},
 };
 
 use crate::{broker::Broker, request::Error, services::activity::connection::Activity};
@@ -53,15 +53,15 @@ impl<'a> ProducerOrder<'a> {
     pub(super) fn append(
         &mut self,
         partition: &Partition,
-        origin: Origin,
-        header: &Header,
-        append: impl Fn(Checks) -> Result<Appended, PartitionError>,
-    ) -> Result<Appended, Error> {
+        origin: AppendOrigin,
+        header: &BatchHeader,
+        append: impl Fn(AppendChecks) -> Result<AppendedBatch, PartitionError>,
+    ) -> Result<AppendedBatch, Error> {
         // In transaction version 1 the epoch outlives an abort, after which a client may reuse the sequences of batches that it has
         // given up. The log then cannot see the gap that a refused batch leaves.
         let may_follow_abort = matches!(
             origin,
-            Origin::Transaction { standing, bumps: false } if standing != VerificationGuard::Open
+            AppendOrigin::Transaction { standing, bumps: false } if standing != VerificationGuard::Open
         );
         let mut refused = None;
         if may_follow_abort {
@@ -74,7 +74,7 @@ impl<'a> ProducerOrder<'a> {
                 _ => (),
             }
         }
-        let outcome = append(Checks { origin, begins_at_zero: true });
+        let outcome = append(AppendChecks { origin, begins_at_zero: true });
         let Err(PartitionError::Storage(OutOfOrderSequence { last, .. })) = outcome else {
             return Ok(outcome?);
         };
@@ -107,7 +107,8 @@ impl<'a> ProducerOrder<'a> {
         err: &Error,
         now: i64,
     ) {
-        let Some(header) = Header::parse(records).ok().filter(Header::has_producer) else {
+        let Some(header) = BatchHeader::parse(records).ok().filter(BatchHeader::has_producer)
+        else {
             return;
         };
         let code = err.code();
@@ -129,7 +130,11 @@ impl<'a> ProducerOrder<'a> {
     }
 
     /// Returns the producer's last refused batch, if this batch follows it or is a retry.
-    fn take_refused(&mut self, partition: &Partition, header: &Header) -> Option<RefusedBatch> {
+    fn take_refused(
+        &mut self,
+        partition: &Partition,
+        header: &BatchHeader,
+    ) -> Option<RefusedBatch> {
         let refused = partition.lock_refused_batches().remove(header.producer_id);
         let refused = refused.filter(|refused| refused.producer_epoch == header.producer_epoch)?;
         if is_repeated(header, refused.last_sequence) {
@@ -160,7 +165,7 @@ impl<'a> ProducerOrder<'a> {
 }
 
 /// Whether the log knows the producer in the batch's epoch. The sequences of a new epoch begin at 0, and reuse nothing.
-fn has_same_epoch(partition: &Partition, header: &Header) -> bool {
+fn has_same_epoch(partition: &Partition, header: &BatchHeader) -> bool {
     partition
         .log()
         .producer_epoch(header.producer_id, clock::now())
@@ -168,12 +173,12 @@ fn has_same_epoch(partition: &Partition, header: &Header) -> bool {
 }
 
 /// Whether the batch begins right after the refused one.
-fn follows(header: &Header, refused: RefusedBatch) -> bool {
+fn follows(header: &BatchHeader, refused: RefusedBatch) -> bool {
     distance(refused.last_sequence, header.base_sequence) == 1
 }
 
 /// Whether the batch begins at or before the sequence `last`, which is -1 if there is none.
-fn is_repeated(header: &Header, last: i32) -> bool {
+fn is_repeated(header: &BatchHeader, last: i32) -> bool {
     0 <= last && distance(header.base_sequence, last) < i32::MAX / 2
 }
 

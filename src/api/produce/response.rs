@@ -69,7 +69,7 @@ impl PartitionWrite {
                 .with_leader_epoch(*epoch);
         }
         if let Some(partition) = &self.partition {
-            if err.is_from_within_the_log() {
+            if err.is_from_log() {
                 // Apache Kafka sends the log start offset only with errors that the log itself has raised.
                 response = response.with_log_start_offset(partition.log().start_offset());
             }

@@ -16,11 +16,11 @@ use std::{
 
 use network::run_queue::yield_if_due;
 use protocol::{
-    error::ErrorCode, memory, record::View, schema_validation::Validation, validate::Inspect,
+    error::ErrorCode, memory, record::RecordView, schema_validation::Validation, validate::Inspect,
 };
 use registry::validation::{Effort, Fault, Validator};
 use replication::{
-    admission::{self, Admitted, Quick, Refusal},
+    admission::{self, AdmittedBatch, BatchRefusal, DecompressionBudget},
     partition::{Error as PartitionError, Partition},
 };
 use tokio::sync::Semaphore;
@@ -145,7 +145,7 @@ impl ResolvedRequest {
         effort: Effort,
         is_wanted: impl Fn(&Partition) -> bool,
     ) -> bool {
-        let mut quick = Quick::default();
+        let mut quick = DecompressionBudget::default();
         let mut pass = ValidationPass {
             broker,
             registry_view: &mut self.registry_view,
@@ -198,8 +198,8 @@ impl ValidationPass<'_> {
         &mut self,
         topic: &str,
         validation: Validation,
-        admit: impl FnOnce(Option<Inspect<'_>>) -> Option<Result<Admitted, Refusal>>,
-    ) -> Option<Result<Admitted, Error>> {
+        admit: impl FnOnce(Option<Inspect<'_>>) -> Option<Result<AdmittedBatch, BatchRefusal>>,
+    ) -> Option<Result<AdmittedBatch, Error>> {
         let timeout = match self.effort {
             Effort::Quick => QUICK_TIMEOUT,
             Effort::Unlimited => SLOW_TIMEOUT,
@@ -258,7 +258,7 @@ impl ValidationPass<'_> {
 }
 
 impl SchemaCheck<'_> {
-    fn check(&mut self, record: &View<'_>) {
+    fn check(&mut self, record: &RecordView<'_>) {
         let index = self.next_index;
         self.next_index += 1;
         if self.is_incomplete || self.faults.len() == INVALID_RECORDS_MAX {
@@ -284,6 +284,6 @@ fn half_of_the_cpus() -> Semaphore {
     Semaphore::new(memory::scaled(cpus.div_ceil(2)))
 }
 
-fn admission_error(refusal: Refusal) -> Error {
+fn admission_error(refusal: BatchRefusal) -> Error {
     Error::Partition(PartitionError::Refused(refusal))
 }

@@ -10,8 +10,8 @@ use std::{
 };
 
 use coordinator::{Producer, transaction::state::Partitions};
-use protocol::{batch::Header, error::ErrorCode};
-use storage::producers::{Origin, VerificationGuard};
+use protocol::{batch::BatchHeader, error::ErrorCode};
+use storage::producers::{AppendOrigin, VerificationGuard};
 
 use super::ResolvedRequest;
 use crate::{
@@ -42,7 +42,7 @@ impl ResolvedRequest {
         for topic in self.topics.iter_mut().filter(|topic| topic.partitions.is_ok()) {
             for batch in &mut topic.batches {
                 // A batch without a producer id is not transactional, whatever its attributes say.
-                let header = match Header::parse(&batch.records) {
+                let header = match BatchHeader::parse(&batch.records) {
                     Ok(header) if header.is_transactional() && header.has_producer() => header,
                     _ => continue,
                 };
@@ -52,12 +52,12 @@ impl ResolvedRequest {
                 };
                 if !must_be_verified {
                     let standing = VerificationGuard::Unverified;
-                    *origin = Origin::Transaction { standing, bumps };
+                    *origin = AppendOrigin::Transaction { standing, bumps };
                     continue;
                 }
                 match partition.announce(&header, bumps, self.now) {
                     Ok(guard) => {
-                        *origin = Origin::Transaction { standing: guard, bumps };
+                        *origin = AppendOrigin::Transaction { standing: guard, bumps };
                         if let VerificationGuard::Verified { .. } = guard {
                             let name = Arc::clone(&partition.name().topic);
                             unverified.entry(name).or_default().insert(batch.index);
@@ -110,7 +110,8 @@ impl ResolvedRequest {
         let now = self.now;
         let mut has_changed = false;
         for batch in self.batches_mut() {
-            let Ok((partition, Origin::Transaction { standing, .. })) = &mut batch.target else {
+            let Ok((partition, AppendOrigin::Transaction { standing, .. })) = &mut batch.target
+            else {
                 continue;
             };
             if !matches!(standing, VerificationGuard::Verified { .. }) {

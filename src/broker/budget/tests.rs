@@ -9,17 +9,17 @@ use super::{
 const MIB: usize = 1 << 20;
 
 /// Large frames have a share of 10 MiB, ordinary ones of 40, and 160 are common.
-fn budget() -> Arc<Budget> {
-    Budget::new(320 * MIB)
+fn budget() -> Arc<MemoryBudget> {
+    MemoryBudget::new(320 * MIB)
 }
 
 #[track_caller]
-fn granted(budget: &Arc<Budget>, mib: usize) -> MemoryGrant {
+fn granted(budget: &Arc<MemoryBudget>, mib: usize) -> MemoryGrant {
     budget.charge(Client, Frame, mib * MIB).expect("it fits")
 }
 
 #[track_caller]
-fn queued(budget: &Arc<Budget>, mib: usize) -> PendingGrant {
+fn queued(budget: &Arc<MemoryBudget>, mib: usize) -> PendingGrant {
     let charged = budget.charge(Client, Frame, mib * MIB);
     charged.expect_err("it does not fit")
 }
@@ -141,9 +141,9 @@ fn buffers_are_kept_only_while_memory_is_plentiful() {
 
 #[test]
 fn extreme_budgets_work() {
-    let tiny = Budget::new(1);
+    let tiny = MemoryBudget::new(1);
     let _held = (granted(&tiny, 1), queued(&tiny, 1));
-    let vast = Budget::new(usize::MAX);
+    let vast = MemoryBudget::new(usize::MAX);
     let _held = (granted(&vast, 2000), granted(&vast, 2000));
 }
 
@@ -151,7 +151,7 @@ fn extreme_budgets_work() {
 #[test]
 fn threads_that_charge_both_stages_finish_within_the_budget() {
     const SIZE: usize = 32 * MIB;
-    let budget = Budget::new(SIZE);
+    let budget = MemoryBudget::new(SIZE);
     let work = |seed: usize| {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         let runtime = runtime.expect("a runtime");

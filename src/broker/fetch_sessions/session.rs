@@ -12,15 +12,16 @@ use std::{
 };
 
 use kafka_protocol::messages::TopicName;
-use replication::partition::readers::{Changes, Interest};
+use replication::partition::readers::{ChangedPartitions, ReadSubscription};
 
 use super::{
-    FetchPosition, PartitionStatus, Plan, Reader, Refusal, Request, SessionEntry, TopicIdPartition,
+    FetchClient, FetchPlan, FetchPosition, PartitionStatus, SessionEntry, SessionError,
+    SessionRequest, TopicIdPartition,
 };
 
 #[derive(Debug)]
 pub(super) struct FetchSession {
-    pub(super) reader: Reader,
+    pub(super) reader: FetchClient,
     epoch: i32,
     by_id: bool,
     pub(super) used_at: i64,
@@ -32,7 +33,7 @@ pub(super) struct FetchSession {
     numbers: HashMap<TopicIdPartition, u64>,
     /// The numbers of the partitions that are [`DueState::Yes`] or [`DueState::Settled`], unordered. It may include forgotten ones.
     listed: Vec<u64>,
-    changes: Arc<Changes>,
+    changes: Arc<ChangedPartitions>,
     /// The next number or order to assign. It is greater than all that are in use.
     next: u64,
 }
@@ -44,7 +45,7 @@ struct CachedPartition {
     position: FetchPosition,
     high_watermark: i64,
     log_start_offset: i64,
-    interest: Option<Arc<Interest>>,
+    interest: Option<Arc<ReadSubscription>>,
     due: DueState,
 }
 
@@ -59,7 +60,7 @@ enum DueState {
 
 /// Records the statuses of a response in its session, which is locked meanwhile.
 pub(crate) struct StatusRecorder<'a> {
-    pub(super) plan: &'a Plan,
+    pub(super) plan: &'a FetchPlan,
     pub(super) session: MutexGuard<'a, FetchSession>,
 }
 
@@ -103,7 +104,7 @@ impl StatusRecorder<'_> {
 }
 
 impl FetchSession {
-    pub(super) fn new(request: &Request, now: i64) -> Self {
+    pub(super) fn new(request: &SessionRequest, now: i64) -> Self {
         let mut session = Self {
             reader: request.reader,
             epoch: 1,
@@ -127,15 +128,15 @@ impl FetchSession {
     }
 
     /// Applies an incremental request. A refusal changes nothing.
-    pub(super) fn update(&mut self, request: Request, now: i64) -> Result<(), Refusal> {
+    pub(super) fn update(&mut self, request: SessionRequest, now: i64) -> Result<(), SessionError> {
         if self.is_removed {
-            return Err(Refusal::NotFound);
+            return Err(SessionError::NotFound);
         }
         if self.epoch != request.epoch {
-            return Err(Refusal::InvalidEpoch);
+            return Err(SessionError::InvalidEpoch);
         }
         if self.by_id != request.by_id {
-            return Err(Refusal::TopicIds);
+            return Err(SessionError::TopicIds);
         }
         self.used_at = now;
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
@@ -230,8 +231,13 @@ impl FetchSession {
     }
 
     /// Returns the plan for the current request. `shared` is the lock that holds this session.
-    pub(super) fn plan(&mut self, shared: &Arc<Mutex<Self>>, id: i32, incremental: bool) -> Plan {
-        Plan {
+    pub(super) fn plan(
+        &mut self,
+        shared: &Arc<Mutex<Self>>,
+        id: i32,
+        incremental: bool,
+    ) -> FetchPlan {
+        FetchPlan {
             session_id: id,
             session: Some(Arc::clone(shared)),
             next_epoch: self.epoch,

@@ -35,13 +35,12 @@ type Servers = BTreeMap<String, Arc<tls::Server>>;
 /// The reason why the TLS settings of a listener cannot be used, to serve or to connect.
 #[derive(Debug, thiserror::Error)]
 #[error("the listener {listener} has no TLS: {cause}")]
-// RENAME: CertificateError
-pub struct Unusable {
+pub struct CertificateError {
     listener: String,
     cause: tls::Error,
 }
 
-impl Unusable {
+impl CertificateError {
     /// Returns the key store, trust store or revocation list that caused the error, if that is a file.
     #[doc(hidden)]
     pub fn file(&self) -> Option<&Path> {
@@ -51,7 +50,7 @@ impl Unusable {
 
 impl Certificates {
     /// Reads the configured key stores and trust stores.
-    pub(crate) fn open(config: &Config) -> Result<Self, Unusable> {
+    pub(crate) fn open(config: &Config) -> Result<Self, CertificateError> {
         let called = [
             Some(config.inter_broker_listener_name.as_str()),
             config.controller_listener_name.as_deref(),
@@ -101,17 +100,17 @@ impl Certificates {
 
     /// Validates new settings without applying them. As in Kafka, only changed settings are checked. A file that has become invalid under
     /// unchanged settings is only logged.
-    pub(crate) fn check(&self, config: &Config) -> Result<(), Unusable> {
+    pub(crate) fn check(&self, config: &Config) -> Result<(), CertificateError> {
         for (listener, server) in &**self.servers.load() {
             let settings = config.tls.get(listener);
             if let Some(settings) = settings.filter(|it| **it != server.settings()) {
                 let checked = server.check(settings.clone(), now());
-                checked.map_err(|cause| Unusable { listener: listener.clone(), cause })?;
+                checked.map_err(|cause| CertificateError { listener: listener.clone(), cause })?;
             }
         }
         let servers = self.servers.load();
         let added = served(config).filter(|name| !servers.contains_key(*name));
-        let opened: Result<Servers, Unusable> = open(config, added);
+        let opened: Result<Servers, CertificateError> = open(config, added);
         opened.map(|_| ())
     }
 
@@ -187,11 +186,11 @@ fn served(config: &Config) -> impl Iterator<Item = &str> {
 fn open<'a, C: tls::Side>(
     config: &Config,
     listeners: impl Iterator<Item = &'a str>,
-) -> Result<BTreeMap<String, Arc<tls::Endpoint<C>>>, Unusable> {
+) -> Result<BTreeMap<String, Arc<tls::Endpoint<C>>>, CertificateError> {
     let encrypted = listeners.filter_map(|name| Some((name, config.tls.get(name)?)));
     let opened = encrypted.map(|(name, settings)| {
         let endpoint = tls::Endpoint::open(settings.clone())
-            .map_err(|cause| Unusable { listener: name.to_owned(), cause })?;
+            .map_err(|cause| CertificateError { listener: name.to_owned(), cause })?;
         Ok((name.to_owned(), Arc::new(endpoint)))
     });
     opened.collect()

@@ -31,13 +31,13 @@ pub(crate) struct AddressLimits(HashMap<IpAddr, usize>);
 impl AddressLimits {
     /// Resolves the host names, which may block. As in Kafka, a host without an address is an error, because its limit would have no
     /// effect.
-    pub(crate) fn resolve(limits: &BTreeMap<String, usize>) -> Result<Self, Unresolved> {
+    pub(crate) fn resolve(limits: &BTreeMap<String, usize>) -> Result<Self, UnresolvedHost> {
         let mut own = HashMap::new();
         for (host, limit) in limits {
             let bare = host.trim_start_matches('[').trim_end_matches(']');
             let found = (bare, 0)
                 .to_socket_addrs()
-                .map_err(|source| Unresolved { host: host.clone(), source })?;
+                .map_err(|source| UnresolvedHost { host: host.clone(), source })?;
             own.extend(found.map(|found| (found.ip().to_canonical(), *limit)));
         }
         Ok(Self(own))
@@ -46,8 +46,7 @@ impl AddressLimits {
 
 /// A host of `max.connections.per.ip.overrides` that has no address.
 #[derive(Debug)]
-// RENAME: UnresolvedHost
-pub(crate) struct Unresolved {
+pub(crate) struct UnresolvedHost {
     pub(crate) host: String,
     pub(crate) source: io::Error,
 }
@@ -136,8 +135,7 @@ impl Connections {
     }
 
     /// Waits until no connection is left.
-    // RENAME: wait_until_closed
-    pub(crate) async fn gone(&self) {
+    pub(crate) async fn wait_until_closed(&self) {
         loop {
             let empty = self.empty.notified();
             if self.count() == 0 {
@@ -207,8 +205,7 @@ impl Connections {
     }
 
     /// Aborts every connection, even one that is waiting.
-    // RENAME: abort_all
-    pub(crate) fn cut_off(&self) {
+    pub(crate) fn abort_all(&self) {
         for (_, task) in lock(&self.permits).tasks.values().flatten() {
             task.abort();
         }

@@ -1,29 +1,28 @@
 //! The TLS and SASL settings of this node's outgoing connections, by the listener that they connect to.
 
 use config::Config;
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 
 use super::certificates::Certificates;
 
 /// The TLS and SASL settings for connections to other brokers and to controllers.
 #[derive(Debug)]
-// RENAME: OutgoingSecurity
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingSecurity {
     /// The settings for `inter.broker.listener.name`.
-    pub(crate) brokers: Security,
+    pub(crate) brokers: ConnectionSecurity,
     /// The settings for the first of `controller.listener.names`.
-    pub(crate) controllers: Security,
+    pub(crate) controllers: ConnectionSecurity,
 }
 
-impl Outgoing {
+impl OutgoingSecurity {
     pub(crate) fn new(config: &Config, certificates: &Certificates) -> Self {
         let controller_listener = config.controller_listener_name.as_ref();
         Self {
-            brokers: Security {
+            brokers: ConnectionSecurity {
                 login: config.inter_broker_login.clone(), // A released name.
                 tls: certificates.client(&config.inter_broker_listener_name),
             },
-            controllers: Security {
+            controllers: ConnectionSecurity {
                 login: config.controller_login.clone(), // A released name.
                 tls: controller_listener.and_then(|name| certificates.client(name)),
             },

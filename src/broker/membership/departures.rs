@@ -71,8 +71,9 @@ impl Broker {
         }
         let is_fenced =
             |image: &ClusterImage, id| image.brokers.get(&id).is_none_or(|it| it.fenced);
-        let elected =
-            self.partitions().applied_so(|image| lost().into_iter().all(|id| is_fenced(image, id)));
+        let elected = self
+            .partitions()
+            .wait_for_image(|image| lost().into_iter().all(|id| is_fenced(image, id)));
         // The leader may be alive, with only the connection lost.
         let _ = tokio::time::timeout(ELECTION_MAX, elected).await;
     }

@@ -27,7 +27,7 @@ impl Broker {
             Ok(Err(refusal)) => {
                 error!(target: LOG, %refusal, "the controller refused to record the directories of replicas");
                 // This broker stays fenced until the controller knows of a lost log.
-                !self.partitions().has_untold_loss(&self.image())
+                !self.partitions().has_unreported_loss(&self.image())
             }
             Err(err) => {
                 error!(target: LOG, %err, "cannot report the directories of replicas to the controller");

@@ -14,13 +14,13 @@ use std::{
 
 use bytes::Bytes;
 use controller::decisions::witnesses::{
-    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS, Wait, neighbours,
+    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, Wait, WitnessReport, neighbours,
 };
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
     clock,
     peer::{Error, Peer},
-    stream::{Caller, Security},
+    stream::{Caller, ConnectionSecurity},
 };
 use tokio::{
     sync::watch,
@@ -50,7 +50,7 @@ pub(super) struct Witness {
     /// Whether the active controller accepts reports. If not, the witness sends no probes.
     is_wanted: watch::Sender<bool>,
     /// The current reports, by the id of the neighbour.
-    reports: watch::Sender<BTreeMap<i32, Report>>,
+    reports: watch::Sender<BTreeMap<i32, WitnessReport>>,
     /// The neighbours to which a connection is open.
     connected: Mutex<Vec<Neighbour>>,
 }
@@ -126,7 +126,7 @@ impl Broker {
 
 impl Witness {
     /// Returns a witness that probes no neighbour yet. `security` has the settings for connections to other brokers.
-    pub(super) fn new(node_id: i32, security: &Security, contact: Arc<Contact>) -> Self {
+    pub(super) fn new(node_id: i32, security: &ConnectionSecurity, contact: Arc<Contact>) -> Self {
         Self {
             contact,
             caller: security.caller(&NodeClient::Witness.client_id(node_id)),
@@ -143,11 +143,11 @@ impl Witness {
 
     /// The current reports, as a heartbeat carries them.
     pub(super) fn reports(&self) -> Bytes {
-        Report::encode(self.reports.borrow().values().copied())
+        WitnessReport::encode(self.reports.borrow().values().copied())
     }
 
     /// Changes whenever the controller should get another heartbeat.
-    pub(super) fn watch_reports(&self) -> watch::Receiver<BTreeMap<i32, Report>> {
+    pub(super) fn watch_reports(&self) -> watch::Receiver<BTreeMap<i32, WitnessReport>> {
         self.reports.subscribe()
     }
 
@@ -248,7 +248,8 @@ impl Drop for ConnectedGuard<'_> {
 impl ReportGuard<'_> {
     fn set(&self, silent_ms: i64) {
         let ReportGuard(witness, neighbour) = self;
-        let report = Report { broker_id: neighbour.id, broker_epoch: neighbour.epoch, silent_ms };
+        let report =
+            WitnessReport { broker_id: neighbour.id, broker_epoch: neighbour.epoch, silent_ms };
         witness.reports.send_if_modified(|reports| {
             if OVERDUE_MS <= silent_ms {
                 reports.insert(neighbour.id, report) != Some(report)

@@ -8,7 +8,7 @@ use crate::{
 };
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
-    let waited = broker.quotas.waited();
+    let waited = broker.quotas.throttled_clients();
     let rows = waited.iter().map(|it| {
         let labels =
             [("resource", resource(it.key)), ("user", &*it.user), ("clientId", &*it.client_id)];

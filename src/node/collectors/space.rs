@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use storage::directory::space::Spaces;
+use storage::directory::space::MeteredDisk;
 
 use crate::metrics::{Metrics, list};
 
-pub(crate) fn register(metrics: &Metrics, spaces: &Arc<Spaces>) {
+pub(crate) fn register(metrics: &Metrics, spaces: &Arc<MeteredDisk>) {
     let file_systems = spaces.file_systems().to_vec();
     metrics.on_scrape(move |to| {
         for file_system in &file_systems {

@@ -6,7 +6,7 @@ use controller::error::Refusal;
 use security::sasl::gssapi;
 
 use super::METRICS_LISTENER;
-use crate::{broker::listeners::certificates::Unusable, host::Failure};
+use crate::{broker::listeners::certificates::CertificateError, host::Failure};
 
 /// Why the broker did not start. The text says what was tried and what to do.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// A store of certificates cannot be used.
-    Certificates(Unusable),
+    Certificates(CertificateError),
     /// The keys for Kerberos authentication cannot be used.
     Keys {
         listener: String,
@@ -102,8 +102,8 @@ impl From<storage::error::Error> for StartError {
     }
 }
 
-impl From<Unusable> for StartError {
-    fn from(err: Unusable) -> Self {
+impl From<CertificateError> for StartError {
+    fn from(err: CertificateError) -> Self {
         Self::Certificates(err)
     }
 }

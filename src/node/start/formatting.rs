@@ -9,7 +9,7 @@ use controller::quorum::{formatted::format_initial_controllers, opening::cluster
 use storage::{
     directory,
     disk::Disk,
-    properties::{Identity, new_directory_id},
+    properties::{NodeIdentity, new_directory_id},
 };
 use tracing::{info, warn};
 
@@ -35,7 +35,7 @@ pub(super) fn format_initial_controller(
     let voters: Vec<_> = all.iter().map(|it| it.voter(listener)).collect();
     // meta.properties comes last: without it, the next start formats again.
     format_initial_controllers(disk, home, &voters)?;
-    let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
+    let identity = NodeIdentity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     directory::format(disk, home, &identity, own.directory, now)?;
     info!(target: LOG, dir = %home.display(), "formatted the metadata directory of an initial controller");
     Ok(())
@@ -59,7 +59,7 @@ pub(super) fn restore_meta(
             cluster_id,
             "meta.properties is empty: writing it again with the cluster id of the controller's journal, and with a new directory id"
         );
-        let identity = Identity { cluster_id, node_id };
+        let identity = NodeIdentity { cluster_id, node_id };
         directory::format(&**disk, home, &identity, new_directory_id(), now)?;
     }
     Ok(())

@@ -14,7 +14,7 @@ use controller::{
 use storage::{
     directory::{self, Directory},
     disk::Disk,
-    properties::Identity,
+    properties::NodeIdentity,
 };
 use tracing::warn;
 
@@ -66,7 +66,7 @@ pub(super) fn open(
     if let Some(open) = directories.iter().find(|it| it.path() == path) {
         return Ok(Arc::clone(open));
     }
-    let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
+    let identity = NodeIdentity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     directory::create(&**disk, path)?;
     let opened = Directory::open(Arc::clone(disk), path, &identity, FILES_MAX, now)?;
     Ok(Arc::new(opened))

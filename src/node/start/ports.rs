@@ -18,7 +18,7 @@ use crate::{
     metrics::Metrics,
     node::{console::ConsoleNode, health::Health},
     request::Role,
-    server::{Listener, Port},
+    server::{Listener, ReservedPort},
 };
 
 const LOG: &str = "sordini::broker::start::binding";
@@ -27,7 +27,7 @@ const LOG: &str = "sordini::broker::start::binding";
 pub(super) async fn bind(
     config: &Config,
     certificates: &Certificates,
-) -> Result<Vec<Listener<Port>>, StartError> {
+) -> Result<Vec<Listener<ReservedPort>>, StartError> {
     let mut listeners = Vec::new();
     let brokers = config.listeners.iter().map(|it| (it, Role::Broker));
     let controllers = config.controller_listeners.iter();
@@ -44,10 +44,10 @@ pub(super) async fn bind(
 
 /// Opens the ports that [`bind`] has reserved for `config`.
 pub(super) fn listen(
-    listeners: Vec<Listener<Port>>,
+    listeners: Vec<Listener<ReservedPort>>,
     config: &Config,
 ) -> Result<Vec<Listener>, StartError> {
-    let open = |listener: Listener<Port>| {
+    let open = |listener: Listener<ReservedPort>| {
         let name = listener.name.to_string();
         let address = listener.address();
         let open = listener.listen().map_err(|source| {
@@ -104,7 +104,7 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoin
 
 /// The reserved port of an HTTP service.
 pub(super) struct HttpPort {
-    port: Port,
+    port: ReservedPort,
     /// The setting that has the address.
     key: &'static str,
     listener: HttpListener,
@@ -178,7 +178,8 @@ impl HttpPort {
         config: &Config,
     ) -> Result<Self, StartError> {
         let address = listener.address;
-        let port = Port::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
+        let port =
+            ReservedPort::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
         let port = port.map_err(|source| StartError::Http { key, address, source })?;
         Ok(Self { port, key, listener: listener.clone() })
     }

@@ -25,7 +25,7 @@ use controller::{
         voters::Voters,
     },
 };
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use protocol::records::control::VoterNode;
 use storage::disk::Disk;
 use tracing::warn;
@@ -47,7 +47,7 @@ pub(super) async fn voters(
     config: &Config,
     cluster_id: Option<String>,
     bound: &[SocketAddr],
-    security: &Security,
+    security: &ConnectionSecurity,
 ) -> Result<Voters, StartError> {
     let home = &config.metadata_log_dir;
     let node_id = config.node_id;
@@ -138,7 +138,7 @@ async fn begins_alone(
     cluster_id: Option<&str>,
     is_standalone: bool,
     bound: &[SocketAddr],
-    security: &Security,
+    security: &ConnectionSecurity,
 ) -> Result<bool, StartError> {
     if is_standalone && cluster_id.is_none() {
         return Ok(true);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use controller::{metadata, quorum::raft::Failed};
+use controller::{metadata, quorum::raft::QuorumFailure};
 use tokio::task::JoinHandle;
 
 use crate::{broker::Broker, controller::ActiveController, host::Failure};
@@ -15,8 +15,8 @@ pub(super) fn fail_with_controller(
     let failed = controller.decisions().failed();
     broker.spawn_until_stop(|broker| async move {
         broker.fail(match failed.await {
-            Failed::Storage(why) => Failure::Directory(why),
-            Failed::Raft(why) => Failure::Process(why),
+            QuorumFailure::Storage(why) => Failure::Directory(why),
+            QuorumFailure::Raft(why) => Failure::Process(why),
         });
     })
 }

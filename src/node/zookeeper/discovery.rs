@@ -15,7 +15,7 @@ use std::{ops::Range, time::Duration};
 use config::zookeeper::ZooKeeper;
 use futures_util::future::join_all;
 use network::{
-    stream::{Security, Stream},
+    stream::{ConnectionSecurity, Stream},
     task,
     zookeeper::Error::{Io, Unresolved},
 };
@@ -356,7 +356,7 @@ fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> Discov
 }
 
 pub(super) async fn accepts(address: &str) -> bool {
-    let plain = Security::default();
+    let plain = ConnectionSecurity::default();
     let connected = timeout(PROBE_TIMEOUT, Stream::connect(address, &plain)).await;
     matches!(connected, Ok(Ok(_)))
 }

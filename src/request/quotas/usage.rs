@@ -41,8 +41,7 @@ pub(crate) struct Throttling {
 }
 
 /// Whether a Fetch response is sent or withheld.
-// RENAME: FetchVerdict
-pub(crate) enum Verdict {
+pub(crate) enum FetchVerdict {
     Sent(Throttling),
     Withheld(Throttling),
 }
@@ -60,8 +59,7 @@ impl QuotaUsage {
     }
 
     /// Charges a Produce to the client's quotas. Without a response (`acks=0`), its thread time is not charged, as in Apache Kafka.
-    // RENAME: charge_produce
-    pub(crate) fn produced(self: &Arc<Self>, has_response: bool) -> Throttling {
+    pub(crate) fn charge_produce(self: &Arc<Self>, has_response: bool) -> Throttling {
         let key = Key::ProducerByteRate;
         let for_bytes = self.quotas.charge_bytes(key, &self.client, self.size);
         let for_time = if has_response { self.charge_time() } else { Duration::ZERO };
@@ -69,29 +67,26 @@ impl QuotaUsage {
     }
 
     /// Charges a Fetch response of `size` bytes. If the client is throttled, the records are withheld and their bytes are refunded.
-    // RENAME: charge_fetch
-    pub(crate) fn fetched(self: &Arc<Self>, size: usize) -> Verdict {
-        let throttling = self.shared(size);
+    pub(crate) fn charge_fetch(self: &Arc<Self>, size: usize) -> FetchVerdict {
+        let throttling = self.charge_sent_records(size);
         // One batch may be larger than the quota of the whole window, and would then be withheld for ever.
         let is_too_large = || self.fetch_max().is_some_and(|max| max < size);
         if throttling.throttle_time.is_zero() || is_too_large() {
-            return Verdict::Sent(throttling);
+            return FetchVerdict::Sent(throttling);
         }
         self.quotas.refund_fetch(&self.client, size);
-        Verdict::Withheld(throttling)
+        FetchVerdict::Withheld(throttling)
     }
 
     /// Charges a response of `size` bytes whose records the client gets even if it is throttled, such as that of a ShareFetch.
-    // RENAME: charge_sent_records
-    pub(crate) fn shared(self: &Arc<Self>, size: usize) -> Throttling {
+    pub(crate) fn charge_sent_records(self: &Arc<Self>, size: usize) -> Throttling {
         let for_time = self.charge_time();
         let key = Key::ConsumerByteRate;
         self.throttling(for_time.max(self.quotas.charge_bytes(key, &self.client, size)))
     }
 
     /// Charges the thread time of any other request.
-    // RENAME: charge_request
-    pub(crate) fn served(self: &Arc<Self>) -> Throttling {
+    pub(crate) fn charge_request(self: &Arc<Self>) -> Throttling {
         self.throttling(self.charge_time())
     }
 
@@ -101,8 +96,7 @@ impl QuotaUsage {
     }
 
     /// Runs `work`, and adds the time that its polls take. The time between polls costs nothing.
-    // RENAME: measure
-    pub(crate) async fn work<T>(&self, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn measure<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {
             self.resumed_at_ns.store(self.elapsed(), Relaxed);
@@ -127,8 +121,7 @@ impl QuotaUsage {
     }
 
     /// Charges the time that sending the response took. The client pays for it with its next request.
-    // RENAME: charge_send_time
-    pub(crate) fn close(&self) {
+    pub(crate) fn charge_send_time(&self) {
         let time = Duration::from_nanos(self.spent_ns.swap(0, Relaxed));
         self.quotas.charge_time(&self.client, time, false);
     }

@@ -7,7 +7,7 @@ use network::clock;
 use security::{
     principal::Principal,
     sasl::{
-        Mechanism, Refused, gssapi,
+        AuthenticationRefusal, Mechanism, gssapi,
         oauthbearer::{self, Claims, Invalid},
         scram::{self, Credential},
         shown,
@@ -47,7 +47,7 @@ pub(in crate::server) enum SaslExchange {
         identity: Option<Identity>,
     },
     /// The client's acknowledgement that it has read why its OAuth token is refused.
-    Acknowledgement(Refused),
+    Acknowledgement(AuthenticationRefusal),
     /// A further message of a Kerberos exchange.
     Kerberos(Box<gssapi::Server>),
 }
@@ -59,7 +59,7 @@ pub(in crate::server) enum ExchangeOutcome {
     Continue(Vec<u8>),
     /// The client has authenticated. The broker sends this last message.
     Done(AuthenticatedUser, Vec<u8>),
-    Refused(Mechanism, Refused),
+    Refused(Mechanism, AuthenticationRefusal),
     /// The broker closes the connection without a response, and logs this reason. The client then retries, and does not conclude that its
     /// credentials are wrong.
     Closed(Mechanism, String),
@@ -102,9 +102,11 @@ impl SaslExchange {
                 match (server.finish(message), identity) {
                     (Ok(response), Some(identity)) => Ok(MechanismStep::Done(identity, response)),
                     (Err(refused), Some(_)) => {
-                        Err(Refused::silently(format!("user {user}: {refused}")))
+                        Err(AuthenticationRefusal::silently(format!("user {user}: {refused}")))
                     }
-                    (_, None) => Err(Refused::silently(format!("user {user} does not exist"))),
+                    (_, None) => {
+                        Err(AuthenticationRefusal::silently(format!("user {user} does not exist")))
+                    }
                 }
             }
             Self::Acknowledgement(refused) => Err(refused),
@@ -136,7 +138,7 @@ impl SaslExchange {
         begun: Option<Box<gssapi::Server>>,
         message: &[u8],
         service: &gssapi::Service,
-    ) -> Result<MechanismStep, Refused> {
+    ) -> Result<MechanismStep, AuthenticationRefusal> {
         let taken = block_in_place(|| {
             let mut server = match begun {
                 Some(server) => server,
@@ -146,11 +148,11 @@ impl SaslExchange {
             Ok((server, response))
         });
         match taken {
-            Ok((server, gssapi::Answer::Continue(response))) => {
+            Ok((server, gssapi::ServerStep::Continue(response))) => {
                 *self = Self::Kerberos(server);
                 Ok(MechanismStep::Continue(response))
             }
-            Ok((_, gssapi::Answer::Done(user))) => {
+            Ok((_, gssapi::ServerStep::Done(user))) => {
                 Ok(MechanismStep::Done(Identity::user(&user), Vec::new()))
             }
             Err(gssapi::Failure::Temporary(reason)) => Ok(MechanismStep::Closed(reason)),
@@ -165,7 +167,7 @@ impl SaslExchange {
         offer: &Offer,
         accounts: Accounts<'_>,
         now_ms: i64,
-    ) -> Result<MechanismStep, Refused> {
+    ) -> Result<MechanismStep, AuthenticationRefusal> {
         match (&offer.users, mechanism) {
             (Users::Listed(accounts), _) => {
                 let user = accounts.check(message)?;
@@ -201,7 +203,7 @@ impl SaslExchange {
             }
             (Users::Kerberos(service), _) => self.evaluate_kerberos(None, message, service),
             (Users::InMetadata, _) => {
-                Err(Refused::silently("only SCRAM has accounts in the metadata"))
+                Err(AuthenticationRefusal::silently("only SCRAM has accounts in the metadata"))
             }
         }
     }
@@ -210,7 +212,7 @@ impl SaslExchange {
         &mut self,
         message: &[u8],
         validate: impl FnOnce(&str) -> Result<Claims, Invalid>,
-    ) -> Result<MechanismStep, Refused> {
+    ) -> Result<MechanismStep, AuthenticationRefusal> {
         let message = oauthbearer::Message::parse(message)?;
         match validate(&message.token) {
             Ok(claims) => {
@@ -223,7 +225,7 @@ impl SaslExchange {
             }
             Err(invalid) => {
                 let told = invalid.json();
-                *self = Self::Acknowledgement(Refused {
+                *self = Self::Acknowledgement(AuthenticationRefusal {
                     told: Some(told.clone()),
                     reason: invalid.reason,
                 });

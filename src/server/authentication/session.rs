@@ -13,7 +13,7 @@ use std::{
 use config::Sasl;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use protocol::{error::ErrorCode, request::Body};
-use security::sasl::Refused;
+use security::sasl::AuthenticationRefusal;
 
 use super::{
     AuthenticatedUser, ExchangeOutcome, SaslExchange, authenticate_response, handshake_response,
@@ -129,13 +129,13 @@ impl SaslSession {
                     "Cannot change principals during re-authentication from {} to {}",
                     self.user.principal, user.principal
                 );
-                ExchangeOutcome::Refused(user.mechanism, Refused::telling(&told))
+                ExchangeOutcome::Refused(user.mechanism, AuthenticationRefusal::telling(&told))
             }
-            ExchangeOutcome::Refused(mechanism, Refused { told: None, reason }) => {
+            ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { told: None, reason }) => {
                 let told = Some(format!(
                     "Authentication failed during re-authentication due to invalid credentials with SASL mechanism {mechanism}"
                 ));
-                ExchangeOutcome::Refused(mechanism, Refused { told, reason })
+                ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { told, reason })
             }
             other => other,
         }
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_client_is_told_that_its_reauthentication_was_refused() {
-        let refused = Refused::silently("a wrong password");
+        let refused = AuthenticationRefusal::silently("a wrong password");
         let outcome = ExchangeOutcome::Refused(
             Mechanism::Scram(security::sasl::scram::Hash::Sha256),
             refused,

@@ -7,7 +7,7 @@
 
 use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use protocol::{ApiKey, frame::Inbox};
+use protocol::{ApiKey, frame::FrameBuffer};
 use socket2::SockRef;
 use tokio::{io::AsyncReadExt, time::timeout};
 use tracing::{debug, info};
@@ -71,7 +71,7 @@ impl Connection {
             Err(CloseReason::Refused) => (),
             Err(CloseReason::Protocol(reason)) => self.log_close(&reason),
         }
-        self.inbox = Inbox::default();
+        self.inbox = FrameBuffer::default();
         self.memory = ConnectionMemory::default();
         if !self.broker.is_stopping() {
             self.set_close_mode(CloseMode::Graceful);

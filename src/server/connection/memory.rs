@@ -23,9 +23,9 @@ use std::{
 
 use protocol::{
     ApiKey,
-    frame::Inbox,
+    frame::FrameBuffer,
     memory,
-    request::{self, Body, Checked, Request},
+    request::{self, Body, CheckedRequest, Request},
     versions,
 };
 use security::acl::Operation;
@@ -34,8 +34,8 @@ use tracing::warn;
 use super::{CloseReason, Connection, WAITING_MAX};
 use crate::{
     broker::budget::{
-        Budget, ChargeStage, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Held, MemoryGrant,
-        PendingGrant, RequestSender, TICK, TransferPace,
+        ChargeStage, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, HeldMemory, MemoryBudget,
+        MemoryGrant, PendingGrant, RequestSender, TICK, TransferPace,
     },
     request::{NodeClient, Role},
     server::outbox::GrantId,
@@ -91,7 +91,7 @@ impl ConnectionMemory {
         self.is_queued || self.grants().any(MemoryGrant::is_contended)
     }
 
-    pub(super) fn held(&self) -> Held {
+    pub(super) fn held(&self) -> HeldMemory {
         self.grants().collect()
     }
 
@@ -102,7 +102,7 @@ impl ConnectionMemory {
     }
 
     /// Notes that no request refers to the buffer any more. Only Produce and Fetch repeat often enough to be worth keeping it for.
-    pub(super) fn finish(&mut self, inbox: &mut Inbox) {
+    pub(super) fn finish(&mut self, inbox: &mut FrameBuffer) {
         let (Some(api_key), Some(buffer)) = (self.serving.take(), &self.buffer) else {
             return;
         };
@@ -113,7 +113,7 @@ impl ConnectionMemory {
         }
     }
 
-    pub(super) fn free_buffer(&mut self, inbox: &mut Inbox) {
+    pub(super) fn free_buffer(&mut self, inbox: &mut FrameBuffer) {
         if self.buffer.is_some() {
             inbox.shrink();
             self.buffer = None;
@@ -121,7 +121,7 @@ impl ConnectionMemory {
     }
 
     /// Frees the buffer if no request uses it, and memory is short.
-    pub(super) fn free_spare_buffer(&mut self, inbox: &mut Inbox) {
+    pub(super) fn free_spare_buffer(&mut self, inbox: &mut FrameBuffer) {
         let is_spare = self.serving.is_none() && !self.is_receiving(inbox);
         if is_spare && self.buffer.as_ref().is_some_and(|grant| !grant.may_be_kept()) {
             self.free_buffer(inbox);
@@ -160,13 +160,13 @@ impl ConnectionMemory {
     }
 
     /// Releases every grant.
-    fn release(&mut self, inbox: &mut Inbox) {
+    fn release(&mut self, inbox: &mut FrameBuffer) {
         self.free_buffer(inbox);
         self.decoded.clear();
     }
 
     /// Releases the grants of a JoinGroup or SyncGroup that now waits for other members. A large request keeps its grants.
-    pub(super) fn release_to_group(&mut self, inbox: &mut Inbox) {
+    pub(super) fn release_to_group(&mut self, inbox: &mut FrameBuffer) {
         if self.grants().all(MemoryGrant::is_ordinary) {
             self.release(inbox);
         }
@@ -174,7 +174,7 @@ impl ConnectionMemory {
 
     /// Handles a tick while the connection waits for its client's bytes. Returns whether the client is too slow, which it can be only while
     /// the connection `is_reading`.
-    pub(super) fn tick_reading(&mut self, inbox: &mut Inbox, is_reading: bool) -> bool {
+    pub(super) fn tick_reading(&mut self, inbox: &mut FrameBuffer, is_reading: bool) -> bool {
         self.tick_between_requests(inbox);
         if !is_reading {
             self.pace = TransferPace::default();
@@ -187,7 +187,7 @@ impl ConnectionMemory {
     }
 
     /// Handles the ticks while the connection is muted. The future never completes.
-    pub(super) async fn tick_while_muted(&mut self, inbox: &mut Inbox) {
+    pub(super) async fn tick_while_muted(&mut self, inbox: &mut FrameBuffer) {
         while !self.is_empty() {
             tokio::time::sleep(TICK).await;
             self.tick_between_requests(inbox);
@@ -196,7 +196,7 @@ impl ConnectionMemory {
     }
 
     /// Handles a tick while no request is being served. Earlier requests may still wait for replicas.
-    fn tick_between_requests(&mut self, inbox: &mut Inbox) {
+    fn tick_between_requests(&mut self, inbox: &mut FrameBuffer) {
         self.free_spare_buffer(inbox);
         let is_contended = self.decoded.values().any(MemoryGrant::is_contended);
         if self.has_held_too_long(is_contended) {
@@ -205,7 +205,7 @@ impl ConnectionMemory {
     }
 
     /// Handles a tick while the connection waits for the handler of its last request.
-    pub(super) fn tick_serving(&mut self, inbox: &mut Inbox) {
+    pub(super) fn tick_serving(&mut self, inbox: &mut FrameBuffer) {
         if self.has_held_too_long(self.is_contended()) {
             self.release(inbox);
         }
@@ -217,7 +217,7 @@ impl ConnectionMemory {
     }
 
     /// Whether a frame is arriving that needs the buffer.
-    fn is_receiving(&self, inbox: &Inbox) -> bool {
+    fn is_receiving(&self, inbox: &FrameBuffer) -> bool {
         self.buffer.is_some() && chargeable_size(inbox).is_some_and(|size| size <= inbox.reserved())
     }
 
@@ -256,7 +256,7 @@ impl Connection {
     /// too small to be charged.
     pub(super) async fn reserve_decoded(
         &mut self,
-        request: &Checked,
+        request: &CheckedRequest,
         frame_size: usize,
     ) -> Result<Option<MemoryGrant>, CloseReason> {
         let header = request.header();
@@ -336,7 +336,7 @@ impl Connection {
 }
 
 /// Counts a connection that is closed because it keeps memory from other requests, and returns the reason for closing it.
-pub(super) fn evict(budget: &Budget, reason: &str) -> CloseReason {
+pub(super) fn evict(budget: &MemoryBudget, reason: &str) -> CloseReason {
     budget.evictions.fetch_add(1, Relaxed);
     CloseReason::Protocol(format!(
         "{reason}, while other requests wait for its memory (queued.max.request.bytes)"
@@ -344,7 +344,7 @@ pub(super) fn evict(budget: &Budget, reason: &str) -> CloseReason {
 }
 
 /// Returns the size of the frame that is arriving, if that frame has to be charged.
-fn chargeable_size(inbox: &Inbox) -> Option<usize> {
+fn chargeable_size(inbox: &FrameBuffer) -> Option<usize> {
     let arrived = inbox.frame_so_far().len();
     let missing = inbox.missing();
     let size = arrived + missing;
@@ -359,8 +359,8 @@ mod tests {
 
     #[test]
     fn a_buffer_is_kept_until_another_request_waits_for_it() {
-        let budget = Budget::new(32 * SIZE);
-        let mut inbox = Inbox::default();
+        let budget = MemoryBudget::new(32 * SIZE);
+        let mut inbox = FrameBuffer::default();
         let charge = || budget.charge(RequestSender::Client, ChargeStage::Frame, SIZE);
         let mut memory = ConnectionMemory { buffer: charge().ok(), ..ConnectionMemory::default() };
         inbox.reserve(SIZE);
@@ -382,8 +382,8 @@ mod tests {
     #[test]
     fn a_request_that_waits_for_the_broker_does_not_hold_contended_memory_for_ever() {
         for tick in [ConnectionMemory::tick_serving, ConnectionMemory::tick_between_requests] {
-            let budget = Budget::new(1);
-            let mut inbox = Inbox::default();
+            let budget = MemoryBudget::new(1);
+            let mut inbox = FrameBuffer::default();
             let charge = || budget.charge(RequestSender::Client, ChargeStage::Decoded, SIZE);
             let mut memory = ConnectionMemory::default();
             memory.hold(charge().expect("the first charge is granted"));

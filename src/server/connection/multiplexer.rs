@@ -11,7 +11,7 @@ use protocol::{request::Request, versions};
 
 use super::{CloseReason, Connection};
 use crate::{
-    broker::budget::Held,
+    broker::budget::HeldMemory,
     request::Context,
     server::{dispatch::dispatch, outbox::RequestMeter, reply::Reply},
 };
@@ -36,7 +36,8 @@ impl Connection {
         let activity = Arc::clone(&self.activity);
         self.outbox.spawn(meter, async move {
             let usage = ctx.usage.clone();
-            let dispatched = dispatch(&broker, ctx, request, Some(&activity), Held::default());
+            let dispatched =
+                dispatch(&broker, ctx, request, Some(&activity), HeldMemory::default());
             dispatched.charged(usage).reply().await
         });
         Ok(())

@@ -189,8 +189,8 @@ impl Connection {
     ) -> Result<(), CloseReason> {
         // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
         let until = Instant::now().checked_add(throttle_time);
-        usage.work(self.write(meter, reply)).await?;
-        usage.close();
+        usage.measure(self.write(meter, reply)).await?;
+        usage.charge_send_time();
         if !throttle_time.is_zero() {
             self.muted_until = self.muted_until.max(until);
             self.activity.count_throttling(meter.api_key, throttle_time);

@@ -11,12 +11,12 @@ use std::hash::Hash;
 
 use console::reports::{
     events::Client,
-    refusals::{self, Error, Refused, Report, Resource, Series, Severity},
+    refusals::{self, Error, RefusalReport, RefusedRequest, Resource, Series, Severity},
 };
 use network::clock;
 use protocol::{ApiKey, error::ErrorCode};
 
-use self::fields::{ErrorFields, Named};
+use self::fields::{ErrorFields, NamedResource};
 pub(crate) use self::inputs::Inputs;
 use super::{
     connection::Activity,
@@ -30,18 +30,18 @@ const NAMED_MAX: usize = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    ring: Ring<Refused>,
-    /// See [`Report::dropped_ms`].
+    ring: Ring<RefusedRequest>,
+    /// See [`RefusalReport::dropped_ms`].
     dropped_ms: i64,
 }
 
 impl Refusals {
-    pub(crate) fn report(&self, query: &refusals::Refusals) -> Report {
+    pub(crate) fn report(&self, query: &refusals::Refusals) -> RefusalReport {
         let selected = (self.ring.newest_first()).filter(|it| query.selects(&it.item));
-        Report { refusals: selected.cloned().collect(), dropped_ms: self.dropped_ms }
+        RefusalReport { refusals: selected.cloned().collect(), dropped_ms: self.dropped_ms }
     }
 
-    fn record(&mut self, key: u64, describe: impl FnOnce() -> Refused, now: i64) {
+    fn record(&mut self, key: u64, describe: impl FnOnce() -> RefusedRequest, now: i64) {
         if let Some(Series { last_ms, item, .. }) = self.ring.record(key, describe, now)
             && item.severity == Severity::Lasting
         {
@@ -50,7 +50,7 @@ impl Refusals {
     }
 }
 
-impl Item for Refused {
+impl Item for RefusedRequest {
     const PAUSE_MAX_MS: i64 = refusals::PAUSE_MAX_MS;
 
     /// The error code.
@@ -74,7 +74,7 @@ impl Activity {
         inputs: &Inputs,
         response: &dyn ErrorFields,
     ) {
-        let mut errors: Vec<(ErrorCode, Vec<Named<'_>>)> = Vec::new();
+        let mut errors: Vec<(ErrorCode, Vec<NamedResource<'_>>)> = Vec::new();
         response.each_error(&mut |code, named| {
             let named = inputs.named().unwrap_or(named);
             match errors.iter_mut().find(|(known, _)| *known == code) {
@@ -91,7 +91,7 @@ impl Activity {
         for (code, names) in errors {
             let error = Error::Kafka { api_key: api_key as i16, code: code.code() };
             for named in names {
-                let describe = |client| Refused {
+                let describe = |client| RefusedRequest {
                     client,
                     error,
                     severity: severity::of_kafka(api_key, code, inputs.is_from_node()),
@@ -113,7 +113,7 @@ impl Activity {
     ) {
         let error = Error::Registry(code);
         let severity = severity::of_registry(code, is_read);
-        let describe = |client| Refused {
+        let describe = |client| RefusedRequest {
             client,
             error,
             severity,
@@ -126,7 +126,7 @@ impl Activity {
 
     pub(super) fn record_throttling(&self, api_key: ApiKey, now: i64) {
         let error = Error::Throttled { api_key: api_key as i16 };
-        let describe = |client| Refused {
+        let describe = |client| RefusedRequest {
             client,
             error,
             severity: Severity::Expected,
@@ -137,7 +137,12 @@ impl Activity {
         self.record_refused(error, describe, now);
     }
 
-    fn record_refused(&self, key: impl Hash, describe: impl FnOnce(Client) -> Refused, now: i64) {
+    fn record_refused(
+        &self,
+        key: impl Hash,
+        describe: impl FnOnce(Client) -> RefusedRequest,
+        now: i64,
+    ) {
         if self.is_node() {
             return;
         }
@@ -147,16 +152,16 @@ impl Activity {
     }
 }
 
-fn resource(host: &Host, named: Named<'_>) -> Resource {
+fn resource(host: &Host, named: NamedResource<'_>) -> Resource {
     match named {
-        Named::Nothing | Named::Topic("") => Resource::Unnamed,
-        Named::Topic(name) => Resource::Topic(cut(name, TEXT_MAX)),
-        Named::TopicId(id) => match host.image().topic_by_id(id) {
+        NamedResource::Nothing | NamedResource::Topic("") => Resource::Unnamed,
+        NamedResource::Topic(name) => Resource::Topic(cut(name, TEXT_MAX)),
+        NamedResource::TopicId(id) => match host.image().topic_by_id(id) {
             Some(topic) => Resource::Topic(topic.name.to_string()),
             None => Resource::Unnamed,
         },
-        Named::Group(id) => Resource::Group(cut(id, TEXT_MAX)),
-        Named::TransactionalId(id) => Resource::TransactionalId(cut(id, TEXT_MAX)),
+        NamedResource::Group(id) => Resource::Group(cut(id, TEXT_MAX)),
+        NamedResource::TransactionalId(id) => Resource::TransactionalId(cut(id, TEXT_MAX)),
     }
 }
 
@@ -166,8 +171,8 @@ mod tests {
 
     use super::*;
 
-    fn refused(code: u32, severity: Severity) -> Refused {
-        Refused {
+    fn refused(code: u32, severity: Severity) -> RefusedRequest {
+        RefusedRequest {
             client: Client {
                 id: String::new(),
                 principal: String::new(),

@@ -19,7 +19,7 @@ use network::clock;
 use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, topic_name};
 use replication::partition::{
-    Appended, Error as PartitionError, Partition, group_commit::GroupCommit, marker::Marker,
+    AppendedBatch, Error as PartitionError, Partition, group_commit::GroupCommit, marker::TxnMarker,
 };
 use tokio::{task::JoinSet, time::Instant};
 use tracing::{error, warn};
@@ -60,7 +60,7 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
     let host = groups.host();
     let WriteMarkers { producer, commit, partitions, transaction_version, transactional_id } =
         &job.task;
-    let marker = Marker {
+    let marker = TxnMarker {
         producer_id: producer.id,
         producer_epoch: producer.epoch,
         commit: *commit,
@@ -190,8 +190,8 @@ pub(crate) fn append(
     groups: &Groups,
     topic: &str,
     index: i32,
-    marker: &Marker,
-) -> Result<(Arc<Partition>, Appended), Error> {
+    marker: &TxnMarker,
+) -> Result<(Arc<Partition>, AppendedBatch), Error> {
     // Offsets that groups have committed in the transaction must commit or abort together with its records.
     if topic == topic_name::OFFSETS {
         return groups.end_transaction(index, marker);

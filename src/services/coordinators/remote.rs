@@ -13,7 +13,7 @@ use protocol::{
     error::ErrorCode,
     messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
 };
-use replication::partition::marker::Marker;
+use replication::partition::marker::TxnMarker;
 
 use super::verification::Verification;
 use crate::host::{
@@ -26,7 +26,7 @@ use crate::host::{
 pub(super) async fn write_marker(
     host: &Host,
     node: i32,
-    marker: &Marker,
+    marker: &TxnMarker,
     partitions: &[(Arc<str>, i32)],
 ) -> Vec<i16> {
     let request = marker_request(marker, partitions);
@@ -46,7 +46,7 @@ pub(super) async fn write_marker(
     partitions.iter().map(|partition| code_of(partition).unwrap_or(missing)).collect()
 }
 
-fn marker_request(marker: &Marker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {
+fn marker_request(marker: &TxnMarker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
     for (topic, index) in partitions {
         match topics.last_mut().filter(|last| *last.name == **topic) {

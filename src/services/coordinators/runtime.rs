@@ -35,7 +35,7 @@ use network::{
     disk_lock::{DiskLock, MutexGuard},
 };
 use protocol::{compression::Compression, error::ErrorCode};
-use replication::partition::{Appended, Partition, marker::Marker};
+use replication::partition::{AppendedBatch, Partition, marker::TxnMarker};
 use storage::producers::{self, VerificationGuard};
 use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};
@@ -84,7 +84,7 @@ pub(crate) struct Job<M: Machine> {
     /// The epoch in which this broker leads the partition.
     pub(crate) leader_epoch: i32,
     pub(crate) task: M::Task,
-    after: Option<Appended>,
+    after: Option<AppendedBatch>,
 }
 
 impl<M: Machine> Job<M> {
@@ -120,7 +120,7 @@ struct Active<M: Machine> {
     next_ticket: u64,
     waiting: HashMap<u64, oneshot::Sender<Reply<M>>>,
     /// The newest append. When it is committed, the machine's whole state is committed.
-    newest: Option<Appended>,
+    newest: Option<AppendedBatch>,
 }
 
 /// How many of the partitions that this broker leads are in each state.
@@ -135,7 +135,7 @@ pub(crate) struct States {
 /// A response, and the append that must commit before it is sent.
 struct Reply<M: Machine> {
     response: Outcome<M>,
-    after: Option<Appended>,
+    after: Option<AppendedBatch>,
 }
 
 impl<M: Machine> fmt::Debug for Runtime<M> {
@@ -227,8 +227,8 @@ impl<M: Machine> Runtime<M> {
     pub(crate) fn end_transaction(
         self: &Arc<Self>,
         index: i32,
-        marker: &Marker,
-    ) -> Result<(Arc<Partition>, Appended), ApiError> {
+        marker: &TxnMarker,
+    ) -> Result<(Arc<Partition>, AppendedBatch), ApiError> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ApiError::NotCoordinator)?;
         let ended = self.with_active(&shard, |active| {
@@ -496,7 +496,7 @@ impl<M: Machine> Runtime<M> {
         producer: Option<Producer>,
         guard: VerificationGuard,
         now: i64,
-    ) -> Result<Appended, ErrorCode> {
+    ) -> Result<AppendedBatch, ErrorCode> {
         let partition = &shard.partition;
         let compression = M::compression(&self.host.config());
         let bytes_max = self.records_bytes_max(shard);
@@ -508,12 +508,12 @@ impl<M: Machine> Runtime<M> {
             return Err(ErrorCode::UnknownServerError);
         };
         // The machine decides which records members may write, and in which order.
-        let origin = producers::Origin::Offsets { standing: guard };
+        let origin = producers::AppendOrigin::Offsets { standing: guard };
         let appended = partition.append_own(&batch, shard.leader_epoch, origin, now);
         appended.map_err(|err| {
             let err = ApiError::from(err);
             let name = partition.name();
-            if err.is_ours() {
+            if err.is_broker_fault() {
                 error!(
                     target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
@@ -596,7 +596,7 @@ impl<M: Machine> Shard<M> {
 impl<M: Machine> Active<M> {
     /// Asserts that the machine sees its records in the order of the log, and at their offsets.
     #[track_caller]
-    fn assert_continues(&self, appended: &Appended, record_count: usize) {
+    fn assert_continues(&self, appended: &AppendedBatch, record_count: usize) {
         if !cfg!(debug_assertions) {
             return;
         }

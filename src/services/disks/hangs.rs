@@ -18,11 +18,11 @@ use std::{
 };
 
 use controller::decisions::{
-    disks::{Report, State},
+    disks::{DiskHealthReport, State},
     recovery::Key,
 };
 use network::{clock, task};
-use storage::directory::{Directory, Progress};
+use storage::directory::{CallProgress, Directory};
 use tracing::{error, info};
 
 use super::{
@@ -78,15 +78,19 @@ impl Disks {
     }
 
     /// The progress of applying images. Only a hang counts as a reason, because opening many logs takes long too.
-    fn applying(&self, any_hung: bool) -> Progress {
+    fn applying(&self, any_hung: bool) -> CallProgress {
         let applied = self.host.partitions().applied_image().map_or(0, |it| it.offset);
-        Progress {
+        CallProgress {
             is_waiting: any_hung && applied < self.host.image().offset,
             returned: applied.unsigned_abs(),
         }
     }
 
-    fn report_of(&self, states: &[(&Arc<Directory>, State)], is_applying_stuck: bool) -> Report {
+    fn report_of(
+        &self,
+        states: &[(&Arc<Directory>, State)],
+        is_applying_stuck: bool,
+    ) -> DiskHealthReport {
         let is_metadata = |it| self.metadata_directory().is_some_and(|own| Arc::ptr_eq(own, it));
         let metadata = states.iter().find(|(it, _)| is_metadata(it));
         let least = match metadata {
@@ -96,12 +100,12 @@ impl Disks {
             _ => State::Healthy,
         };
         let of_logs = states.iter().take(self.host.partitions().directories().len());
-        Report::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
+        DiskHealthReport::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
     }
 
     /// A node that is the whole quorum sends no heartbeats, but it may have other brokers.
-    fn report_to_own_controller(&self, report: &Report) {
-        let has_news = *report != Report::default() || *report != self.report();
+    fn report_to_own_controller(&self, report: &DiskHealthReport) {
+        let has_news = *report != DiskHealthReport::default() || *report != self.report();
         let can_decide = self.host.link().is_alone() && !self.host.link().is_metadata_hung();
         if has_news && can_decide && 1 < self.host.image().brokers.len() {
             let host = Arc::clone(&self.host);

@@ -8,7 +8,7 @@ use std::{
 
 use balancer::{
     Key, Mode,
-    load::{Disk, Replica, Report, WriteRate},
+    load::{Disk, LoadReport, Replica, WriteRate},
 };
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use network::{clock, task};
@@ -103,7 +103,7 @@ impl Disks {
     }
 
     /// The controller repeats its request if the report does not arrive.
-    async fn send_load(&self, report: Report) {
+    async fn send_load(&self, report: LoadReport) {
         let report = report.with_strays(lock(&self.strays).clone());
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(self.host.node_id()))
@@ -115,7 +115,7 @@ impl Disks {
     }
 
     /// Moves one replica at a time off a disk that is above the limit.
-    fn relieve_own_disk(&self, report: &Report, disks: &[Directories]) {
+    fn relieve_own_disk(&self, report: &LoadReport, disks: &[Directories]) {
         let config = self.host.config();
         let image = self.host.image();
         let partitions = self.host.partitions();
@@ -176,7 +176,7 @@ impl Samples {
     }
 
     /// The report, and the directories of each of its disks.
-    fn report(&mut self, host: &Host) -> (Report, Vec<Directories>) {
+    fn report(&mut self, host: &Host) -> (LoadReport, Vec<Directories>) {
         let partitions = host.partitions();
         let mut disks: Vec<Directories> = Vec::new();
         for directory in partitions.directories().iter().filter(|it| !it.is_offline()) {
@@ -218,7 +218,7 @@ impl Samples {
                 replicas,
             }
         };
-        (Report::new(disks.iter().map(&mut disk).collect()), disks)
+        (LoadReport::new(disks.iter().map(&mut disk).collect()), disks)
     }
 }
 

@@ -15,7 +15,7 @@ use replication::partition::Partition;
 use storage::{
     directory::{
         Directory,
-        space::{Class, FileSystem, Spaces},
+        space::{FileSystem, LogClass, MeteredDisk},
     },
     disk::Disk,
 };
@@ -51,20 +51,20 @@ struct Keeper {
 }
 
 /// The disk through which the node writes to all its directories. Blocks.
-pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
+pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<MeteredDisk> {
     let topics = config.clone();
     let classify = move |log: &str| match log.rsplit_once('-') {
-        Some((controller::metadata::log::TOPIC, _)) => Class::Metadata,
-        Some((topic, _)) if topics.internal_topic(topic).is_some() => Class::State,
-        _ => Class::Records,
+        Some((controller::metadata::log::TOPIC, _)) => LogClass::Metadata,
+        Some((topic, _)) if topics.internal_topic(topic).is_some() => LogClass::State,
+        _ => LogClass::Records,
     };
     let roots = config.all_dirs().cloned();
     let reserve = config.log_dir_reserve_bytes;
-    Arc::new(Spaces::new(disk, roots, reserve, Box::new(classify)))
+    Arc::new(MeteredDisk::new(disk, roots, reserve, Box::new(classify)))
 }
 
 /// Starts the tasks, which go on until the broker stops.
-pub(crate) fn watch(host: &Arc<Host>, spaces: &Spaces) -> Vec<JoinHandle<()>> {
+pub(crate) fn watch(host: &Arc<Host>, spaces: &MeteredDisk) -> Vec<JoinHandle<()>> {
     let start = |file_system: &Arc<FileSystem>| {
         let is_here =
             |it: &&Arc<Directory>| file_system.roots().iter().any(|root| root == it.path());
@@ -143,7 +143,7 @@ impl Keeper {
         if self.file_system.may_begin_postponed() {
             // On another thread, because it may wait for another disk.
             let host = Arc::clone(&self.host);
-            let begin = move || host.partitions().begin_postponed(clock::now());
+            let begin = move || host.partitions().create_postponed_logs(clock::now());
             self.beginnings.retain(|it| !it.is_finished());
             let begun = task::spawn_blocking(begin);
             // A panic has been printed.

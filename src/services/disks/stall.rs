@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use controller::decisions::disks::State;
-use storage::directory::Progress;
+use storage::directory::CallProgress;
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -20,7 +20,7 @@ const PROBATION: Duration = Duration::from_secs(60);
 pub(super) struct Stall<const N: usize> {
     timeout: Duration,
     /// The last sample of each kind, and for how long it has been waiting unchanged.
-    kinds: [(Progress, Duration); N],
+    kinds: [(CallProgress, Duration); N],
     probation: Duration,
 }
 
@@ -30,7 +30,7 @@ impl<const N: usize> Stall<N> {
     }
 
     /// To be called each [`SAMPLE_INTERVAL`].
-    pub(super) fn sample(&mut self, samples: [Progress; N]) -> State {
+    pub(super) fn sample(&mut self, samples: [CallProgress; N]) -> State {
         let mut longest = Duration::ZERO;
         for ((last, stalled), sample) in self.kinds.iter_mut().zip(samples) {
             *stalled = if sample.is_waiting && sample == *last {
@@ -62,8 +62,8 @@ mod tests {
         let mut stall = Stall::new(Duration::from_secs(5));
         let sample = |returned| {
             let is_waiting = true;
-            let busy = Progress { is_waiting, returned };
-            stall.sample([Progress::default(), busy])
+            let busy = CallProgress { is_waiting, returned };
+            stall.sample([CallProgress::default(), busy])
         };
         returned.into_iter().map(sample).collect()
     }

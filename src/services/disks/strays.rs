@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 use balancer::load::Stray;
 use network::{clock, task};
 use protocol::error::ErrorCode;
-use replication::partitions::Moved;
+use replication::partitions::MovedLog;
 use storage::directory::Directory;
 use tracing::warn;
 
@@ -24,7 +24,7 @@ impl Disks {
         loop {
             unconfirmed.extend(self.host.partitions().take_moved());
             unconfirmed = self.delete_confirmed(unconfirmed).await;
-            let waiting: BTreeSet<PathBuf> = unconfirmed.iter().map(Moved::path).collect();
+            let waiting: BTreeSet<PathBuf> = unconfirmed.iter().map(MovedLog::path).collect();
             let mut strays = Vec::new();
             for (path, size_bytes) in self.measure_strays().await {
                 let stray = Stray::new(path.display().to_string(), size_bytes);
@@ -39,7 +39,7 @@ impl Disks {
     }
 
     /// Returns the logs for which no leader has responded yet.
-    async fn delete_confirmed(&self, logs: Vec<Moved>) -> Vec<Moved> {
+    async fn delete_confirmed(&self, logs: Vec<MovedLog>) -> Vec<MovedLog> {
         let mut unconfirmed = Vec::new();
         for log in logs {
             match self.is_replicated(&log).await {
@@ -61,7 +61,7 @@ impl Disks {
     }
 
     /// Whether the partition has the records of this log. It fails while a replica is out of sync.
-    async fn is_replicated(&self, log: &Moved) -> Result<bool, ErrorCode> {
+    async fn is_replicated(&self, log: &MovedLog) -> Result<bool, ErrorCode> {
         let name = &log.name;
         let image = self.host.image();
         let topic = image.topic_by_id(name.topic_id);

@@ -9,7 +9,7 @@ use coordinator::batches::DECOMPRESSED_MAX;
 use network::task;
 use protocol::{batch::Batch, error::ErrorCode};
 use registry::state::ReplayOutcome;
-use replication::partition::Source;
+use replication::partition::ReadSource;
 use tokio::time::{sleep, timeout_at};
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -129,7 +129,7 @@ impl Registry {
         }
         let mut next = Some(self.state()).filter(|it| it.topic_id == topic_id)?.next_offset;
         while next < replica.high_watermark() {
-            let read = leader::read(&replica, next, Self::FETCH_MAX_BYTES, Source::AnyReplica);
+            let read = leader::read(&replica, next, Self::FETCH_MAX_BYTES, ReadSource::AnyReplica);
             let batches = read.await.ok().filter(|batches| !batches.is_empty())?;
             next = self.replay(batches).await.ok()?;
         }

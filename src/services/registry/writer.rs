@@ -7,10 +7,10 @@ use std::{
 
 use hyper::Method;
 use network::clock;
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 use registry::rest::{self, Decision};
 use replication::partition::Partition;
-use storage::producers::Origin;
+use storage::producers::AppendOrigin;
 use tokio::time::{timeout, timeout_at};
 use tracing::warn;
 
@@ -128,7 +128,7 @@ impl Registry {
                 Err(err) => return Ok(err.response()),
             },
         };
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         let now = clock::now();
         for record in &decision.records {
             batch.push(now, Some(&record.key), record.value.as_deref(), &[]);
@@ -143,7 +143,7 @@ impl Registry {
             return Ok(rest::Error::new(NOT_PERMITTED, why).response());
         }
         let batch = batch.build().ok_or(ErrorCode::MessageTooLarge)?;
-        let appended = partition.append_own(&batch, leader.leader_epoch, Origin::Client, now);
+        let appended = partition.append_own(&batch, leader.leader_epoch, AppendOrigin::Client, now);
         let appended = appended.map_err(code_of)?;
         let committed = partition.committed(&appended, true, Instant::now() + WRITE_TIMEOUT);
         let on_disk = partition.flush(appended.end_offset);

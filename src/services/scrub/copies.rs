@@ -10,7 +10,7 @@ use std::{
 
 use network::clock;
 use replication::partition::{LeaderPurge, Partition};
-use storage::{compaction::Flow, error::Kind, log::Unrepaired};
+use storage::{compaction::PaceDecision, error::ErrorClass, log::RepairError};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -99,7 +99,7 @@ impl Scrubber {
         let state = self.state();
         let failed = state.failed_copies.get(&id_of(partition, 0));
         !is_moving
-            && self.flow() == Flow::Continue
+            && self.flow() == PaceDecision::Continue
             && failed.is_none_or(|it| it.due_at <= Instant::now())
     }
 
@@ -112,7 +112,11 @@ impl Scrubber {
             if 0 < bytes {
                 self.state().failed_copies.entry(id).and_modify(|it| it.is_running = true);
             }
-            if partition.leadership().leader == purge.leader { self.flow() } else { Flow::Stop }
+            if partition.leadership().leader == purge.leader {
+                self.flow()
+            } else {
+                PaceDecision::Stop
+            }
         };
         self.state().copying = Some(id);
         let outcome = log.copy_in_place(&leader, purge.purges, clock::now(), &mut pace);
@@ -124,7 +128,7 @@ impl Scrubber {
             return partition.note_copied_after(purge);
         };
         let obstacle = match &err {
-            Unrepaired::Storage(err) if err.kind() == Kind::NoRoom => Obstacle::NoRoom,
+            RepairError::Storage(err) if err.kind() == ErrorClass::NoRoom => Obstacle::NoRoom,
             _ => Obstacle::Leader,
         };
         let now = Instant::now();
@@ -142,7 +146,8 @@ impl Scrubber {
             end_offset: log.end_offset(),
         };
         state.failed_copies.insert(id, failed);
-        if before.is_none_or(|it| it.obstacle != obstacle) && self.flow() == Flow::Continue {
+        if before.is_none_or(|it| it.obstacle != obstacle) && self.flow() == PaceDecision::Continue
+        {
             warn!(
                 target: LOG,
                 partition = %name,

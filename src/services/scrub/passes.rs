@@ -7,7 +7,7 @@ use std::{
 };
 
 use network::clock;
-use storage::compaction::Flow;
+use storage::compaction::PaceDecision;
 
 use super::{Scrubber, id_of};
 
@@ -32,7 +32,7 @@ impl Scrubber {
         while let Some(()) = self.host.until_stop(tokio::time::sleep(MINUTE)).await {
             // A longer wait means that the clock was set back.
             let wait_ms = self.state().note.next_pass_ms.saturating_sub(clock::now());
-            if !(1..=PAUSE_MAX_MS).contains(&wait_ms) && self.pace(0) == Flow::Continue {
+            if !(1..=PAUSE_MAX_MS).contains(&wait_ms) && self.pace(0) == PaceDecision::Continue {
                 self.blocking(Self::pass).await;
             }
         }
@@ -56,7 +56,7 @@ impl Scrubber {
                 }
                 // An error is logged, and the next pass tries again.
                 let _ = self.check(&partition, base_offset, &mut |bytes| self.pace(bytes));
-                if self.pace(SEGMENT_COST) == Flow::Stop {
+                if self.pace(SEGMENT_COST) == PaceDecision::Stop {
                     return self.save();
                 }
                 offset = base_offset + 1;
@@ -76,17 +76,17 @@ impl Scrubber {
     }
 
     /// Sleeps for as long as so many bytes take at the rate, which may change meanwhile.
-    fn pace(&self, bytes: usize) -> Flow {
+    fn pace(&self, bytes: usize) -> PaceDecision {
         let began = Instant::now();
         loop {
             let rate = self.host.config().scrub_bytes_per_second();
-            if rate == 0 || self.flow() == Flow::Stop {
-                return Flow::Stop;
+            if rate == 0 || self.flow() == PaceDecision::Stop {
+                return PaceDecision::Stop;
             }
             match Duration::from_secs_f64(bytes as f64 / rate as f64)
                 .saturating_sub(began.elapsed())
             {
-                Duration::ZERO => return Flow::Continue,
+                Duration::ZERO => return PaceDecision::Continue,
                 left => thread::sleep(left.min(SLEEP_MAX)),
             }
         }

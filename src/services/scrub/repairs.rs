@@ -11,8 +11,8 @@ use client::scrub::DamagedFile;
 use network::clock;
 use replication::partition::Partition;
 use storage::{
-    compaction::Flow,
-    log::{Findings, Replica, Unrepaired},
+    compaction::PaceDecision,
+    log::{RepairError, RepairSource, SegmentFindings},
 };
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
@@ -28,7 +28,7 @@ pub(super) struct Repair {
     pub(super) damaged: DamagedFile,
     /// Readers no longer wait for it.
     pub(super) has_failed: bool,
-    findings: Arc<Findings>,
+    findings: Arc<SegmentFindings>,
     found_at: Instant,
     due_at: Instant,
 }
@@ -53,7 +53,7 @@ impl Scrubber {
     pub(super) fn schedule_repair(
         &self,
         partition: &Partition,
-        findings: &Arc<Findings>,
+        findings: &Arc<SegmentFindings>,
         path: &Path,
     ) {
         let offsets =
@@ -84,13 +84,14 @@ impl Scrubber {
     }
 
     fn repair_all(&self) {
-        for partition in self.partitions().into_iter().take_while(|_| self.flow() == Flow::Continue)
+        for partition in
+            self.partitions().into_iter().take_while(|_| self.flow() == PaceDecision::Continue)
         {
             for base_offset in partition.log().take_suspects() {
                 let is_known = self.state().repairs.contains_key(&id_of(&partition, base_offset));
                 if !is_known
                     && let Ok(Some(findings)) =
-                        self.check(&partition, base_offset, &mut |_| Flow::Continue)
+                        self.check(&partition, base_offset, &mut |_| PaceDecision::Continue)
                 {
                     findings.release_cache_if_intact();
                 }
@@ -105,7 +106,7 @@ impl Scrubber {
         for (id, findings) in due {
             match self.partition(id) {
                 None => self.end_repair(id),
-                Some(_) if self.flow() == Flow::Stop => (),
+                Some(_) if self.flow() == PaceDecision::Stop => (),
                 // The copy holds the log for long, and replaces the segment too.
                 Some(partition) if self.state().copying == Some(id_of(&partition, 0)) => (),
                 Some(partition) => {
@@ -125,16 +126,16 @@ impl Scrubber {
         partition.set_failed_repairs(files.collect());
     }
 
-    fn repair(&self, partition: &Arc<Partition>, findings: &Findings) {
+    fn repair(&self, partition: &Arc<Partition>, findings: &SegmentFindings) {
         let id = id_of(partition, findings.base_offset());
         let name = partition.name();
         let remotes = self.replicas(partition);
-        let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn Replica));
+        let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn RepairSource));
         let outcome =
             partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.flow());
-        if let Err(Unrepaired::Stale) = outcome {
-            match self.check(partition, id.2, &mut |_| Flow::Continue) {
-                _ if self.flow() == Flow::Stop => return,
+        if let Err(RepairError::Stale) = outcome {
+            match self.check(partition, id.2, &mut |_| PaceDecision::Continue) {
+                _ if self.flow() == PaceDecision::Stop => return,
                 Ok(None) => return self.end_repair(id),
                 Ok(Some(_)) | Err(_) => (),
             }
@@ -147,7 +148,7 @@ impl Scrubber {
             let fetched_bytes = remotes.iter().map(Remote::fetched_bytes).sum();
             repair.due_at = Instant::now() + backoff::pause(age, fetched_bytes);
             repair.damaged.reason = Some(reason.to_string());
-            if !repair.has_failed && (matches!(reason, Unrepaired::NoCopy) || TIMEOUT < age) {
+            if !repair.has_failed && (matches!(reason, RepairError::NoCopy) || TIMEOUT < age) {
                 repair.has_failed = true;
                 error!(target: LOG, partition = %name, "{}. The broker keeps trying; see docs/repair.md", repair.damaged);
             }

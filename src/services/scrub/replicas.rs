@@ -12,8 +12,8 @@ use std::{
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::Partition;
 use storage::{
-    log::{Purges, Replica, Unrepaired},
-    producers::Producers,
+    log::{PurgeState, RepairError, RepairSource},
+    producers::ProducerTable,
 };
 
 use super::Scrubber;
@@ -97,35 +97,35 @@ impl Remote {
     fn block_on<T: Send + 'static>(
         &self,
         call: impl Future<Output = Result<T, ErrorCode>> + Send + 'static,
-    ) -> Result<T, Unrepaired> {
+    ) -> Result<T, RepairError> {
         let (sender, outcome) = mpsc::channel();
         self.host.spawn(async move { drop(sender.send(call.await)) });
         match outcome.recv() {
             Ok(Ok(value)) => Ok(value),
-            Ok(Err(ErrorCode::CorruptMessage)) => Err(Unrepaired::NoCopy),
-            Ok(Err(_)) | Err(_) => Err(Unrepaired::Unavailable),
+            Ok(Err(ErrorCode::CorruptMessage)) => Err(RepairError::NoCopy),
+            Ok(Err(_)) | Err(_) => Err(RepairError::Unavailable),
         }
     }
 }
 
-impl Replica for Remote {
-    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
+impl RepairSource for Remote {
+    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, RepairError> {
         self.fetch_range(offset..offset + 1)
     }
 
-    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, Unrepaired> {
+    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, RepairError> {
         let remote = self.clone();
         self.block_on(async move { remote.read(offsets).await })
     }
 
-    fn purges(&self) -> Result<Option<Purges>, Unrepaired> {
+    fn purges(&self) -> Result<Option<PurgeState>, RepairError> {
         let (Some(broker), remote) = (self.broker, self.clone()) else {
             return Ok(None);
         };
         self.block_on(async move { remote.client(broker)?.purges(broker).await })
     }
 
-    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired> {
+    fn producer_state(&self) -> Result<Option<ProducerTable>, RepairError> {
         let (Some(broker), remote) = (self.broker, self.clone()) else {
             return Ok(None);
         };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use client::scrub::Progress;
 use replication::partition::Partition;
-use storage::compaction::Flow;
+use storage::compaction::PaceDecision;
 use uuid::Uuid;
 
 use super::{NAMED_MAX, Scrub, Scrubber};
@@ -67,9 +67,9 @@ impl Scrubber {
         let mut offsets = 0..partition.log().end_offset();
         let mut pace = |bytes| {
             self.update(topic_id, |it| it.checked_bytes += bytes as u64);
-            Flow::Continue
+            PaceDecision::Continue
         };
-        while self.flow() == Flow::Continue {
+        while self.flow() == PaceDecision::Continue {
             let Some(base_offset) = partition.log().next_segment(offsets.clone(), i64::MAX) else {
                 return true;
             };

@@ -6,8 +6,7 @@ use super::partition::{AcknowledgeType, Range};
 
 /// The acknowledgement types that a request may contain.
 #[derive(Debug, Clone, Copy)]
-// RENAME: AllowedAcknowledgements
-pub(crate) struct Allowed {
+pub(crate) struct AllowedAcknowledgements {
     /// The request's version supports renewals.
     pub(crate) knows_renewals: bool,
     /// The request has set `IsRenewAck`.
@@ -21,7 +20,7 @@ pub(crate) struct MalformedAcknowledgements;
 /// Reads the acknowledgements of one partition. Their ranges are in order and do not overlap.
 pub(crate) fn read(
     batches: &[AcknowledgementBatch],
-    allowed: Allowed,
+    allowed: AllowedAcknowledgements,
 ) -> Result<Vec<(Range, AcknowledgeType)>, MalformedAcknowledgements> {
     let mut acknowledgements: Vec<(Range, AcknowledgeType)> = Vec::with_capacity(batches.len());
     let mut next = 0;
@@ -49,7 +48,10 @@ pub(crate) fn read(
     Ok(acknowledgements)
 }
 
-fn ack_type(number: i8, allowed: Allowed) -> Result<AcknowledgeType, MalformedAcknowledgements> {
+fn ack_type(
+    number: i8,
+    allowed: AllowedAcknowledgements,
+) -> Result<AcknowledgeType, MalformedAcknowledgements> {
     match number {
         0 => Ok(AcknowledgeType::Gap),
         1 => Ok(AcknowledgeType::Accept),
@@ -108,7 +110,7 @@ mod tests {
     #[test]
     fn a_lock_is_renewed_only_by_a_request_that_says_so() {
         let renews = |knows_renewals, has_renewals| {
-            let allowed = Allowed { knows_renewals, has_renewals };
+            let allowed = AllowedAcknowledgements { knows_renewals, has_renewals };
             read(&[batch(0, 1, &[4])], allowed).is_ok()
         };
         assert!(renews(true, true));
@@ -121,7 +123,7 @@ mod tests {
         let batches = batches.iter();
         let batches: Vec<_> =
             batches.map(|(first, last, types)| batch(*first, *last, types)).collect();
-        let allowed = Allowed { knows_renewals: true, has_renewals: true };
+        let allowed = AllowedAcknowledgements { knows_renewals: true, has_renewals: true };
         read(&batches, allowed)
     }
 

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use protocol::{
-    batch::{HEADER_SIZE, Header},
+    batch::{BatchHeader, HEADER_SIZE},
     error::ErrorCode,
 };
 use replication::partition::{self, Partition};
 use storage::{
-    aborted::Aborted,
-    log::{Log, Slice},
+    aborted::AbortedTxn,
+    log::{Log, LogSlice},
 };
 
 use super::partition::Range;
@@ -21,13 +21,13 @@ const CHUNK: usize = 4096;
 #[derive(Debug)]
 pub(crate) enum Content {
     Copied(Bytes),
-    InFile(Slice),
+    InFile(LogSlice),
 }
 
 pub(super) struct Batches {
     content: Content,
     /// The headers of the complete batches. The content may end with a partial batch.
-    headers: Vec<Header>,
+    headers: Vec<BatchHeader>,
 }
 
 impl Batches {
@@ -35,7 +35,7 @@ impl Batches {
     pub(super) async fn read(
         host: &Host,
         partition: &Partition,
-        slice: Slice,
+        slice: LogSlice,
     ) -> Result<Self, Error> {
         if host.config().sendfile_min_bytes <= slice.size()
             && slice.is_checked()
@@ -58,7 +58,7 @@ impl Batches {
     pub(super) fn copied(bytes: Bytes) -> Self {
         let mut headers = Vec::new();
         let mut at = 0;
-        while let Ok(header) = Header::parse(&bytes[at..])
+        while let Ok(header) = BatchHeader::parse(&bytes[at..])
             && at + header.size <= bytes.len()
         {
             at += header.size;
@@ -69,9 +69,9 @@ impl Batches {
     }
 
     /// `None` if anything is wrong with the file. Reading the whole slice then finds the error.
-    fn in_file(slice: &Slice) -> Option<Self> {
+    fn in_file(slice: &LogSlice) -> Option<Self> {
         let slice = slice.clone().sound().ok()?;
-        let mut headers: Vec<Header> = Vec::new();
+        let mut headers: Vec<BatchHeader> = Vec::new();
         let mut buffer = [0; CHUNK];
         let mut buffered = 0..0;
         let mut at = 0;
@@ -82,7 +82,7 @@ impl Batches {
                 let wanted = if are_small { CHUNK } else { HEADER_SIZE };
                 buffered = at..at + slice.copy(at, &mut buffer[..wanted]).ok()?;
             }
-            let header = Header::parse(&buffer[at - buffered.start..buffered.len()]).ok()?;
+            let header = BatchHeader::parse(&buffer[at - buffered.start..buffered.len()]).ok()?;
             if before.is_some_and(|it| header.base_offset < it.next_offset()) {
                 return None;
             }
@@ -101,9 +101,9 @@ impl Batches {
     }
 
     /// The offsets of the batches that belong to these transactions.
-    pub(super) fn aborted(&self, transactions: &[Aborted]) -> Vec<Range> {
-        let is_aborted = |header: &&Header| {
-            let is_of = |one: &Aborted| {
+    pub(super) fn aborted(&self, transactions: &[AbortedTxn]) -> Vec<Range> {
+        let is_aborted = |header: &&BatchHeader| {
+            let is_of = |one: &AbortedTxn| {
                 one.producer_id == header.producer_id
                     && one.first_offset <= header.base_offset
                     && header.last_offset() < one.last_offset
@@ -132,7 +132,7 @@ impl Batches {
             }
             Content::InFile(slice) => slice,
         };
-        let end = headers[..through].last().map_or(0, Header::next_offset);
+        let end = headers[..through].last().map_or(0, BatchHeader::next_offset);
         match log.read(needed.first, byte_range.len(), false, end) {
             Ok(part) if part.size() == byte_range.len() => Ok(Content::InFile(part)),
             // Retention or compaction has changed the log meanwhile. The slice keeps its file.
@@ -148,10 +148,10 @@ impl Batches {
     }
 }
 
-fn range(header: &Header) -> Range {
+fn range(header: &BatchHeader) -> Range {
     Range::new(header.base_offset, header.last_offset())
 }
 
-fn size(headers: &[Header]) -> usize {
+fn size(headers: &[BatchHeader]) -> usize {
     headers.iter().map(|header| header.size).sum()
 }

@@ -18,7 +18,7 @@ use config::{ShareGroupConfig, TopicChange};
 use controller::decisions::topics::NewTopic;
 use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
-use replication::partition::{Isolation, Source};
+use replication::partition::{FetchIsolation, ReadSource};
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
@@ -187,8 +187,8 @@ async fn create(shares: &Shares, name: &str) -> Problem {
 
 /// Reads the batch that has the record at this offset, or the next one. `None` if there is none, or if it cannot be read.
 async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Originals> {
-    let isolation = Isolation::ReadUncommitted;
-    let read = share.partition.read(offset, 1, true, (isolation, Source::Leader), clock::now());
+    let isolation = FetchIsolation::ReadUncommitted;
+    let read = share.partition.read(offset, 1, true, (isolation, ReadSource::Leader), clock::now());
     let content = match read.map_err(Error::from) {
         Err(err) if err.is_not_local() => {
             let wanted = RemoteRead { offset, max_bytes: 1, isolation };

@@ -3,8 +3,8 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use network::clock;
-use replication::partition::{self, Isolation, Source};
-use storage::{aborted::Aborted, error::Error as StorageError, log::Slice};
+use replication::partition::{self, FetchIsolation, ReadSource};
+use storage::{aborted::AbortedTxn, error::Error as StorageError, log::LogSlice};
 
 use super::{
     Phase, Share, Shares,
@@ -59,9 +59,9 @@ impl Share {
         let config = self.config(shares);
         let rules = rules(&config);
         let isolation = if config.is_read_committed {
-            Isolation::ReadCommitted
+            FetchIsolation::ReadCommitted
         } else {
-            Isolation::ReadUncommitted
+            FetchIsolation::ReadUncommitted
         };
         // Members read one at a time, so that each starts after the records that the previous one has acquired.
         let _turn = self.turn.lock().await;
@@ -117,8 +117,8 @@ impl Share {
         shares: &Arc<Shares>,
         wanted: RemoteRead,
         limits: Limits,
-    ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
-        let reader = (wanted.isolation, Source::Leader);
+    ) -> Result<Option<(Batches, Vec<AbortedTxn>)>, Error> {
+        let reader = (wanted.isolation, ReadSource::Leader);
         let read = self.partition.read(wanted.offset, wanted.max_bytes, true, reader, clock::now());
         let read = match read {
             Ok(read) => read,
@@ -136,8 +136,8 @@ impl Share {
             }
             Err(err) => return Err(Error::from(err).unless_repaired(&self.partition)),
         };
-        let enough = |slice: &Slice| limits.min_bytes <= slice.size() || slice.has_more();
-        let fits = |slice: &Slice| slice.size() <= limits.room_bytes;
+        let enough = |slice: &LogSlice| limits.min_bytes <= slice.size() || slice.has_more();
+        let fits = |slice: &LogSlice| slice.size() <= limits.room_bytes;
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(None);
         };
@@ -151,7 +151,7 @@ impl Share {
         shares: &Arc<Shares>,
         wanted: RemoteRead,
         limits: Limits,
-    ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
+    ) -> Result<Option<(Batches, Vec<AbortedTxn>)>, Error> {
         let tiering = shares.tiering.as_ref().ok_or(Error::RemoteUnavailable)?;
         let Some(mut records) = tiering.poll_read(&self.partition, wanted)? else {
             return Ok(None);

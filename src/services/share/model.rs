@@ -31,7 +31,7 @@ use coordinator::{
 use protocol::{
     error::ErrorCode,
     records::{
-        Encoded,
+        EncodedRecord,
         metadata::{MetadataRecord, PartitionRecord, TopicRecord},
     },
 };
@@ -719,7 +719,7 @@ impl World<'_> {
         let effects = self.machine.handle(Ticket::new(0), request, &mut env);
         let Effects { append, mut responses, .. } = effects;
         for record in append {
-            let mut row = Encoded::default();
+            let mut row = EncodedRecord::default();
             ShareCoordinator::encode(&record, &mut row).expect("a record encodes");
             let offset = i64::try_from(self.rows.len()).expect("few");
             self.rows.push(row.to_bytes());

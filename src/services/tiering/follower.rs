@@ -7,7 +7,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use network::clock;
 use protocol::error::ErrorCode;
-use replication::{partition::Partition, replica::follower::Wanted};
+use replication::{partition::Partition, replica::follower::PartitionRequest};
 use storage::log::LogState;
 use tiered::segment::{Segment, State};
 
@@ -41,7 +41,7 @@ impl Tiering {
     async fn begin_at_tier(
         &self,
         partition: &Arc<Partition>,
-        fetched: Wanted,
+        fetched: PartitionRequest,
     ) -> Result<(), Error> {
         let followers = &self.remote.limits.followers;
         let _follower = followers.enter(|| self.setting(|it| it.follower_threads)).await;

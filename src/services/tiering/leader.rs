@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use network::clock;
-use replication::partition::{Isolation, Partition};
+use replication::partition::{FetchIsolation, Partition};
 use storage::log::{LocalSegment, Log};
 use tiered::{
     copying,
@@ -125,7 +125,7 @@ impl Backlog {
         let id = id_of(partition);
         let now = clock::now();
         let tiering = log.config().tiering.ok_or(Error::Superseded)?;
-        let stable = partition.end_for(Isolation::ReadCommitted, now)?;
+        let stable = partition.end_for(FetchIsolation::ReadCommitted, now)?;
         let lineage = lineage_of(log);
         let copied_end = copied_end(index, id, &lineage, log.local_start_offset())?;
         let uncopied = log.local_segments(copied_end)?;

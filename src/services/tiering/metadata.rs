@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use network::clock;
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
 };
 use tiered::{
@@ -194,7 +194,7 @@ impl Tiering {
 
     async fn write(&self, id: PartitionId, values: &[Bytes]) -> Result<(), Failure> {
         let leader = self.host.leader(TOPIC, self.metadata_partition(id)?)?;
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         for value in values {
             builder.push(clock::now(), None, Some(value), &[]);
         }

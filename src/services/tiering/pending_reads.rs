@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use replication::partition::{Isolation, Partition};
+use replication::partition::{FetchIsolation, Partition};
 use tiered::segment::PartitionId;
 
 use super::{Error, RemoteRecords, Tiering, id_of};
@@ -26,7 +26,7 @@ pub(crate) struct RemoteRead {
     pub(crate) offset: i64,
     /// The first batch may be larger.
     pub(crate) max_bytes: usize,
-    pub(crate) isolation: Isolation,
+    pub(crate) isolation: FetchIsolation,
 }
 
 #[derive(Default)]
@@ -145,6 +145,6 @@ fn key(partition: &Partition, wanted: RemoteRead) -> Key {
         partition: id_of(partition),
         leader_epoch: partition.leadership().leader_epoch,
         offset: wanted.offset,
-        is_committed: wanted.isolation == Isolation::ReadCommitted,
+        is_committed: wanted.isolation == FetchIsolation::ReadCommitted,
     }
 }

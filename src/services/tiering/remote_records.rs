@@ -5,11 +5,11 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use network::clock;
 use protocol::{
-    batch::{Batch, Header},
+    batch::{Batch, BatchHeader},
     error::ErrorCode,
 };
-use replication::partition::{Isolation, Partition, Source};
-use storage::aborted::Aborted;
+use replication::partition::{FetchIsolation, Partition, ReadSource};
+use storage::aborted::AbortedTxn;
 use tiered::{
     index::Index,
     lineage::Lineage,
@@ -29,7 +29,7 @@ const PAGE: usize = 64;
 pub(crate) struct RemoteRecords {
     pub(crate) bytes: Bytes,
     /// The aborted transactions that overlap these batches. Only set for `read_committed`.
-    pub(crate) aborted: Vec<Aborted>,
+    pub(crate) aborted: Vec<AbortedTxn>,
 }
 
 impl RemoteRecords {
@@ -38,7 +38,7 @@ impl RemoteRecords {
     pub(crate) fn truncate(&mut self, max_bytes: usize, min_one: bool) -> Option<i64> {
         let mut size = 0;
         let mut next_offset = None;
-        while let Ok(header) = Header::parse(&self.bytes[size..])
+        while let Ok(header) = BatchHeader::parse(&self.bytes[size..])
             && size + header.size <= self.bytes.len()
             && (size + header.size <= max_bytes || (min_one && size == 0))
         {
@@ -101,14 +101,14 @@ impl Tiering {
                 offset = shared_end;
                 continue;
             };
-            if wanted.isolation == Isolation::ReadCommitted {
+            if wanted.isolation == FetchIsolation::ReadCommitted {
                 records.aborted = self.aborted(partition, segment, offset, next_offset).await?;
             }
             return Ok(records);
         }
         let partition = Arc::clone(partition);
         let read_local = move || {
-            let reader = (wanted.isolation, Source::AnyReplica);
+            let reader = (wanted.isolation, ReadSource::AnyReplica);
             let read = partition.read(offset, max_bytes, true, reader, clock::now())?;
             let bytes = read.slice.map(|slice| slice.read()).transpose()?;
             Ok(RemoteRecords {
@@ -171,7 +171,7 @@ impl Tiering {
         first: Segment,
         from: i64,
         to: i64,
-    ) -> Result<Vec<Aborted>, Error> {
+    ) -> Result<Vec<AbortedTxn>, Error> {
         // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
         let log = partition.log();
         let local = self.blocking(move || {

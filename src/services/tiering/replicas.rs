@@ -29,7 +29,7 @@ impl Tiering {
     ) -> Result<(), Error> {
         let name = partition.name();
         let bucket = &self.remote.bucket;
-        partition.log().suspect(segment.start_offset);
+        partition.log().mark_suspect(segment.start_offset);
         let indexes = IndexFiles {
             offset_index: local.offset_index.clone(),
             time_index: local.time_index.clone(),

@@ -27,7 +27,7 @@ use controller::decisions::leader_epochs::Raise;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use network::clock;
 use replication::partition::{LeaderEnd, Partition};
-use storage::{checkpoint::parse_epochs, log::LogState, producers::Producers};
+use storage::{checkpoint::parse_epochs, log::LogState, producers::ProducerTable};
 use tiered::{
     bucket::{self, ListedSegment},
     history::{self, History},
@@ -81,7 +81,7 @@ impl Tiering {
         while timeout(hold_timeout, &mut attempts).await.is_err() {
             let before = std::mem::replace(&mut count, self.remote.comparison_count.load(Relaxed));
             if before == count && partition.is_held() && !comparison.is_behind.load(Relaxed) {
-                partition.release();
+                partition.release_hold();
                 if self.remote.log_throttle.should_log("unconfirmed") {
                     warn!(
                         target: LOG,
@@ -290,8 +290,12 @@ impl Comparison<'_> {
         let start = state.start_offset().filter(|start| Some(*start) <= first_end).unwrap_or(0);
         let partition = Arc::clone(self.partition);
         let resume = move || {
-            let aborted =
-                partition.resume(LeaderEnd { leader_epoch, ..end }, start, &state, clock::now())?;
+            let aborted = partition.resume_after_remote(
+                LeaderEnd { leader_epoch, ..end },
+                start,
+                &state,
+                clock::now(),
+            )?;
             warn!(
                 target: LOG,
                 partition = %partition.name(),
@@ -311,7 +315,7 @@ impl Comparison<'_> {
         let offset = segment.next_offset();
         let damaged =
             |why| Error::Damaged(format!("the state at offset {offset} is damaged: {why}"));
-        let mut producers = Producers::decode(&files.producer_snapshot).map_err(damaged)?;
+        let mut producers = ProducerTable::decode(&files.producer_snapshot).map_err(damaged)?;
         producers.keep_only_open_transactions();
         parse_epochs(&files.leader_epochs).map_err(|_| damaged("its leader epochs are invalid"))?;
         Ok(LogState {
@@ -343,7 +347,7 @@ impl Comparison<'_> {
         let is_raised = |image: &ClusterImage| {
             image.partition(&name.topic, name.index).is_none_or(|it| above < it.leader_epoch)
         };
-        host.partitions().applied_so(is_raised).await;
+        host.partitions().wait_for_image(is_raised).await;
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster::{ClusterImage, Removal, TieringEnd, is_tiered};
+use cluster::{ClusterImage, TieringEnd, TopicRemoval, is_tiered};
 use controller::quorum::recover::keeps_remote_segments;
 use network::clock;
 use replication::partition::Partition;
@@ -153,10 +153,11 @@ impl Tiering {
     async fn sweep_restores(&self) {
         let image = self.host.image();
         let none = ClusterImage::empty("");
-        let is_restore =
-            |it: &&Arc<Removal>| it.configs.get(NO_WRITES.0).is_some_and(|it| it == NO_WRITES.1);
+        let is_restore = |it: &&Arc<TopicRemoval>| {
+            it.configs.get(NO_WRITES.0).is_some_and(|it| it == NO_WRITES.1)
+        };
         lock(&self.remote.swept_restores).retain(|it| image.removal(it.topic_id).is_some());
-        for Removal { topic, timestamp, .. } in
+        for TopicRemoval { topic, timestamp, .. } in
             image.removals_since(&none).filter(is_restore).map(|it| &**it)
         {
             let is_final = timestamp.saturating_add(RESTORE_LINGER_MS) < clock::now();

@@ -11,7 +11,7 @@ use client::{
 };
 use cluster::ClusterImage;
 use controller::{
-    decisions::undelete::plan::{Deletion, Plan, Report},
+    decisions::undelete::plan::{DeletedCopiesReport, Deletion, Plan},
     metadata::Location,
 };
 use futures_util::future::join_all;
@@ -62,14 +62,14 @@ struct Query {
 #[derive(Default)]
 pub(super) struct Survey {
     /// By topic id, and then by the age of the deletion.
-    pub(super) reports: Vec<Report>,
+    pub(super) reports: Vec<DeletedCopiesReport>,
     pub(super) responding: Vec<i32>,
     /// Set if a broker does not know the call.
     pub(super) unsupported: Option<Refusal>,
 }
 
 impl Survey {
-    pub(super) fn reports_of(&self, topic_id: Uuid) -> &[Report] {
+    pub(super) fn reports_of(&self, topic_id: Uuid) -> &[DeletedCopiesReport] {
         let start = self.reports.partition_point(|it| it.deletion.topic_id < topic_id);
         let end = self.reports.partition_point(|it| it.deletion.topic_id <= topic_id);
         &self.reports[start..end]
@@ -188,7 +188,7 @@ async fn gather(
     (survey, failure)
 }
 
-async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<Report>, Refusal> {
+async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesReport>, Refusal> {
     let applied = timeout(HOLD_TIMEOUT, host.partitions().applied(query.offset)).await;
     applied.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
     let host = Arc::clone(host);

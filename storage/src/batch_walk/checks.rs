@@ -5,41 +5,38 @@
 
 use std::ops::Range;
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
-use super::Walk;
+use super::BatchWalk;
 use crate::{
-    epochs::Epochs,
+    epochs::LeaderEpochCache,
     error::{Error, WRONG_EPOCH},
 };
 
 /// The facts that a log knows about a segment's batches without reading them, and against which they are checked.
 #[derive(Debug, Clone)]
-// RENAME: BatchConstraints
-pub(crate) struct Expected {
+pub(crate) struct BatchConstraints {
     /// No batch extends beyond this offset.
     pub(crate) end_offset: i64,
-    pub(crate) epochs: Epochs,
+    pub(crate) epochs: LeaderEpochCache,
 }
 
 /// The damaged bytes between two intact batches.
 #[derive(Debug, Clone)]
-// RENAME: DamagedRange
-pub(crate) struct Damage {
+pub(crate) struct DamagedRange {
     pub(crate) positions: Range<u64>,
     pub(crate) offsets: Range<i64>,
     /// The header, if the bytes are a single batch of which only the leader epoch is in doubt.
-    pub(crate) header: Option<Header>,
+    pub(crate) header: Option<BatchHeader>,
 }
 
 /// A part of a segment's file: an intact batch with its position, or a damaged range.
-// RENAME: SegmentPart
-pub(crate) enum Part {
-    Intact(u64, Header),
-    Damaged(Damage),
+pub(crate) enum SegmentPart {
+    Intact(u64, BatchHeader),
+    Damaged(DamagedRange),
 }
 
-impl Walk<'_> {
+impl BatchWalk<'_> {
     /// Checks the batch that [`Self::next`] has just returned.
     ///
     /// # Errors
@@ -47,10 +44,10 @@ impl Walk<'_> {
     pub(crate) fn check(
         &mut self,
         at: u64,
-        header: &Header,
-        expected: &Expected,
+        header: &BatchHeader,
+        expected: &BatchConstraints,
     ) -> Result<(), Error> {
-        let reason = if !self.is_whole(at, header.size)? {
+        let reason = if !self.has_valid_crc(at, header.size)? {
             "the batch's CRC is wrong"
         } else if expected.end_offset < header.next_offset() || self.has_raised_offsets(header)? {
             "the batch has the offsets of another one"
@@ -63,7 +60,10 @@ impl Walk<'_> {
     }
 
     /// Returns the next batch if it passes every check, or else all bytes up to a batch that does.
-    pub(crate) fn next_part(&mut self, expected: &Expected) -> Result<Option<Part>, Error> {
+    pub(crate) fn next_part(
+        &mut self,
+        expected: &BatchConstraints,
+    ) -> Result<Option<SegmentPart>, Error> {
         let start = self.position;
         let first_offset = self.next_offset();
         let before = self.last;
@@ -75,11 +75,17 @@ impl Walk<'_> {
             });
             let header = self.last.map(|(_, header)| header);
             match (checked, header) {
-                (Ok(()), Some(header)) if at == start => return Ok(Some(Part::Intact(at, header))),
+                (Ok(()), Some(header)) if at == start => {
+                    return Ok(Some(SegmentPart::Intact(at, header)));
+                }
                 (Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(batch)) if at == start => {
                     let positions = at..self.position;
                     let offsets = batch.base_offset..batch.next_offset();
-                    return Ok(Some(Part::Damaged(Damage { positions, offsets, header })));
+                    return Ok(Some(SegmentPart::Damaged(DamagedRange {
+                        positions,
+                        offsets,
+                        header,
+                    })));
                 }
                 (Ok(()) | Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(header)) => {
                     self.position = at;
@@ -97,7 +103,7 @@ impl Walk<'_> {
         }
         let positions = start..self.position;
         let offsets = first_offset..end_offset;
-        Ok((!positions.is_empty()).then_some(Part::Damaged(Damage {
+        Ok((!positions.is_empty()).then_some(SegmentPart::Damaged(DamagedRange {
             positions,
             offsets,
             header: None,
@@ -105,14 +111,14 @@ impl Walk<'_> {
     }
 
     /// Whether the last batch overlaps the next one, and would fit before it.
-    pub(crate) fn has_raised_offsets(&mut self, last: &Header) -> Result<bool, Error> {
+    pub(crate) fn has_raised_offsets(&mut self, last: &BatchHeader) -> Result<bool, Error> {
         if last.base_offset <= self.floor {
             return Ok(false);
         }
         let overlap = self.floor + i64::from(last.last_offset_delta) + 1..last.next_offset();
         match self.header_at(self.position)? {
             Some(next) if overlap.contains(&next.base_offset) => {
-                self.is_whole(self.position, next.size)
+                self.has_valid_crc(self.position, next.size)
             }
             _ => Ok(false),
         }
@@ -122,19 +128,19 @@ impl Walk<'_> {
     pub(crate) fn has_stray_epoch(
         &mut self,
         at: u64,
-        last: &Header,
-        epochs: &Epochs,
+        last: &BatchHeader,
+        epochs: &LeaderEpochCache,
     ) -> Result<bool, Error> {
-        if !epochs.contradict(last)
-            || self.header_at(self.position)?.is_some_and(|next| epochs.contradict(&next))
+        if !epochs.contradicts(last)
+            || self.header_at(self.position)?.is_some_and(|next| epochs.contradicts(&next))
         {
             return Ok(false);
         }
         let mut before = None;
         let mut walk = self.segment.walk_to(self.floor - 1, at)?;
-        while let Some((_, header)) = walk.next_whole()? {
+        while let Some((_, header)) = walk.next_skipping_damage()? {
             before = Some(header);
         }
-        Ok(before.is_none_or(|previous| !epochs.contradict(&previous)))
+        Ok(before.is_none_or(|previous| !epochs.contradicts(&previous)))
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::batch::{Batch, BatchError, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchError, BatchHeader, HEADER_SIZE};
 
 use crate::{error::Error, segment::Segment};
 
@@ -11,8 +11,7 @@ pub(crate) const TOO_LARGE: Error = Error::InvalidRecord {
     reason: "one batch needs more memory than this process has for a compaction",
 };
 
-// RENAME: BatchReader
-pub(crate) struct Source<'a> {
+pub(crate) struct BatchReader<'a> {
     segment: &'a Segment,
     chunk_size: usize,
     /// The offsets that the remaining batches can have.
@@ -31,15 +30,15 @@ pub(crate) struct Source<'a> {
     bytes_read: usize,
 }
 
-impl<'a> Source<'a> {
+impl<'a> BatchReader<'a> {
     /// Reads from the position `from`, at which a batch must begin.
     pub(crate) fn new(
         segment: &'a Segment,
         from: u64,
         offsets: Range<i64>,
         chunk_size: usize,
-    ) -> Source<'a> {
-        Source {
+    ) -> BatchReader<'a> {
+        BatchReader {
             segment,
             chunk_size: chunk_size.max(HEADER_SIZE),
             offsets,
@@ -54,8 +53,8 @@ impl<'a> Source<'a> {
     }
 
     /// Skips the CRC check of batches that begin at these offsets.
-    pub(crate) fn trusting(self, checked: Range<i64>) -> Source<'a> {
-        Source { checked, ..self }
+    pub(crate) fn trusting(self, checked: Range<i64>) -> BatchReader<'a> {
+        BatchReader { checked, ..self }
     }
 
     /// Returns the next batch, after checking its CRC.
@@ -66,7 +65,8 @@ impl<'a> Source<'a> {
         if self.buffer.len() < HEADER_SIZE {
             self.fill(self.chunk_size)?;
         }
-        let header = Header::parse(&self.buffer).map_err(|_| self.corrupt("not a batch header"))?;
+        let header =
+            BatchHeader::parse(&self.buffer).map_err(|_| self.corrupt("not a batch header"))?;
         if header.base_offset < self.offsets.start || self.offsets.end < header.next_offset() {
             return Err(self.corrupt("the batch has the offsets of another one"));
         }
@@ -103,7 +103,7 @@ impl<'a> Source<'a> {
 
     /// Returns the error for damage at the current position, and marks the segment for the scrub.
     pub(crate) fn corrupt(&self, reason: &'static str) -> Error {
-        self.segment.suspect(self.segment.corrupt(self.position, reason))
+        self.segment.mark_suspect(self.segment.corrupt(self.position, reason))
     }
 
     fn fill(&mut self, want: usize) -> Result<(), Error> {
@@ -118,11 +118,11 @@ impl<'a> Source<'a> {
         if memory.len() < want {
             memory.resize(want, 0);
         }
-        let folder = &self.segment.place;
+        let folder = &self.segment.folder;
         // The file is held only during this call: on some file systems, an open file keeps the log from being renamed.
-        let file = self.segment.log.get(folder)?;
+        let file = self.segment.log.open(folder)?;
         let done = file.read_at(&mut memory[have..want], self.position + have as u64);
-        let count = self.segment.log.done(folder, "read", done)?;
+        let count = self.segment.log.check_io(folder, "read", done)?;
         self.bytes_read += count;
         self.filled = have + count;
         self.memory = memory.into();

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Batch, BatchError, Builder, Header, Scanned, Scanner},
+    batch::{Batch, BatchBuilder, BatchError, BatchHeader, BatchScanner, ScannedRecord},
     memory,
 };
 
@@ -10,8 +10,7 @@ use super::offsets::KeyHasher;
 
 /// The facts about a batch that are known before its records are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: BatchStatus
-pub(crate) struct Verdict {
+pub(crate) struct BatchStatus {
     /// The batch's transaction was aborted, or the batch is the marker of a transaction that has no records left.
     pub(crate) obsolete: bool,
     /// The header stays even if no record does, because it holds its producer's last sequence or the end of the log.
@@ -20,8 +19,7 @@ pub(crate) struct Verdict {
 
 /// Whether a record is the newest of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: KeyRecency
-pub(crate) enum Recency {
+pub(crate) enum KeyRecency {
     /// A newer record has the same key.
     Outdated,
     /// The first pass has found no newer record with this key.
@@ -31,33 +29,30 @@ pub(crate) enum Recency {
 }
 
 /// The result of the first pass, which knows the newest record of each key.
-// RENAME: KeyLookup
-pub(crate) trait Keys {
+pub(crate) trait KeyLookup {
     /// Returns the hasher for the key of the record at `offset`, or `None` if its [`Self::recency`] does not depend on the key.
     fn hasher(&self, offset: i64) -> Option<KeyHasher>;
-    fn recency(&self, record: &Scanned<KeyHasher>) -> Recency;
+    fn recency(&self, record: &ScannedRecord<KeyHasher>) -> KeyRecency;
 }
 
 /// The time of a compaction and the settings that decide whether tombstones and markers have expired.
 #[derive(Debug, Clone, Copy)]
-// RENAME: TombstoneExpiry
-pub(crate) struct Time {
+pub(crate) struct TombstoneExpiry {
     pub(crate) now: i64,
     pub(crate) delete_retention_ms: i64,
     pub(crate) keeps_tombstones: bool,
 }
 
-impl Time {
+impl TombstoneExpiry {
     /// Whether the batch's tombstones or its marker may be removed.
-    pub(crate) fn is_past_horizon(&self, header: &Header) -> bool {
+    pub(crate) fn is_past_horizon(&self, header: &BatchHeader) -> bool {
         !self.keeps_tombstones && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
     }
 }
 
 /// The part of a batch that compaction keeps.
 #[derive(Debug)]
-// RENAME: FilteredBatch
-pub(crate) enum Left {
+pub(crate) enum FilteredBatch {
     Nothing,
     /// The batch stays unchanged.
     All,
@@ -69,8 +64,7 @@ pub(crate) enum Left {
 
 /// The numbers of records that a compaction has read, kept and dropped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: RecordCounts
-pub(crate) struct Counts {
+pub(crate) struct RecordCounts {
     pub(crate) read: u64,
     pub(crate) kept: u64,
     /// The number of records that were dropped because they have no key.
@@ -80,12 +74,12 @@ pub(crate) struct Counts {
 /// Removes the records that are no longer needed from `batch`.
 pub(crate) fn filter(
     batch: &Batch,
-    status: Verdict,
-    time: Time,
+    status: BatchStatus,
+    time: TombstoneExpiry,
     in_memory_max: usize,
-    keys: &impl Keys,
-    counts: &mut Counts,
-) -> Result<Left, BatchError> {
+    keys: &impl KeyLookup,
+    counts: &mut RecordCounts,
+) -> Result<FilteredBatch, BatchError> {
     let header = batch.header();
     let past_horizon = time.is_past_horizon(header);
     // A marker outlives the last record of its transaction until its delete horizon.
@@ -99,18 +93,18 @@ pub(crate) fn filter(
     let mut read_count = 0_usize;
     let mut kept_count = 0;
     let mut has_tombstones = false;
-    let scanner = Scanner::new(batch, in_memory_max)?;
+    let scanner = BatchScanner::new(batch, in_memory_max)?;
     let hasher = |offset| keys.hasher(offset);
     scanner.scan(hasher, |record| {
         let is_dropped = !header.is_control()
             && match keys.recency(&record) {
-                Recency::Undecided => false,
+                KeyRecency::Undecided => false,
                 _ if !record.has_key => {
                     counts.keyless += 1;
                     true
                 }
-                Recency::Outdated => true,
-                Recency::Newest => !record.has_value && past_horizon,
+                KeyRecency::Outdated => true,
+                KeyRecency::Newest => !record.has_value && past_horizon,
             };
         if !is_dropped {
             kept.resize(read_count / 64 + 1, 0);
@@ -128,9 +122,9 @@ pub(crate) fn filter(
     let expires = has_tombstones || (header.is_control() && status.obsolete);
     let new_horizon = expires && !header.has_delete_horizon();
     if kept_count == read_count && !new_horizon {
-        return Ok(Left::All);
+        return Ok(FilteredBatch::All);
     }
-    let mut builder = Builder::like(header);
+    let mut builder = BatchBuilder::like(header);
     if new_horizon {
         builder = builder.delete_horizon(time.now.saturating_add(time.delete_retention_ms));
     }
@@ -138,23 +132,26 @@ pub(crate) fn filter(
     // The producer may have compressed better, and a horizon lengthens each record's timestamp.
     let size_max = memory::decompression_max() + 2 * header.size;
     Ok(match scanner.retain(builder, &is_kept, size_max)? {
-        Some(part) => Left::Part(part.bytes().clone()),
-        None => Left::TooLarge,
+        Some(part) => FilteredBatch::Part(part.bytes().clone()),
+        None => FilteredBatch::TooLarge,
     })
 }
 
 /// Removes all records from a batch. A header that stays is written as in Kafka, without codec, delete horizon or base timestamp.
-fn without_records(header: &Header, status: Verdict) -> Left {
+fn without_records(header: &BatchHeader, status: BatchStatus) -> FilteredBatch {
     if !status.header_stays {
-        return Left::Nothing;
+        return FilteredBatch::Nothing;
     }
     if header.record_count == 0 {
-        return Left::All;
+        return FilteredBatch::All;
     }
-    let bare =
-        Header { base_timestamp: -1, attributes: header.attributes & !DELETE_HORIZON, ..*header };
-    let builder = Builder::like(&bare).max_timestamp(header.max_timestamp);
-    builder.build().map_or(Left::All, |batch| Left::Part(batch.bytes().clone()))
+    let bare = BatchHeader {
+        base_timestamp: -1,
+        attributes: header.attributes & !DELETE_HORIZON,
+        ..*header
+    };
+    let builder = BatchBuilder::like(&bare).max_timestamp(header.max_timestamp);
+    builder.build().map_or(FilteredBatch::All, |batch| FilteredBatch::Part(batch.bytes().clone()))
 }
 
 const DELETE_HORIZON: i16 = 0x40;

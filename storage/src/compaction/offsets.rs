@@ -30,18 +30,17 @@ pub(crate) struct OffsetMap {
 
 /// The 88 bits of hash that stand for a key.
 #[derive(Debug, Clone, Copy)]
-// RENAME: KeyHash
-pub(crate) struct Tag(u128);
+pub(crate) struct KeyHash(u128);
 
 /// Computes the [`KeyHash`] of a key that arrives in pieces.
 #[derive(Clone)]
 pub(crate) struct KeyHasher([DefaultHasher; 2]);
 
 impl KeyHasher {
-    pub(crate) fn tag(&self) -> Tag {
+    pub(crate) fn tag(&self) -> KeyHash {
         let high = u128::from(self.finish());
         let low = u128::from(self.0[1].finish());
-        Tag((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
+        KeyHash((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
     }
 }
 
@@ -57,8 +56,7 @@ impl Hasher for KeyHasher {
 
 /// The table has no room for another key, or the offset is too far from its base offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: MapFull
-pub(crate) struct Full;
+pub(crate) struct MapFull;
 
 impl OffsetMap {
     /// Creates a table for the keys of at most `records` records from `base_offset` on. It takes at most `bytes` of memory, and half as
@@ -97,16 +95,16 @@ impl OffsetMap {
     }
 
     /// Notes that the record at `offset` has this key. Offsets must ascend from call to call.
-    pub(crate) fn put(&mut self, Tag(tag): Tag, offset: i64) -> Result<(), Full> {
-        let relative = u128::try_from(offset - self.base_offset).map_err(|_| Full)?;
+    pub(crate) fn put(&mut self, KeyHash(tag): KeyHash, offset: i64) -> Result<(), MapFull> {
+        let relative = u128::try_from(offset - self.base_offset).map_err(|_| MapFull)?;
         if relative > OFFSET_MAX {
-            return Err(Full);
+            return Err(MapFull);
         }
         let mut slot = self.slot_of(tag);
         if self.slots[slot] == 0 {
             if self.key_count == self.key_count_max {
                 if self.slots.len() == self.slots_max {
-                    return Err(Full);
+                    return Err(MapFull);
                 }
                 self.resize(self.slots.len().saturating_mul(2).min(self.slots_max));
                 slot = self.slot_of(tag);
@@ -118,7 +116,7 @@ impl OffsetMap {
     }
 
     /// Returns the newest offset of the key, if the table has the key.
-    pub(crate) fn get(&self, Tag(tag): Tag) -> Option<i64> {
+    pub(crate) fn get(&self, KeyHash(tag): KeyHash) -> Option<i64> {
         let entry = self.slots[self.slot_of(tag)];
         let relative = relative(entry);
         (entry != 0).then(|| self.base_offset + relative)
@@ -130,7 +128,7 @@ impl OffsetMap {
 
     /// Returns a bitmap of the offsets below `end` that are the newest of their keys. Reading it in offset order is much faster than
     /// looking up each key again. `None` if the offsets are so far apart that the bitmap would have more words than the table has slots.
-    pub(crate) fn newest(&self, end: i64) -> Option<Newest> {
+    pub(crate) fn newest(&self, end: i64) -> Option<NewestOffsets> {
         let span = usize::try_from(end - self.base_offset).ok()?;
         let words = span.div_ceil(64);
         if self.slots.len() < words {
@@ -144,7 +142,7 @@ impl OffsetMap {
                 *word |= 1 << (at % 64);
             }
         }
-        Some(Newest { base_offset: self.base_offset, bits })
+        Some(NewestOffsets { base_offset: self.base_offset, bits })
     }
 
     /// Returns the slot of the entry with this hash, or the free slot that it would get.
@@ -176,13 +174,12 @@ fn relative(entry: u128) -> i64 {
 }
 
 /// A bitmap of the offsets that are the newest of their keys.
-// RENAME: NewestOffsets
-pub(crate) struct Newest {
+pub(crate) struct NewestOffsets {
     base_offset: i64,
     bits: Vec<u64>,
 }
 
-impl Newest {
+impl NewestOffsets {
     pub(crate) fn contains(&self, offset: i64) -> bool {
         let at = usize::try_from(offset - self.base_offset).ok();
         let word = at.and_then(|at| Some((at, self.bits.get(at / 64)?)));
@@ -195,13 +192,13 @@ mod tests {
     use super::*;
 
     impl OffsetMap {
-        fn tag(&self, key: &[u8]) -> Tag {
+        fn tag(&self, key: &[u8]) -> KeyHash {
             let mut hasher = self.hasher();
             hasher.write(key);
             hasher.tag()
         }
 
-        fn put_key(&mut self, key: &[u8], offset: i64) -> Result<(), Full> {
+        fn put_key(&mut self, key: &[u8], offset: i64) -> Result<(), MapFull> {
             self.put(self.tag(key), offset)
         }
 
@@ -268,7 +265,7 @@ mod tests {
         for key in 0..50_i64 {
             map.put_key(&key.to_be_bytes(), key).unwrap();
         }
-        assert_eq!(map.put_key(b"one more", 50), Err(Full));
+        assert_eq!(map.put_key(b"one more", 50), Err(MapFull));
         map.put_key(&7_i64.to_be_bytes(), 51).unwrap();
         assert_eq!(map.get_key(&7_i64.to_be_bytes()), Some(51));
         assert!((map.utilization() - 0.5).abs() < 1e-9);
@@ -280,6 +277,6 @@ mod tests {
         let far = (1 << 40) - 2;
         map.put_key(b"a", far).unwrap();
         assert_eq!(map.get_key(b"a"), Some(far));
-        assert_eq!(map.put_key(b"b", far + 1), Err(Full));
+        assert_eq!(map.put_key(b"b", far + 1), Err(MapFull));
     }
 }

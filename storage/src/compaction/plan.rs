@@ -5,8 +5,7 @@ const GROUP_MAX: usize = 100;
 
 /// The properties of a segment that the plan depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: SegmentSummary
-pub(crate) struct Facts {
+pub(crate) struct SegmentSummary {
     pub(crate) base_offset: i64,
     pub(crate) size: u64,
     /// The timestamp of the segment's newest record. It is read only if `min.compaction.lag.ms` matters.
@@ -23,8 +22,7 @@ pub(crate) struct Facts {
 ///   |                  |  record of each key wins  |                         |
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: DirtyRange released
-pub struct Dirty {
+pub struct DirtyRange {
     pub first_dirty: i64,
     /// The base offset of the first segment that the compaction leaves untouched.
     pub end: i64,
@@ -34,7 +32,7 @@ pub struct Dirty {
     pub overdue_ms: i64,
 }
 
-impl Dirty {
+impl DirtyRange {
     /// Returns the dirty share of the bytes that can be compacted.
     pub fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.dirty_bytes;
@@ -52,8 +50,7 @@ impl Dirty {
 
 /// The offsets and times that limit the range which [`dirty`] returns.
 #[derive(Debug, Clone, Copy)]
-// RENAME: CompactionBounds
-pub(crate) struct Bounds {
+pub(crate) struct CompactionBounds {
     pub(crate) start_offset: i64,
     pub(crate) end_offset: i64,
     /// The last stable offset, below which all transactions have ended.
@@ -65,7 +62,11 @@ pub(crate) struct Bounds {
 
 /// Returns the range to compact. `cleaned` is the end of the last compaction, if there was one. `segments` are all segments of the log,
 /// with the active one last.
-pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) -> Dirty {
+pub(crate) fn dirty(
+    cleaned: Option<i64>,
+    segments: &[SegmentSummary],
+    bounds: CompactionBounds,
+) -> DirtyRange {
     // After a deletion or a truncation, the offset may lie outside the log. The whole log then counts as dirty.
     let first_dirty = cleaned
         .filter(|cleaned| (bounds.start_offset..=bounds.end_offset).contains(cleaned))
@@ -97,7 +98,7 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
         .unwrap_or(0)
         .max(segments.first().map_or(0, |first| first.base_offset));
 
-    let mut dirty = Dirty { first_dirty, end, clean_bytes: 0, dirty_bytes: 0, overdue_ms: 0 };
+    let mut dirty = DirtyRange { first_dirty, end, clean_bytes: 0, dirty_bytes: 0, overdue_ms: 0 };
     for (at, segment) in sealed.iter().enumerate() {
         if segment.base_offset >= end {
             break;
@@ -118,8 +119,7 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
 
 /// The sizes of a segment's files, which decide whether it can be merged with its neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: SegmentSizes
-pub(crate) struct Portion {
+pub(crate) struct SegmentSizes {
     pub(crate) base_offset: i64,
     pub(crate) size: u64,
     pub(crate) index_bytes: u64,
@@ -128,15 +128,14 @@ pub(crate) struct Portion {
 
 /// The largest sizes of a segment and of each of its indexes, in bytes.
 #[derive(Debug, Clone, Copy)]
-// RENAME: SegmentLimits
-pub(crate) struct Room {
+pub(crate) struct SegmentLimits {
     pub(crate) size: u64,
     pub(crate) index_bytes: u64,
 }
 
 /// Returns the number of old segments to merge into each new one. A group takes as many as fit by their current sizes, which compaction
 /// only reduces. `end` is the end offset of the last segment.
-pub(crate) fn groups(segments: &[Portion], limits: Room, end: i64) -> Vec<usize> {
+pub(crate) fn groups(segments: &[SegmentSizes], limits: SegmentLimits, end: i64) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
@@ -166,9 +165,9 @@ mod tests {
     const NOW: i64 = 1_000_000;
 
     /// Segments of ten records and 100 bytes, a second apart, the newest record of the last at `NOW`.
-    fn segments(count: i64) -> Vec<Facts> {
+    fn segments(count: i64) -> Vec<SegmentSummary> {
         (0..count)
-            .map(|at| Facts {
+            .map(|at| SegmentSummary {
                 base_offset: at * 10,
                 size: 100,
                 largest_timestamp: NOW - (count - 1 - at) * 1000,
@@ -177,8 +176,8 @@ mod tests {
             .collect()
     }
 
-    fn bounds() -> Bounds {
-        Bounds {
+    fn bounds() -> CompactionBounds {
+        CompactionBounds {
             start_offset: 0,
             end_offset: 45,
             stable_offset: 45,
@@ -189,9 +188,9 @@ mod tests {
     }
 
     /// Returns the first dirty offset, the end, and the clean and dirty bytes.
-    fn check(cleaned: Option<i64>, bounds: Bounds) -> (i64, i64, u64, u64) {
+    fn check(cleaned: Option<i64>, bounds: CompactionBounds) -> (i64, i64, u64, u64) {
         let dirty = dirty(cleaned, &segments(5), bounds);
-        let Dirty { first_dirty, end, .. } = dirty;
+        let DirtyRange { first_dirty, end, .. } = dirty;
         (first_dirty, end, dirty.clean_bytes, dirty.dirty_bytes)
     }
 
@@ -205,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_position_outside_of_the_log_begins_anew() {
-        let bounds = Bounds { start_offset: 10, ..bounds() };
+        let bounds = CompactionBounds { start_offset: 10, ..bounds() };
         assert_eq!(check(Some(5), bounds).0, 10);
         assert_eq!(check(Some(46), bounds).0, 10);
     }
@@ -213,7 +212,7 @@ mod tests {
     #[test]
     fn nothing_undecided_or_too_new_is_touched() {
         let at = |stable_offset| {
-            let bounds = Bounds { stable_offset, ..bounds() };
+            let bounds = CompactionBounds { stable_offset, ..bounds() };
             check(None, bounds).1
         };
         assert_eq!(at(45), 40);
@@ -221,7 +220,7 @@ mod tests {
         assert_eq!(at(29), 20, "its segment is not decided as a whole");
         assert_eq!(at(0), 0);
         let lag = |min_lag_ms| {
-            let bounds = Bounds { min_lag_ms, ..bounds() };
+            let bounds = CompactionBounds { min_lag_ms, ..bounds() };
             check(None, bounds).1
         };
         assert_eq!(lag(1000), 40);
@@ -232,7 +231,7 @@ mod tests {
     #[test]
     fn it_is_due_by_ratio_or_by_age() {
         let of = |cleaned, max_lag_ms| {
-            let bounds = Bounds { max_lag_ms, ..bounds() };
+            let bounds = CompactionBounds { max_lag_ms, ..bounds() };
             dirty(Some(cleaned), &segments(5), bounds)
         };
         assert!(of(0, i64::MAX).is_due(0.5));
@@ -248,14 +247,14 @@ mod tests {
         let segments: Vec<_> = sizes
             .iter()
             .zip(bases)
-            .map(|(size, base_offset)| Portion {
+            .map(|(size, base_offset)| SegmentSizes {
                 base_offset: *base_offset,
                 size: *size,
                 index_bytes: size / 10,
                 time_index_bytes: size / 20,
             })
             .collect();
-        let limits = Room { size: 100, index_bytes: 9 };
+        let limits = SegmentLimits { size: 100, index_bytes: 9 };
         groups(&segments, limits, end)
     }
 

@@ -8,28 +8,26 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
-use crate::{aborted::Aborted, producers::Marker};
+use crate::{aborted::AbortedTxn, producers::TransactionMarker};
 
 /// The state of the transactions at the current batch, like Kafka's `CleanedTransactionMetadata`.
 #[derive(Debug, Default)]
-// RENAME: CleanedTransactions
-pub(crate) struct Transactions {
+pub(crate) struct CleanedTransactions {
     /// The aborted transactions that have not begun yet, by first offset and producer id.
-    ahead: BTreeMap<(i64, i64), Aborted>,
+    ahead: BTreeMap<(i64, i64), AbortedTxn>,
     /// The aborted transactions that have begun, by producer id. The flag says whether any of their records were seen.
-    aborted: HashMap<i64, (Aborted, bool)>,
+    aborted: HashMap<i64, (AbortedTxn, bool)>,
     /// The producers that have records whose marker is still to come.
     ongoing: HashSet<i64>,
     /// The aborted transactions whose records were seen. The index of the compacted segment must list them.
-    kept: Vec<Aborted>,
+    kept: Vec<AbortedTxn>,
 }
 
-impl Transactions {
+impl CleanedTransactions {
     /// Adds aborted transactions that have records from the next batch on. A transaction may be added twice.
-    // RENAME: add_aborted
-    pub(crate) fn announce(&mut self, aborted: impl IntoIterator<Item = Aborted>) {
+    pub(crate) fn add_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         for entry in aborted {
             let key = (entry.first_offset, entry.producer_id);
             let begun = self
@@ -43,8 +41,7 @@ impl Transactions {
     }
 
     /// Applies the next data batch. Returns whether its transaction was aborted.
-    // RENAME: on_data_batch
-    pub(crate) fn records(&mut self, header: &Header) -> bool {
+    pub(crate) fn on_data_batch(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
@@ -62,8 +59,11 @@ impl Transactions {
     }
 
     /// Applies the next control batch, which is `None` unless it is or was a marker. Returns whether its transaction has no records left.
-    // RENAME: on_control_batch
-    pub(crate) fn control(&mut self, header: &Header, marker: Option<ControlBatch>) -> bool {
+    pub(crate) fn on_control_batch(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<ControlBatch>,
+    ) -> bool {
         self.begin_up_to(header.last_offset());
         match marker {
             Some(ControlBatch::Empty) => true,
@@ -82,7 +82,7 @@ impl Transactions {
     }
 
     /// Takes the aborted transactions that have ended since the last call, and that the index must list.
-    pub(crate) fn take_kept(&mut self) -> Vec<Aborted> {
+    pub(crate) fn take_kept(&mut self) -> Vec<AbortedTxn> {
         std::mem::take(&mut self.kept)
     }
 
@@ -101,5 +101,5 @@ impl Transactions {
 pub(crate) enum ControlBatch {
     /// An earlier compaction has removed the marker.
     Empty,
-    Marker(Marker),
+    Marker(TransactionMarker),
 }

@@ -15,8 +15,7 @@ const PROBE: &str = ".sordini_probe";
 /// A snapshot of the counters for one kind of call.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: CallProgress
-pub struct Progress {
+pub struct CallProgress {
     pub is_waiting: bool,
     /// A count that changes whenever a call returns.
     pub returned: u64,
@@ -50,16 +49,16 @@ impl CallCounter {
         call()
     }
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> CallProgress {
         let returned = self.returned.load(Relaxed);
-        Progress { is_waiting: returned < self.begun.load(Relaxed), returned }
+        CallProgress { is_waiting: returned < self.begun.load(Relaxed), returned }
     }
 }
 
 #[doc(hidden)]
 impl Directory {
     /// Returns the progress of appends, of small flushes that a caller waits for, and of [probes](Self::probe). Makes no system call.
-    pub fn progress(&self) -> [Progress; 3] {
+    pub fn progress(&self) -> [CallProgress; 3] {
         let calls = &self.volume.calls;
         let [appends, flushes, mut probes] =
             [&calls.appends, &calls.flushes, &calls.probes].map(CallCounter::progress);

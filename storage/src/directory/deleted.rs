@@ -11,15 +11,14 @@ use crate::{
     config::Config,
     error::Error,
     files::read_small,
-    log::{Log, Start},
+    log::{Log, RecoveryInput},
 };
 
 const NOTE: &str = ".sordini_note_";
 
 /// A renamed log that [`Directory::inspect`] has found complete.
 #[derive(Debug, Clone)]
-// RENAME: RestorableLog
-pub struct Returning {
+pub struct RestorableLog {
     pub folder: String,
     pub name: String,
     pub start_offset: i64,
@@ -33,10 +32,10 @@ impl Directory {
         let disk = &*self.volume.disk;
         let root = self.path();
         let mut notes = Vec::new();
-        for entry in self.volume.done("list", root, disk.list(root))? {
+        for entry in self.volume.check_io("list", root, disk.list(root))? {
             if let Some(key) = entry.name.strip_prefix(NOTE) {
                 let path = root.join(&entry.name);
-                let content = self.volume.done("read", &path, read_small(disk, &path))?;
+                let content = self.volume.check_io("read", &path, read_small(disk, &path))?;
                 notes.push((key.to_owned(), content.unwrap_or_default()));
             }
         }
@@ -69,14 +68,14 @@ impl Directory {
         &self,
         folder: &str,
         config: Config,
-        start: Start,
+        start: RecoveryInput,
         now: i64,
         look: impl FnOnce(&Log) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let dir = self.path().join(folder);
-        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.shared();
+        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.into_shared();
         let seen = look(&log).and_then(|seen| log.close().map(|()| seen));
         log.abandon();
         self.volume.files.close_abandoned();
@@ -86,8 +85,8 @@ impl Directory {
 
     /// Gives logs their names back, durably, so that [`Self::open_log`] finds them. Returns the renamed logs. A log is skipped if its
     /// folder is gone or its name is taken.
-    pub fn restore(&self, mut logs: Vec<Returning>) -> Result<Vec<Returning>, Error> {
-        self.volume.check()?;
+    pub fn restore(&self, mut logs: Vec<RestorableLog>) -> Result<Vec<RestorableLog>, Error> {
+        self.volume.check_online()?;
         let disk = &*self.volume.disk;
         let exists = |name: &str| disk.size(&self.path().join(name)).is_ok();
         logs.retain(|log| exists(&log.folder) && !exists(&log.name));
@@ -100,7 +99,7 @@ impl Directory {
         for log in &logs {
             let from = self.path().join(&log.folder);
             let to = self.path().join(&log.name);
-            self.volume.done("rename", &from, disk.rename(&from, &to))?;
+            self.volume.check_io("rename", &from, disk.rename(&from, &to))?;
         }
         self.sync_names().map(|()| logs)
     }

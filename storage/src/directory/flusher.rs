@@ -38,8 +38,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// The callback of a flush. It gets the offset below which the log is now durable, which is lower than the requested one if the log was
 /// truncated meanwhile. It runs on a thread that syncs, and must not block.
-// RENAME: FlushCallback released
-pub type Flushed = Box<dyn FnOnce(Result<i64, Error>) + Send>;
+pub type FlushCallback = Box<dyn FnOnce(Result<i64, Error>) + Send>;
 
 /// The work of the three threads, and the condition variables that wake them.
 #[derive(Default)]
@@ -70,7 +69,7 @@ struct FlushQueue {
 pub(super) struct FlushRequest {
     pub(super) log: Arc<Log>,
     pub(super) upto: i64,
-    pub(super) done: Flushed,
+    pub(super) done: FlushCallback,
 }
 
 /// Syncs the logs in parallel, and returns the first failure. A log that is deleted meanwhile does not count as a failure.
@@ -95,8 +94,7 @@ impl Volume {
         }
     }
 
-    // RENAME: subtract_unflushed
-    pub(crate) fn flushed(&self, bytes: u64) {
+    pub(crate) fn subtract_unflushed(&self, bytes: u64) {
         self.flusher.unflushed_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
@@ -107,7 +105,8 @@ impl Volume {
     }
 
     pub(super) fn request_flushes(&self, requests: impl Iterator<Item = FlushRequest>) {
-        let (commits, flushes) = requests.partition(|request| request.log.config().flushes());
+        let (commits, flushes) =
+            requests.partition(|request| request.log.config().has_flush_policy());
         self.enqueue(commits, flushes);
     }
 
@@ -333,14 +332,14 @@ fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, 
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::Builder;
+    use protocol::batch::BatchBuilder;
 
     use super::*;
     use crate::{
         config::Config,
-        directory::{Directory, State},
+        directory::{Directory, FolderState},
         disk,
-        properties::Identity,
+        properties::NodeIdentity,
     };
 
     fn unflushed(directory: &Directory) -> u64 {
@@ -348,7 +347,7 @@ mod tests {
     }
 
     fn append(log: &Log, count: usize) {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(0, None, Some(b"a value"), &[]);
         let batch = builder.build().unwrap();
         for _ in 0..count {
@@ -360,14 +359,14 @@ mod tests {
     #[test]
     fn what_is_deleted_is_not_waiting_to_be_flushed() {
         let root = tempfile::tempdir().unwrap();
-        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: 1 };
+        let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: 1 };
         let directory = Directory::open(disk::real(), root.path(), &identity, 16, 0).unwrap();
         let open = || directory.open_log("orders-0", Config::default(), 0).unwrap();
 
         let log = open();
         append(&log, 10);
         assert_eq!(unflushed(&directory), log.size());
-        directory.rename(&log, "orders-0", State::Deleted).unwrap();
+        directory.rename(&log, "orders-0", FolderState::Deleted).unwrap();
         drop(log);
         assert_eq!(unflushed(&directory), 0, "a log that was dropped");
 

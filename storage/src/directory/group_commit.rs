@@ -25,11 +25,11 @@ use std::{
 use uuid::Uuid;
 
 use self::format::BLOCK;
+pub(crate) use self::format::CommitFrame;
 pub(super) use self::format::FILES;
-pub(crate) use self::format::Frame;
-use super::{Volume, flusher::in_parallel, space::Purpose};
+use super::{Volume, flusher::in_parallel, space::WritePurpose};
 use crate::{
-    disk::{File, Mode, write_all},
+    disk::{File, OpenMode, write_all},
     error::Error,
     log::Log,
     mutex::lock,
@@ -37,8 +37,7 @@ use crate::{
 
 /// The largest number of new bytes that the journal takes from one log in a commit. With more, the log's own file is synced, which costs
 /// little compared with writing them twice.
-// RENAME: JOURNAL_ENTRY_BYTES_MAX
-pub(crate) const ENTRY_MAX: u64 = 256 << 10;
+pub(crate) const JOURNAL_ENTRY_BYTES_MAX: u64 = 256 << 10;
 
 /// A file's size limit is the size of the file system divided by this number, within the next two bounds. A frame may be as large as a
 /// file, and is held in memory.
@@ -79,7 +78,7 @@ struct JournalFiles {
     /// The logs with entries in this generation.
     logs: Vec<Arc<Log>>,
     /// The frame of the current commit. Its memory is reused by the next one.
-    frame: Frame,
+    frame: CommitFrame,
 }
 
 /// A full file, whose logs must be flushed before it is used again.
@@ -135,18 +134,18 @@ impl Volume {
             .held_lock()
             .filter(|lock| FLUSHED_LOGS_MAX < logs.len() && lock.reports_failed_writes())
         {
-            Some(lock) => self.done("sync", &self.root, lock.sync_filesystem())?,
+            Some(lock) => self.check_io("sync", &self.root, lock.sync_filesystem())?,
             // A failure takes the directory offline. A log that is gone has left the journal.
             None => in_parallel(logs, |log| drop(log.is_in_journal().then(|| log.flush()))),
         }
-        self.check()?;
+        self.check_online()?;
         debug_assert!(
             !self.is_replayed(generation - 1),
             "generation {generation} is retired before the previous one"
         );
         let path = self.root.join(FILES[file_index(generation)]);
-        self.done("write", &path, write_all(&*file, &mut [IoSlice::new(&[0; BLOCK])], 0))?;
-        self.done("fsync", &path, file.sync())?;
+        self.check_io("write", &path, write_all(&*file, &mut [IoSlice::new(&[0; BLOCK])], 0))?;
+        self.check_io("fsync", &path, file.sync())?;
         self.journal.retired.store(generation, Ordering::Release);
         Ok(())
     }
@@ -170,9 +169,9 @@ impl Volume {
 
     /// Begins the next generation if that is due and possible. Returns the largest size of the next frame, in bytes.
     fn make_room(&self, files: &mut JournalFiles) -> Result<u64, Error> {
-        self.check()?;
+        self.check_online()?;
         if files.generation == 0 {
-            let total = self.done("stat", &self.root, self.disk.space(&self.root))?.total;
+            let total = self.check_io("stat", &self.root, self.disk.space(&self.root))?.total;
             let largest = protocol::memory::scaled(FILE_BYTES_MAX) as u64;
             files.size_max = (total / FILE_SIZE_DIVISOR).clamp(FILE_BYTES_MIN, largest);
             files.begin_generation();
@@ -194,7 +193,7 @@ impl Volume {
     fn room(&self, files: &JournalFiles) -> u64 {
         let size = files.open[file_index(files.generation)].as_ref().map_or(0, |(_, size)| *size);
         let may_grow = self.file_system.as_ref().is_none_or(|file_system| {
-            file_system.fits(Purpose::Move, files.size_max.saturating_sub(size))
+            file_system.fits(WritePurpose::Move, files.size_max.saturating_sub(size))
         });
         let limit = if may_grow { files.size_max } else { size.min(files.size_max) };
         limit.saturating_sub(files.end)
@@ -202,21 +201,21 @@ impl Volume {
 
     /// Writes and syncs the frame, even beyond the file's limit. A file that grows is filled with zeros up to a multiple of `step`.
     fn write_frame(&self, files: &mut JournalFiles, step: u64) -> Result<(), Error> {
-        self.check()?;
+        self.check_online()?;
         debug_assert!(
             !self.is_replayed(files.generation.saturating_sub(2)),
             "generation {} overwrites a file that a replay needs",
             files.generation
         );
         let at = file_index(files.generation);
-        let fail = |op, err| self.fail(op, &self.root.join(FILES[at]), err);
+        let fail = |op, err| self.go_offline(op, &self.root.join(FILES[at]), err);
         let (file, size) = match &mut files.open[at] {
             Some(open) => open,
             none => {
                 let file = self
-                    .open(&self.root.join(FILES[at]), Mode::Replace)
+                    .open(&self.root.join(FILES[at]), OpenMode::Replace)
                     .map_err(|err| fail("create", err))?;
-                self.done("fsync", &self.root, self.disk.sync_dir(&self.root))?;
+                self.check_io("fsync", &self.root, self.disk.sync_dir(&self.root))?;
                 none.insert((file.into(), 0))
             }
         };

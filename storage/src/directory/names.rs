@@ -7,16 +7,14 @@ const UNIQUE_DIGITS: usize = 32;
 
 /// The folder of a log, as a log directory lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: FolderEntry released
-pub struct Found {
+pub struct FolderEntry {
     /// The folder's name, such as `orders-0` or `orders-0.0123...-delete`.
     pub name: String,
-    pub state: State,
+    pub state: FolderState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: FolderState released
-pub enum State {
+pub enum FolderState {
     Live,
     /// The log is deleted, and its files are removed after a delay.
     Deleted,
@@ -26,13 +24,13 @@ pub enum State {
     Stray,
 }
 
-impl State {
+impl FolderState {
     fn suffix(self) -> &'static str {
         match self {
-            State::Live => "",
-            State::Deleted => "-delete",
-            State::Future => "-future",
-            State::Stray => "-stray",
+            FolderState::Live => "",
+            FolderState::Deleted => "-delete",
+            FolderState::Future => "-future",
+            FolderState::Stray => "-stray",
         }
     }
 
@@ -40,8 +38,8 @@ impl State {
     pub fn name_of(self, name: &str) -> String {
         let suffix = self.suffix();
         match self {
-            State::Live => name.to_owned(),
-            State::Deleted | State::Future | State::Stray => {
+            FolderState::Live => name.to_owned(),
+            FolderState::Deleted | FolderState::Future | FolderState::Stray => {
                 let unique = Uuid::new_v4().simple();
                 // Kafka also shortens the name to the longest that a file may have.
                 let kept = NAME_MAX - 1 - UNIQUE_DIGITS - suffix.len();
@@ -61,12 +59,12 @@ pub(super) fn live_name(name: &str) -> &str {
 }
 
 /// Parses a folder's name: the topic, `-`, the partition, and perhaps a suffix. `None` if the folder is not a log's.
-pub(super) fn parse_folder_name(name: String) -> Option<Found> {
+pub(super) fn parse_folder_name(name: String) -> Option<FolderEntry> {
     if let Some(state) = state_of_suffix(&name) {
-        return Some(Found { name, state });
+        return Some(FolderEntry { name, state });
     }
-    let state = State::Live;
-    is_partition(&name).then_some(Found { name, state })
+    let state = FolderState::Live;
+    is_partition(&name).then_some(FolderEntry { name, state })
 }
 
 /// Whether a log's name has no suffix.
@@ -76,13 +74,13 @@ pub(super) fn is_live(name: &str) -> bool {
 
 /// Returns the state that the name's suffix stands for. The whole name must have the right form, because an operator's folder may end in
 /// the same word.
-fn state_of_suffix(name: &str) -> Option<State> {
+fn state_of_suffix(name: &str) -> Option<FolderState> {
     let (live, rest) = name.rsplit_once('.')?;
     let (unique, suffix) = rest.split_at_checked(UNIQUE_DIGITS)?;
     // A name of the greatest length may have lost its partition.
     let is_log = unique.bytes().all(|it| it.is_ascii_hexdigit())
         && (is_partition(live) || name.len() == NAME_MAX);
-    [State::Deleted, State::Future, State::Stray]
+    [FolderState::Deleted, FolderState::Future, FolderState::Stray]
         .into_iter()
         .find(|state| is_log && suffix == state.suffix())
 }

@@ -12,12 +12,12 @@ use std::{
 
 use super::{
     Volume,
-    names::{Found, State, parse_folder_name},
+    names::{FolderEntry, FolderState, parse_folder_name},
 };
 use crate::{
-    checkpoint::{self, Offsets},
+    checkpoint::{self, OffsetsByLog},
     error::Error,
-    log::{Log, Shutdown, Start},
+    log::{Log, RecoveryInput, ShutdownKind},
     mutex::lock,
 };
 
@@ -32,7 +32,7 @@ pub(super) struct LogPositions {
     starts: OffsetCheckpoint,
     /// The start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost the
     /// state of its producers, and would append their retries again.
-    unflushed_starts: Offsets,
+    unflushed_starts: OffsetsByLog,
     /// The offsets below which the logs are compacted.
     cleaned: OffsetCheckpoint,
     /// The high watermarks, as the broker has last reported them.
@@ -59,7 +59,7 @@ impl Default for LogPositions {
         LogPositions {
             recovery: OffsetCheckpoint::new("recovery-point-offset-checkpoint"),
             starts: OffsetCheckpoint::new("log-start-offset-checkpoint"),
-            unflushed_starts: Offsets::new(),
+            unflushed_starts: OffsetsByLog::new(),
             cleaned: OffsetCheckpoint::new("cleaner-offset-checkpoint"),
             committed: OffsetCheckpoint::new("replication-offset-checkpoint"),
             new_logs: OffsetCheckpoint::new(".sordini_new_logs"),
@@ -99,13 +99,13 @@ impl LogPositions {
 #[derive(Debug)]
 struct OffsetCheckpoint {
     file: &'static str,
-    current: Offsets,
-    written: Offsets,
+    current: OffsetsByLog,
+    written: OffsetsByLog,
 }
 
 impl OffsetCheckpoint {
     fn new(file: &'static str) -> OffsetCheckpoint {
-        OffsetCheckpoint { file, current: Offsets::new(), written: Offsets::new() }
+        OffsetCheckpoint { file, current: OffsetsByLog::new(), written: OffsetsByLog::new() }
     }
 
     fn get(&self, name: &str) -> Option<i64> {
@@ -164,9 +164,9 @@ impl Volume {
     }
 
     /// Returns the checkpointed offsets with which the log called `name` is opened.
-    pub(super) fn recovery_input(&self, name: &str, shutdown: Shutdown) -> Start {
+    pub(super) fn recovery_input(&self, name: &str, shutdown: ShutdownKind) -> RecoveryInput {
         let positions = self.positions();
-        Start {
+        RecoveryInput {
             shutdown,
             recovery_point: positions.recovery.get(name).unwrap_or(0),
             log_start_offset: positions.starts.get(name).unwrap_or(0),
@@ -197,7 +197,9 @@ impl Volume {
     pub(crate) fn set_cleaned(&self, log: &Log, offset: i64) -> Result<(), Error> {
         let mut positions = self.positions();
         match parse_folder_name(log.name()) {
-            Some(Found { name, state: State::Live }) => positions.cleaned.set(&name, offset),
+            Some(FolderEntry { name, state: FolderState::Live }) => {
+                positions.cleaned.set(&name, offset)
+            }
             _ => return Ok(()),
         }
         drop(positions);
@@ -312,7 +314,10 @@ impl Volume {
     /// Writes the high watermarks of all logs, if they have changed.
     ///
     /// `current` is called under the lock, so the lower offset wins if a log is truncated meanwhile.
-    pub(super) fn write_committed(&self, current: impl FnOnce() -> Offsets) -> Result<(), Error> {
+    pub(super) fn write_committed(
+        &self,
+        current: impl FnOnce() -> OffsetsByLog,
+    ) -> Result<(), Error> {
         {
             let mut positions = self.positions();
             positions.committed.current = current();
@@ -346,23 +351,23 @@ impl Volume {
         Ok(())
     }
 
-    fn read_offsets(&self, name: &str) -> Result<Offsets, Error> {
+    fn read_offsets(&self, name: &str) -> Result<OffsetsByLog, Error> {
         let path = self.root.join(name);
         match checkpoint::read_offsets(&*self.disk, &path) {
             // Without the checkpoint, more records are scanned and fetched again, which is safe.
             Err(err) if err.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(path = %path.display(), "damaged checkpoint ignored");
-                Ok(Offsets::new())
+                Ok(OffsetsByLog::new())
             }
-            read => self.done("read", &path, read),
+            read => self.check_io("read", &path, read),
         }
     }
 
-    fn write_offsets(&self, name: &str, offsets: &Offsets) -> Result<(), Error> {
-        self.check()?;
+    fn write_offsets(&self, name: &str, offsets: &OffsetsByLog) -> Result<(), Error> {
+        self.check_online()?;
         let path = self.root.join(name);
         let done = checkpoint::write_offsets(&*self.disk, &path, offsets);
-        self.done("write", &path, done)
+        self.check_io("write", &path, done)
     }
 
     fn positions(&self) -> MutexGuard<'_, LogPositions> {

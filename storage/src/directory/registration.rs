@@ -31,8 +31,7 @@ const INCARNATIONS_MAX: usize = 64;
 /// The note that a broker writes while it is registered.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME: RegistrationNote
-pub struct Registration {
+pub struct StoredRegistration {
     pub broker_epoch: i64,
     /// A power cut loses no record of these topics that the broker has acknowledged or reported to a leader.
     pub synced_topics: BTreeSet<Uuid>,
@@ -44,14 +43,14 @@ pub struct Registration {
 #[doc(hidden)]
 impl Directory {
     /// Reads the note. `None` if it is missing or invalid.
-    pub fn registration(&self) -> Option<Registration> {
+    pub fn registration(&self) -> Option<StoredRegistration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();
         lines.next().filter(|version| ["0", "1"].contains(version))?;
         let broker_epoch = lines.next()?.parse().ok()?;
         let ids: Vec<Uuid> = lines.skip(1).map(decode_uuid).collect::<Option<_>>()?;
         let mut ids = ids.into_iter();
-        Some(Registration {
+        Some(StoredRegistration {
             broker_epoch,
             synced_topics: ids.by_ref().take_while(|it| !it.is_nil()).collect(),
             incarnation_ids: ids.collect(),
@@ -70,7 +69,7 @@ impl Directory {
     }
 
     /// Replaces the note, durably. A failure takes the directory offline.
-    pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
+    pub fn note_registration(&self, note: &StoredRegistration) -> Result<(), Error> {
         let mut text = format!("1\n{}\n\n", note.broker_epoch);
         let ids = note
             .synced_topics

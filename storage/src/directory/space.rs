@@ -30,11 +30,11 @@ use std::{
     },
 };
 
-pub use self::metered_disk::Spaces;
+pub use self::metered_disk::MeteredDisk;
 use self::{ballast::Ballast, preallocation::PreallocatedCount};
 use super::Volume;
 use crate::{
-    disk::{Disk, Space},
+    disk::{Disk, DiskSpace},
     error::Error,
 };
 
@@ -53,8 +53,7 @@ const TICKS_AFTER_FAILURE: u8 = 8;
 
 /// The importance of a log's writes to the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: LogClass
-pub enum Class {
+pub enum LogClass {
     /// The log holds the records of clients.
     Records,
     /// The log belongs to an internal topic.
@@ -65,8 +64,7 @@ pub enum Class {
 
 /// The reason why space is needed, which decides how much must stay free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: WritePurpose
-pub enum Purpose {
+pub enum WritePurpose {
     /// A producer's records, or those of a follower outside the ISR.
     Produce,
     /// The records of a follower in the ISR.
@@ -78,7 +76,7 @@ pub enum Purpose {
     /// The copy of a log from another directory.
     Move,
     /// The copy that compaction makes of a log of this class.
-    Compact(Class),
+    Compact(LogClass),
 }
 
 #[derive(Debug)]
@@ -153,10 +151,10 @@ impl FileSystem {
     }
 
     /// Returns the last measurement, less the bytes written since. `None` if the file system does not report its size.
-    pub fn space(&self) -> Option<Space> {
+    pub fn space(&self) -> Option<DiskSpace> {
         let total = self.total.load(Relaxed);
         let usable = self.free.load(Relaxed).max(0).unsigned_abs();
-        (0 < total).then_some(Space { total, usable })
+        (0 < total).then_some(DiskSpace { total, usable })
     }
 
     pub fn reserve_bytes(&self) -> u64 {
@@ -195,7 +193,7 @@ impl FileSystem {
 
     /// Returns true once when there is room again after a new log was refused.
     pub fn may_begin_postponed(&self) -> bool {
-        self.fits(Purpose::Follow, NEW_LOG_BYTES) && self.has_postponed.swap(false, Relaxed)
+        self.fits(WritePurpose::Follow, NEW_LOG_BYTES) && self.has_postponed.swap(false, Relaxed)
     }
 
     /// Registers `wake`, which is called when a write finds the space low or gone. It must not block. Only the first callback is kept.
@@ -252,22 +250,24 @@ impl FileSystem {
     }
 
     /// Whether [`Self::admit`] would admit `size` bytes.
-    pub fn fits(&self, purpose: Purpose, size: u64) -> bool {
+    pub fn fits(&self, purpose: WritePurpose, size: u64) -> bool {
         let thresholds = self.thresholds();
         let left = self.free.load(Relaxed) - signed(size);
         match purpose {
-            Purpose::Produce => !self.is_full() && thresholds.reserve <= left,
-            Purpose::Move => !self.is_full() && thresholds.reserve + thresholds.margin <= left,
-            Purpose::Follow | Purpose::Compact(Class::Records) => thresholds.reserve / 2 <= left,
-            Purpose::Create => thresholds.reserve / 8 * 3 <= left,
-            Purpose::State => thresholds.reserve / 4 <= left || self.is_within_allowance(size),
-            Purpose::Compact(_) => thresholds.reserve / 16 <= left,
+            WritePurpose::Produce => !self.is_full() && thresholds.reserve <= left,
+            WritePurpose::Move => !self.is_full() && thresholds.reserve + thresholds.margin <= left,
+            WritePurpose::Follow | WritePurpose::Compact(LogClass::Records) => {
+                thresholds.reserve / 2 <= left
+            }
+            WritePurpose::Create => thresholds.reserve / 8 * 3 <= left,
+            WritePurpose::State => thresholds.reserve / 4 <= left || self.is_within_allowance(size),
+            WritePurpose::Compact(_) => thresholds.reserve / 16 <= left,
         }
     }
 
     /// Decides whether `size` bytes may be written now. While space is ample, this costs three atomic loads.
     #[inline]
-    pub fn admit(&self, purpose: Purpose, size: u64) -> bool {
+    pub fn admit(&self, purpose: WritePurpose, size: u64) -> bool {
         let left = self.free.load(Relaxed) - signed(size);
         self.low_threshold.load(Relaxed) <= left && !self.is_full()
             || self.admit_if_low(purpose, size)
@@ -288,19 +288,19 @@ impl FileSystem {
     }
 
     #[cold]
-    fn admit_if_low(&self, purpose: Purpose, size: u64) -> bool {
+    fn admit_if_low(&self, purpose: WritePurpose, size: u64) -> bool {
         let fits = self.fits(purpose, size);
         let is_below_threshold =
             || self.free.load(Relaxed) - signed(size) < self.thresholds().reserve / 4;
         let mut must_wake = false;
         match purpose {
             // A batch that is larger than the headroom stops no other producer.
-            Purpose::Produce if !fits && self.is_low() && !self.is_full() => {
+            WritePurpose::Produce if !fits && self.is_low() && !self.is_full() => {
                 self.refuse_producers(signed(size));
                 must_wake = true;
             }
-            Purpose::State if !fits => must_wake |= !self.is_exhausted.swap(true, Relaxed),
-            Purpose::State if is_below_threshold() => {
+            WritePurpose::State if !fits => must_wake |= !self.is_exhausted.swap(true, Relaxed),
+            WritePurpose::State if is_below_threshold() => {
                 self.allowance.fetch_sub(signed(size), Relaxed);
             }
             _ => (),
@@ -364,16 +364,16 @@ impl FileSystem {
 
     /// Reads the free space, including the [preallocated](preallocation) bytes. Those make the result a range. Within that range `expected`
     /// holds, which is the last measurement less the writes since.
-    fn read_space(&self, expected: u64) -> io::Result<Space> {
+    fn read_space(&self, expected: u64) -> io::Result<DiskSpace> {
         let reported = self.reported_space()?;
         let low = SpaceThresholds::of(reported.total, self.configured_reserve).low();
         let roots = self.roots.iter().map(PathBuf::as_path);
         let report_again = || self.reported_space();
         let free = self.preallocated.free_bytes(&*self.disk, roots, reported, low, report_again)?;
-        Ok(Space { total: reported.total, usable: expected.clamp(*free.start(), *free.end()) })
+        Ok(DiskSpace { total: reported.total, usable: expected.clamp(*free.start(), *free.end()) })
     }
 
-    fn reported_space(&self) -> io::Result<Space> {
+    fn reported_space(&self) -> io::Result<DiskSpace> {
         let mut space = Err(io::ErrorKind::NotFound.into());
         for root in &self.roots {
             space = space.or_else(|_| self.disk.space(nearest_existing(&*self.disk, root)));
@@ -386,8 +386,8 @@ impl Volume {
     /// Fails if there is no room to create the log `name`. The logs of internal topics are always admitted, because they are few.
     pub(super) fn admit_log(&self, name: &str) -> Result<(), Error> {
         match &self.file_system {
-            Some(file_system) if self.disk.class_of(name) == Class::Records => {
-                if !file_system.admit(Purpose::Create, NEW_LOG_BYTES) {
+            Some(file_system) if self.disk.class_of(name) == LogClass::Records => {
+                if !file_system.admit(WritePurpose::Create, NEW_LOG_BYTES) {
                     file_system.has_postponed.store(true, Relaxed);
                     return Err(Error::no_room(&self.root));
                 }

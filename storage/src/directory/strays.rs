@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use super::{Directory, State, names::live_name};
+use super::{Directory, FolderState, names::live_name};
 use crate::{error::Error, mutex::lock};
 
 #[doc(hidden)]
@@ -34,14 +34,14 @@ impl Directory {
 
     /// Renames a stray log to a deleted one, and returns the new name. `None` if it is gone.
     pub fn delete_stray(&self, folder: &str) -> Result<Option<String>, Error> {
-        self.volume.check()?;
+        self.volume.check_online()?;
         self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let from = self.path().join(folder);
-        let deleted = State::Deleted.name_of(live_name(folder));
+        let deleted = FolderState::Deleted.name_of(live_name(folder));
         match self.volume.disk.rename(&from, &self.path().join(&deleted)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-            renamed => self.volume.done("rename", &from, renamed.map(|()| Some(deleted))),
+            renamed => self.volume.check_io("rename", &from, renamed.map(|()| Some(deleted))),
         }
     }
 

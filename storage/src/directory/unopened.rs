@@ -10,7 +10,7 @@ use crate::{
     disk::Disk,
     error::Error,
     files::read_small,
-    properties::{self, Identity},
+    properties::{self, NodeIdentity},
 };
 
 /// Creates a log directory and its parents, unless it exists.
@@ -49,7 +49,7 @@ pub fn has_journal(disk: &dyn Disk, path: &Path) -> bool {
 pub fn format(
     disk: &dyn Disk,
     path: &Path,
-    identity: &Identity,
+    identity: &NodeIdentity,
     id: Uuid,
     now: i64,
 ) -> Result<(), Error> {

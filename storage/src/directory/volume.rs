@@ -19,12 +19,12 @@ use super::{
 };
 use crate::{
     checkpoint,
-    disk::{self, Disk, Lock, Mode},
+    disk::{self, DirectoryLock, Disk, OpenMode},
     error::Error,
-    files::{FileCache, Place, read_small},
+    files::{FileCache, LogFolder, read_small},
     log::Log,
     mutex::lock,
-    properties::{self, Identity},
+    properties::{self, NodeIdentity},
     tail_cache::TailCache,
 };
 
@@ -41,7 +41,7 @@ pub(crate) struct Volume {
     /// The duration of the slowest append since the value was last taken, in microseconds.
     longest_append_us: AtomicU64,
     is_offline: AtomicBool,
-    lock: OnceLock<Weak<dyn Lock>>,
+    lock: OnceLock<Weak<dyn DirectoryLock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
     pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
     cannot_preallocate: Once,
@@ -99,7 +99,7 @@ impl OpenedLogs {
 pub(super) struct OpenedLog {
     pub(super) log: Weak<Log>,
     /// The log's segments hold the folder, and may outlive the log.
-    pub(super) folder: Weak<Place>,
+    pub(super) folder: Weak<LogFolder>,
 }
 
 impl Volume {
@@ -127,8 +127,7 @@ impl Volume {
     }
 
     /// Creates the volume of a single log that is not in a directory.
-    // RENAME: standalone
-    pub(crate) fn lone(disk: Arc<dyn Disk>, root: PathBuf) -> Volume {
+    pub(crate) fn standalone(disk: Arc<dyn Disk>, root: PathBuf) -> Volume {
         const FILES_MAX: usize = 16;
         Volume {
             positions: Mutex::new(LogPositions::standalone()),
@@ -137,32 +136,31 @@ impl Volume {
     }
 
     /// Sets the directory's lock, whose note is erased when the directory fails.
-    pub(super) fn set_lock(&self, lock: &Arc<dyn Lock>) {
+    pub(super) fn set_lock(&self, lock: &Arc<dyn DirectoryLock>) {
         // The volume is new, so no lock is set yet.
         let _ = self.lock.set(Arc::downgrade(lock));
     }
 
-    pub(super) fn held_lock(&self) -> Option<Arc<dyn Lock>> {
+    pub(super) fn held_lock(&self) -> Option<Arc<dyn DirectoryLock>> {
         self.lock.get().and_then(Weak::upgrade)
     }
 
     /// Takes the log of this name out of the journal, before another log gets its files or its name.
     pub(super) fn leave_journal(&self, name: &str) -> Result<(), Error> {
         let log = self.logs().by_name.get(name).and_then(|opened| opened.log.upgrade());
-        log.filter(|log| log.is_in_journal()).map_or(Ok(()), |log| log.leave_journal_now())
+        log.filter(|log| log.is_in_journal()).map_or(Ok(()), |log| log.leave_journal())
     }
 
     /// Registers `wake`, which is called when a failure takes the directory offline, or at once if it is offline already.
     pub(super) fn when_offline(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.on_offline.set(Box::new(wake));
-        if let (Err(_), Some(wake)) = (self.check(), self.on_offline.get()) {
+        if let (Err(_), Some(wake)) = (self.check_online(), self.on_offline.get()) {
             wake();
         }
     }
 
     /// Fails if a failure has taken the directory offline.
-    // RENAME: check_online
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check_online(&self) -> Result<(), Error> {
         if self.is_offline.load(Ordering::Acquire) {
             let dir = self.root.clone();
             return Err(Error::Offline { dir });
@@ -172,14 +170,12 @@ impl Volume {
 
     /// Runs the disk calls of an append, and counts them to detect a [hang](super::call_counters). An append that makes no call, such as a
     /// duplicate, must not count.
-    // RENAME: watch_for_hang
-    pub(crate) fn watched<T>(&self, calls: impl FnOnce() -> T) -> T {
+    pub(crate) fn watch_for_hang<T>(&self, calls: impl FnOnce() -> T) -> T {
         self.calls.appends.count(calls)
     }
 
     /// Runs an append, and notes how long it takes.
-    // RENAME: time_append
-    pub(crate) fn timed<T>(&self, append: impl FnOnce() -> T) -> T {
+    pub(crate) fn time_append<T>(&self, append: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let appended = append();
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -195,7 +191,7 @@ impl Volume {
     }
 
     /// Opens a file. If the process has no descriptor left, this closes cached files and tries again, because the disk is not at fault.
-    pub(crate) fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn disk::File>> {
+    pub(crate) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn disk::File>> {
         match self.disk.open(path, mode) {
             Err(err) if is_out_of_descriptors(&err) => {
                 self.files.evict_half();
@@ -206,19 +202,17 @@ impl Volume {
     }
 
     /// Checks the result of a system call. A failure takes the directory offline.
-    // RENAME: check_io
-    pub(crate) fn done<T>(
+    pub(crate) fn check_io<T>(
         &self,
         op: &'static str,
         path: &Path,
         result: io::Result<T>,
     ) -> Result<T, Error> {
-        result.map_err(|source| self.fail(op, path, source))
+        result.map_err(|source| self.go_offline(op, path, source))
     }
 
     /// Takes the directory offline.
-    // RENAME: go_offline
-    pub(crate) fn fail(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
+    pub(crate) fn go_offline(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
         if !self.is_offline.swap(true, Ordering::AcqRel) {
             if may_have_lost_writes(op, &source) {
                 self.distrust_page_cache();
@@ -262,13 +256,17 @@ impl Volume {
         }
     }
 
-    pub(super) fn read_or_create_id(&self, identity: &Identity, now: i64) -> Result<Uuid, Error> {
+    pub(super) fn read_or_create_id(
+        &self,
+        identity: &NodeIdentity,
+        now: i64,
+    ) -> Result<Uuid, Error> {
         let path = self.root.join(META);
         let create_id = || {
             let id = properties::new_directory_id();
             self.replace(&path, properties::meta(identity, id, now).as_bytes()).map(|()| id)
         };
-        let found = self.done("read", &path, read_small(&*self.disk, &path))?;
+        let found = self.check_io("read", &path, read_small(&*self.disk, &path))?;
         let Some(found) = found else {
             return create_id();
         };
@@ -280,13 +278,12 @@ impl Volume {
     }
 
     pub(super) fn replace(&self, path: &Path, content: &[u8]) -> Result<(), Error> {
-        self.check()?;
+        self.check_online()?;
         let done = checkpoint::replace(&*self.disk, path, content);
-        self.done("write", path, done)
+        self.check_io("write", path, done)
     }
 
-    // RENAME: pending_logs
-    pub(crate) fn pending(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
+    pub(crate) fn pending_logs(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
         lock(&self.pending)
     }
 

@@ -2,20 +2,19 @@
 
 use std::{io::IoSlice, sync::Arc};
 
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{Log, backlog::Backlog, writer::LogWriter};
 use crate::{
     config::Config,
-    directory::space::{Class, Purpose},
-    error::{Error, Kind},
-    producers::{Checks, Marker, Verdict},
+    directory::space::{LogClass, WritePurpose},
+    error::{Error, ErrorClass},
+    producers::{AppendChecks, AppendVerdict, TransactionMarker},
 };
 
 /// The offsets of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: LogAppendInfo released
-pub struct Appended {
+pub struct LogAppendInfo {
     pub base_offset: i64,
     pub last_offset: i64,
     pub log_start_offset: i64,
@@ -39,8 +38,8 @@ impl<'a> Appender<'a> {
         &self,
         batch: &Batch,
         leader_epoch: i32,
-        checks: Checks,
-    ) -> Result<Appended, Error> {
+        checks: AppendChecks,
+    ) -> Result<LogAppendInfo, Error> {
         let marker = transaction_marker(batch)?;
         let mut writer = self.log.writer()?;
         let base_offset = writer.next_offset();
@@ -50,13 +49,13 @@ impl<'a> Appender<'a> {
                 "an append in leader epoch {leader_epoch} follows the start of epoch {led_epoch}"
             )));
         }
-        let header = Header { base_offset, leader_epoch, ..*batch.header() };
-        let admit = || self.admit([&header].into_iter(), Purpose::Produce);
+        let header = BatchHeader { base_offset, leader_epoch, ..*batch.header() };
+        let admit = || self.admit([&header].into_iter(), WritePurpose::Produce);
         if header.has_producer() {
             match writer.producers(self.now)?.check(&header, marker.as_ref(), checks) {
-                Ok(Verdict::Append) => (),
-                Ok(Verdict::Duplicate(original)) => {
-                    return Ok(Appended {
+                Ok(AppendVerdict::Append) => (),
+                Ok(AppendVerdict::Duplicate(original)) => {
+                    return Ok(LogAppendInfo {
                         base_offset: original.first_offset(),
                         last_offset: original.last_offset,
                         log_start_offset: self.log.start_offset(),
@@ -77,13 +76,13 @@ impl<'a> Appender<'a> {
             self.roll_if_full(&mut writer, &header)?;
             self.write(&mut writer, &mut parts, &[(header, marker)])
         });
-        let lacks_space = written.as_ref().is_err_and(|err| err.kind() == Kind::NoRoom);
+        let lacks_space = written.as_ref().is_err_and(|err| err.kind() == ErrorClass::NoRoom);
         if lacks_space && header.has_producer() && marker.is_none() {
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
             writer.producers(self.now)?.announce(&header, self.now);
         }
         written?;
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
             log_start_offset: self.log.start_offset(),
@@ -91,7 +90,7 @@ impl<'a> Appender<'a> {
         })
     }
 
-    pub(super) fn append_as_follower(&self, batches: &[Batch]) -> Result<Appended, Error> {
+    pub(super) fn append_as_follower(&self, batches: &[Batch]) -> Result<LogAppendInfo, Error> {
         let mut writer = self.log.writer()?;
         let mut expected = writer.next_offset();
         let mut headers = Vec::with_capacity(batches.len());
@@ -108,7 +107,7 @@ impl<'a> Appender<'a> {
             headers.push((header, transaction_marker(batch)?));
         }
         let base_offset = batches.first().map_or(expected, |batch| batch.header().base_offset);
-        self.admit(batches.iter().map(Batch::header), Purpose::Follow)?;
+        self.admit(batches.iter().map(Batch::header), WritePurpose::Follow)?;
         let mut start = 0;
         while let Some((first, _)) = headers.get(start) {
             self.roll_if_full(&mut writer, first)?;
@@ -128,7 +127,7 @@ impl<'a> Appender<'a> {
             start = end;
         }
         self.advance_backlog(&mut writer)?;
-        Ok(Appended {
+        Ok(LogAppendInfo {
             base_offset,
             last_offset: expected - 1,
             log_start_offset: self.log.start_offset(),
@@ -139,8 +138,8 @@ impl<'a> Appender<'a> {
     /// Fails unless the file system has space for the batches, which are written next. See [`crate::directory::space`].
     fn admit<'h>(
         &self,
-        headers: impl Iterator<Item = &'h Header>,
-        purpose: Purpose,
+        headers: impl Iterator<Item = &'h BatchHeader>,
+        purpose: WritePurpose,
     ) -> Result<(), Error> {
         let volume = &self.log.folder.volume;
         match (&volume.file_system, space_needed(self.log.class, headers, purpose)) {
@@ -156,16 +155,16 @@ impl<'a> Appender<'a> {
         &self,
         writer: &mut LogWriter<'_>,
         size: usize,
-        last: &Header,
+        last: &BatchHeader,
     ) -> Result<bool, Error> {
         let active = writer.active_mut();
-        active.is_full(size, last.last_offset(), last.max_timestamp, &self.config, self.now)
+        active.should_roll(size, last.last_offset(), last.max_timestamp, &self.config, self.now)
     }
 
-    fn roll_if_full(&self, writer: &mut LogWriter<'_>, header: &Header) -> Result<(), Error> {
+    fn roll_if_full(&self, writer: &mut LogWriter<'_>, header: &BatchHeader) -> Result<(), Error> {
         if self.is_full(writer, header.size, header)? {
             let roll = || writer.roll(header.base_offset, &self.config, self.now);
-            self.log.folder.volume.watched(roll)?;
+            self.log.folder.volume.watch_for_hang(roll)?;
         }
         Ok(())
     }
@@ -174,9 +173,12 @@ impl<'a> Appender<'a> {
         &self,
         writer: &mut LogWriter<'_>,
         parts: &mut [IoSlice<'_>],
-        batches: &[(Header, Option<Marker>)],
+        batches: &[(BatchHeader, Option<TransactionMarker>)],
     ) -> Result<(), Error> {
-        self.log.folder.volume.watched(|| writer.write(parts, batches, &self.config, self.now))
+        self.log
+            .folder
+            .volume
+            .watch_for_hang(|| writer.write(parts, batches, &self.config, self.now))
     }
 
     /// Expires producers after each append of a [`Backlog`], so that they never pile up, and ends the backlog when it is copied.
@@ -196,10 +198,10 @@ impl<'a> Appender<'a> {
 /// Returns the purpose and the bytes for which the batches need disk space, or `None` if they are never refused. The records of clients
 /// count as `purpose`. Markers and internal topics may fill the disk further.
 pub(super) fn space_needed<'a>(
-    class: Class,
-    headers: impl Iterator<Item = &'a Header>,
-    purpose: Purpose,
-) -> Option<(Purpose, u64)> {
+    class: LogClass,
+    headers: impl Iterator<Item = &'a BatchHeader>,
+    purpose: WritePurpose,
+) -> Option<(WritePurpose, u64)> {
     let mut size = 0;
     let mut has_records = false;
     for header in headers {
@@ -208,13 +210,17 @@ pub(super) fn space_needed<'a>(
     }
     match class {
         _ if size == 0 => None,
-        Class::Records if has_records => Some((purpose, size)),
-        Class::Records | Class::State => Some((Purpose::State, size)),
-        Class::Metadata => None,
+        LogClass::Records if has_records => Some((purpose, size)),
+        LogClass::Records | LogClass::State => Some((WritePurpose::State, size)),
+        LogClass::Metadata => None,
     }
 }
 
-fn transaction_marker(batch: &Batch) -> Result<Option<Marker>, Error> {
+fn transaction_marker(batch: &Batch) -> Result<Option<TransactionMarker>, Error> {
     let header = batch.header();
-    if header.is_control() && header.has_producer() { Marker::of(batch) } else { Ok(None) }
+    if header.is_control() && header.has_producer() {
+        TransactionMarker::of(batch)
+    } else {
+        Ok(None)
+    }
 }

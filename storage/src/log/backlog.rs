@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 
 use super::{Log, writer::LogWriter};
-use crate::producers::Producers;
+use crate::producers::ProducerTable;
 
 /// The batches below `end_offset`, while they are being copied.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(original: Option<&Producers>, end_offset: i64) -> Self {
+    pub(super) fn new(original: Option<&ProducerTable>, end_offset: i64) -> Self {
         let last_seen =
             original.map(|all| all.iter().map(|(id, producer)| (id, producer.last_seen)).collect());
         Self { end_offset, last_seen }
@@ -51,7 +51,7 @@ impl Backlog {
 
     /// Returns when the original log last saw the batch's producer, or -1 if it has forgotten the producer. Returns `None` if its state
     /// says nothing about the batch.
-    pub(super) fn last_seen(&self, header: &Header) -> Option<i64> {
+    pub(super) fn last_seen(&self, header: &BatchHeader) -> Option<i64> {
         let last_seen = self.last_seen.as_ref()?.get(&header.producer_id);
         (header.base_offset < self.end_offset).then(|| last_seen.copied().unwrap_or(-1))
     }

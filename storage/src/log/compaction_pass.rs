@@ -6,7 +6,7 @@
 
 use std::{io::IoSlice, sync::Arc};
 
-use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
+use protocol::batch::{Batch, BatchError, BatchHeader, BatchScanner, ScannedRecord};
 
 use super::{
     Log,
@@ -18,17 +18,19 @@ use super::{
 };
 use crate::{
     compaction::{
-        Compacted, Dirty, Flow, Pace, Settings,
-        batch_reader::{Source, TOO_LARGE},
-        filter::{self, Counts, Keys, Left, Recency, Time, Verdict},
-        offsets::{Full, KeyHasher, Newest, OffsetMap, Tag},
-        plan::{self, Bounds, Facts, Portion, Room},
-        transactions::{ControlBatch, Transactions},
+        CompactionSettings, CompactionStats, DirtyRange, PaceCallback, PaceDecision,
+        batch_reader::{BatchReader, TOO_LARGE},
+        filter::{
+            self, BatchStatus, FilteredBatch, KeyLookup, KeyRecency, RecordCounts, TombstoneExpiry,
+        },
+        offsets::{KeyHash, KeyHasher, MapFull, NewestOffsets, OffsetMap},
+        plan::{self, CompactionBounds, SegmentLimits, SegmentSizes, SegmentSummary},
+        transactions::{CleanedTransactions, ControlBatch},
     },
     config::Config,
     error::Error,
-    producers::Marker,
-    segment::{Active, Segment},
+    producers::TransactionMarker,
+    segment::{ActiveSegment, Segment},
 };
 
 /// Write-back of the copies starts each time they have grown by this many bytes, so that the sync at the end waits for little.
@@ -38,19 +40,19 @@ const WRITEBACK_INTERVAL_BYTES: u64 = 32 << 20;
 pub(super) struct CompactionPass<'a> {
     log: &'a Log,
     config: Arc<Config>,
-    dirty: &'a Dirty,
-    settings: &'a Settings,
-    time: Time,
-    pace: Pace<'a>,
+    dirty: &'a DirtyRange,
+    settings: &'a CompactionSettings,
+    time: TombstoneExpiry,
+    pace: PaceCallback<'a>,
     /// [`Log::truncations`] when the compaction began.
     truncation_count: u64,
     keys: OffsetMap,
-    newest: Option<Newest>,
+    newest: Option<NewestOffsets>,
     /// The offset below which `keys` has the keys of the dirty records.
     keys_end: i64,
     /// The end of the last tombstone or marker that a copy lacks.
     purged_end: i64,
-    stats: Compacted,
+    stats: CompactionStats,
 }
 
 /// The reason why a compaction ends early.
@@ -72,15 +74,18 @@ impl<'a> CompactionPass<'a> {
         cleaned: Option<i64>,
         high_watermark: i64,
         now: i64,
-    ) -> Result<Dirty, Error> {
-        log.folder.volume.check()?;
+    ) -> Result<DirtyRange, Error> {
+        log.folder.volume.check_online()?;
         let config = log.config();
         let stable_offset = log.last_stable_offset(high_watermark, now)?;
         let (start_offset, segments) = log.view().sized_segments();
         let mut facts = Vec::with_capacity(segments.len());
         for (index, (segment, size)) in segments.iter().enumerate() {
-            let mut fact =
-                Facts { base_offset: segment.base_offset, size: *size, ..Facts::default() };
+            let mut fact = SegmentSummary {
+                base_offset: segment.base_offset,
+                size: *size,
+                ..SegmentSummary::default()
+            };
             // The active segment has no successor, so it is never dirty.
             let next = segments.get(index + 1).map(|(next, _)| next.base_offset);
             let is_dirty = next.is_some_and(|next| cleaned.is_none_or(|cleaned| cleaned < next));
@@ -93,7 +98,7 @@ impl<'a> CompactionPass<'a> {
             }
             facts.push(fact);
         }
-        let bounds = Bounds {
+        let bounds = CompactionBounds {
             start_offset,
             end_offset: log.end_offset(),
             stable_offset,
@@ -106,16 +111,16 @@ impl<'a> CompactionPass<'a> {
 
     pub(super) fn run(
         log: &'a Log,
-        dirty: &'a Dirty,
-        settings: &'a Settings,
+        dirty: &'a DirtyRange,
+        settings: &'a CompactionSettings,
         now: i64,
-        pace: Pace<'a>,
-    ) -> Result<Compacted, Error> {
+        pace: PaceCallback<'a>,
+    ) -> Result<CompactionStats, Error> {
         let Some(_lock) = log.compaction.try_lock() else {
-            return Ok(Compacted::default());
+            return Ok(CompactionStats::default());
         };
         let Some(truncation_count) = truncation_count_if_valid(log, dirty, now)? else {
-            return Ok(Compacted::default());
+            return Ok(CompactionStats::default());
         };
         swap::prepare(log, dirty.end)?;
         sync_producers_at(log, dirty.end, now)?;
@@ -125,7 +130,7 @@ impl<'a> CompactionPass<'a> {
             log,
             dirty,
             settings,
-            time: Time {
+            time: TombstoneExpiry {
                 now,
                 delete_retention_ms: config.delete_retention_ms,
                 keeps_tombstones: log.compaction.keeps_tombstones(),
@@ -142,7 +147,7 @@ impl<'a> CompactionPass<'a> {
             newest: None,
             keys_end: dirty.first_dirty,
             purged_end: 0,
-            stats: Compacted::default(),
+            stats: CompactionStats::default(),
         };
         match pass.compact() {
             Ok(()) => pass.checkpoint_progress()?,
@@ -170,19 +175,19 @@ impl<'a> CompactionPass<'a> {
         segments.retain(|segment| segment.base_offset < self.keys_end);
         let mut portions = Vec::with_capacity(segments.len());
         for segment in &segments {
-            let folder = &segment.place;
-            portions.push(Portion {
+            let folder = &segment.folder;
+            portions.push(SegmentSizes {
                 base_offset: segment.base_offset,
                 size: segment.size(),
-                index_bytes: 8 * segment.offsets.count(folder)? as u64,
-                time_index_bytes: 12 * segment.times.count(folder)? as u64,
+                index_bytes: 8 * segment.offset_index.count(folder)? as u64,
+                time_index_bytes: 12 * segment.time_index.count(folder)? as u64,
             });
         }
-        let limits = Room {
+        let limits = SegmentLimits {
             size: u64::from(self.config.segment_bytes),
             index_bytes: u64::from(self.config.segment_index_bytes),
         };
-        let mut transactions = Transactions::default();
+        let mut transactions = CleanedTransactions::default();
         let mut rest = &segments[..];
         for count in plan::groups(&portions, limits, self.dirty.end) {
             let (group, after) = rest.split_at(count);
@@ -205,7 +210,7 @@ impl<'a> CompactionPass<'a> {
 
     /// Reports bytes that were read or written to the caller, which may wait or stop the compaction.
     fn throttle(&mut self, bytes: usize) -> Result<(), Interruption> {
-        if self.log.folder.is_abandoned() || (self.pace)(bytes) == Flow::Stop {
+        if self.log.folder.is_abandoned() || (self.pace)(bytes) == PaceDecision::Stop {
             return Err(Interruption::Stopped);
         }
         Ok(())
@@ -214,20 +219,24 @@ impl<'a> CompactionPass<'a> {
     /// Finds the newest offset of each key in the dirty records, or in as many of them as the map has room for.
     fn build_offset_map(&mut self, segments: &[Arc<Segment>]) -> Result<(), Interruption> {
         let first_dirty = self.dirty.first_dirty;
-        let mut transactions = Transactions::default();
+        let mut transactions = CleanedTransactions::default();
         let mut tags = Vec::new();
         for (segment, end) in with_end_offsets(segments, self.dirty.end) {
             if end <= first_dirty {
                 continue;
             }
             let from = first_dirty.max(segment.base_offset);
-            transactions.announce(self.log.aborted(from, end, self.time.now)?);
+            transactions.add_aborted(self.log.aborted(from, end, self.time.now)?);
             let Some(first) = segment.locate(from, segment.size())? else {
                 self.keys_end = end;
                 continue;
             };
-            let mut source =
-                Source::new(segment, first.position, first.floor..end, self.settings.buffer_bytes);
+            let mut source = BatchReader::new(
+                segment,
+                first.position,
+                first.floor..end,
+                self.settings.buffer_bytes,
+            );
             while let Some(batch) = source.next()? {
                 let bytes_read = source.take_read();
                 if bytes_read > 0 {
@@ -236,8 +245,8 @@ impl<'a> CompactionPass<'a> {
                 }
                 let header = batch.header();
                 if header.is_control() {
-                    transactions.control(header, control_batch(&batch)?);
-                } else if !transactions.records(header) {
+                    transactions.on_control_batch(header, control_batch(&batch)?);
+                } else if !transactions.on_data_batch(header) {
                     let added = self.add_keys(&batch, &mut tags);
                     let is_map_full = added.map_err(|err| source.unreadable(err))?.is_err();
                     if is_map_full {
@@ -255,20 +264,20 @@ impl<'a> CompactionPass<'a> {
     fn add_keys(
         &mut self,
         batch: &Batch,
-        tags: &mut Vec<(Tag, i64)>,
-    ) -> Result<Result<(), Full>, BatchError> {
+        tags: &mut Vec<(KeyHash, i64)>,
+    ) -> Result<Result<(), MapFull>, BatchError> {
         // This many keys are hashed before any is put into the map. The CPU looks up several at a time when it need not hash in between.
         const TAGS_MAX: usize = 1024;
         let hasher = self.keys.hasher();
         let first_dirty = self.dirty.first_dirty;
         let mut added = Ok(());
-        let mut put = |tags: &mut Vec<(Tag, i64)>| {
+        let mut put = |tags: &mut Vec<(KeyHash, i64)>| {
             let mut tags = tags.drain(..);
             added =
                 added.and_then(|()| tags.try_for_each(|(tag, offset)| self.keys.put(tag, offset)));
         };
         let hasher = |offset| (first_dirty <= offset).then(|| hasher.clone());
-        Scanner::new(batch, self.settings.decompressed_max)?.scan(hasher, |record| {
+        BatchScanner::new(batch, self.settings.decompressed_max)?.scan(hasher, |record| {
             tags.extend(record.key.map(|key| (key.tag(), record.offset)));
             if tags.len() == TAGS_MAX {
                 put(tags);
@@ -293,14 +302,15 @@ impl<'a> CompactionPass<'a> {
         &mut self,
         segments: &[Arc<Segment>],
         end_offset: i64,
-        transactions: &mut Transactions,
+        transactions: &mut CleanedTransactions,
     ) -> Result<(), Interruption> {
         let log = self.log;
         let Some(first) = segments.first() else {
             return Ok(());
         };
         let now = self.time.now;
-        let mut copy = Active::create_cleaned(&log.folder, first.base_offset, &self.config, now)?;
+        let mut copy =
+            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &self.config, now)?;
         let segment = Arc::clone(&copy.segment);
         if let Err(interruption) = self.copy_group(segments, end_offset, &mut copy, transactions) {
             let removed = segment.remove();
@@ -323,19 +333,19 @@ impl<'a> CompactionPass<'a> {
         &mut self,
         segments: &[Arc<Segment>],
         end_offset: i64,
-        copy: &mut Active,
-        transactions: &mut Transactions,
+        copy: &mut ActiveSegment,
+        transactions: &mut CleanedTransactions,
     ) -> Result<(), Interruption> {
         let producers = self.log.producer_state(self.time.now)?;
         let mut aborted = Vec::new();
         let mut buffer = WriteBuffer::default();
         for (segment, end) in with_end_offsets(segments, end_offset) {
             let from = segment.base_offset;
-            transactions.announce(self.log.aborted(from, end, self.time.now)?);
+            transactions.add_aborted(self.log.aborted(from, end, self.time.now)?);
             // These batches were checked when their keys were read.
             let checked = self.dirty.first_dirty..self.keys_end;
-            let mut source =
-                Source::new(segment, 0, from..end, self.settings.buffer_bytes).trusting(checked);
+            let mut source = BatchReader::new(segment, 0, from..end, self.settings.buffer_bytes)
+                .trusting(checked);
             while let Some(batch) = source.next()? {
                 let bytes_read = source.take_read();
                 if bytes_read > 0 {
@@ -344,16 +354,16 @@ impl<'a> CompactionPass<'a> {
                 }
                 let header = batch.header();
                 let obsolete = if header.is_control() {
-                    transactions.control(header, control_batch(&batch)?)
+                    transactions.on_control_batch(header, control_batch(&batch)?)
                 } else {
-                    transactions.records(header)
+                    transactions.on_data_batch(header)
                 };
-                let verdict = Verdict {
+                let verdict = BatchStatus {
                     obsolete,
                     header_stays: producers.depends_on(header)
                         || header.next_offset() == self.dirty.end,
                 };
-                let mut counts = Counts::default();
+                let mut counts = RecordCounts::default();
                 let left = filter::filter(
                     &batch,
                     verdict,
@@ -370,12 +380,12 @@ impl<'a> CompactionPass<'a> {
                 self.stats.records_written += counts.kept;
                 self.stats.records_without_key += counts.keyless;
                 match left {
-                    Left::Nothing => (),
+                    FilteredBatch::Nothing => (),
                     // With outdated records left in, a deleted key would come back when its tombstone goes.
-                    Left::TooLarge => return Err(TOO_LARGE.into()),
-                    Left::All => buffer.push(*header, batch.bytes()),
-                    Left::Part(bytes) => {
-                        let header = Header::parse(&bytes)
+                    FilteredBatch::TooLarge => return Err(TOO_LARGE.into()),
+                    FilteredBatch::All => buffer.push(*header, batch.bytes()),
+                    FilteredBatch::Part(bytes) => {
+                        let header = BatchHeader::parse(&bytes)
                             .map_err(|_| source.corrupt("a filtered batch is not one"))?;
                         buffer.push(header, &bytes);
                     }
@@ -390,7 +400,11 @@ impl<'a> CompactionPass<'a> {
         Ok(copy.segment.set_aborted(&aborted)?)
     }
 
-    fn write(&mut self, buffer: &mut WriteBuffer, copy: &mut Active) -> Result<(), Interruption> {
+    fn write(
+        &mut self,
+        buffer: &mut WriteBuffer,
+        copy: &mut ActiveSegment,
+    ) -> Result<(), Interruption> {
         let size = buffer.bytes.len();
         copy.append(&mut [IoSlice::new(&buffer.bytes)], buffer.headers.drain(..), &self.config)?;
         buffer.bytes.clear();
@@ -403,42 +417,46 @@ impl<'a> CompactionPass<'a> {
     }
 }
 
-impl Keys for CompactionPass<'_> {
+impl KeyLookup for CompactionPass<'_> {
     fn hasher(&self, offset: i64) -> Option<KeyHasher> {
         let has_bit = self.newest.is_some() && self.dirty.first_dirty <= offset;
         (offset < self.keys_end && !has_bit).then(|| self.keys.hasher())
     }
 
-    fn recency(&self, record: &Scanned<KeyHasher>) -> Recency {
+    fn recency(&self, record: &ScannedRecord<KeyHasher>) -> KeyRecency {
         if record.offset >= self.keys_end {
-            return Recency::Undecided;
+            return KeyRecency::Undecided;
         }
         let is_outdated = match (&record.key, &self.newest) {
             (Some(key), _) => self.keys.get(key.tag()).is_some_and(|newest| record.offset < newest),
             (None, Some(newest)) => record.has_key && !newest.contains(record.offset),
             (None, None) => false,
         };
-        if is_outdated { Recency::Outdated } else { Recency::Newest }
+        if is_outdated { KeyRecency::Outdated } else { KeyRecency::Newest }
     }
 }
 
 /// The batches for the next write into a copy.
 #[derive(Default)]
 struct WriteBuffer {
-    headers: Vec<Header>,
+    headers: Vec<BatchHeader>,
     /// The bytes are copied, because a batch would keep the whole chunk in memory with which it was read.
     bytes: Vec<u8>,
 }
 
 impl WriteBuffer {
-    fn push(&mut self, header: Header, bytes: &[u8]) {
+    fn push(&mut self, header: BatchHeader, bytes: &[u8]) {
         self.headers.push(header);
         self.bytes.extend_from_slice(bytes);
     }
 }
 
 /// Returns [`Log::truncations`], or `None` if the log has changed so that `dirty` no longer describes it.
-fn truncation_count_if_valid(log: &Log, dirty: &Dirty, now: i64) -> Result<Option<u64>, Error> {
+fn truncation_count_if_valid(
+    log: &Log,
+    dirty: &DirtyRange,
+    now: i64,
+) -> Result<Option<u64>, Error> {
     let writer = log.writer()?;
     let is_truncated = writer.active().segment.base_offset < dirty.end;
     let truncation_count = writer.truncation_count();
@@ -477,5 +495,5 @@ fn control_batch(batch: &Batch) -> Result<Option<ControlBatch>, Error> {
     if batch.header().record_count == 0 {
         return Ok(Some(ControlBatch::Empty));
     }
-    Ok(Marker::of(batch)?.map(ControlBatch::Marker))
+    Ok(TransactionMarker::of(batch)?.map(ControlBatch::Marker))
 }

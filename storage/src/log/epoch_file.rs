@@ -3,7 +3,7 @@
 use std::{io, path::Path};
 
 use super::{Log, lock_ranks};
-use crate::{checkpoint, disk::Disk, error::Error, lock_order::RankedMutex, recovery::EPOCHS};
+use crate::{checkpoint, disk::Disk, error::Error, lock_order::RankedMutex, recovery::EPOCHS_FILE};
 
 #[derive(Debug, Default)]
 pub(super) struct EpochFile {
@@ -30,6 +30,7 @@ impl EpochFile {
     ) -> Result<(), Error> {
         let _lock = self.lock.lock();
         let content = checkpoint::render_epochs(&log.epochs());
-        log.folder.at("write", EPOCHS, |path| replace(log.folder.disk(), path, &content))
+        log.folder
+            .with_path("write", EPOCHS_FILE, |path| replace(log.folder.disk(), path, &content))
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{
 
 use super::{Log, removal_guard::RemovalGuard};
 use crate::{
-    directory::Volume, error::Error, files::Place, lock_order::RankedGuard, segment::Segment,
+    directory::Volume, error::Error, files::LogFolder, lock_order::RankedGuard, segment::Segment,
 };
 
 /// While this guard exists, no other thread flushes or truncates the log.
@@ -86,7 +86,7 @@ impl<'a> FlushGuard<'a> {
         if work.is_folder_new {
             sync_log_directory(&log.folder)?;
         }
-        log.folder.volume.flushed(bytes);
+        log.folder.volume.subtract_unflushed(bytes);
 
         let mut view = log.view_mut();
         view.advance_recovery_point(end.offset);
@@ -109,7 +109,7 @@ impl<'a> FlushGuard<'a> {
         };
         if is_deleted() {
             // Retention may have failed before its work was on the disk.
-            return self.log.folder.volume.check();
+            return self.log.folder.volume.check_online();
         }
         match sync(segment) {
             Err(Error::Gone { .. }) if is_deleted() => Ok(()),
@@ -137,12 +137,12 @@ impl UnflushedBytes {
     pub(super) fn limit(&self, volume: &Volume, max_bytes: u64) {
         let excess = self.get().saturating_sub(max_bytes);
         self.0.fetch_sub(excess, Ordering::Relaxed);
-        volume.flushed(excess);
+        volume.subtract_unflushed(excess);
     }
 
     /// Resets the count, because the bytes need no flush any more.
     pub(super) fn discard(&self, volume: &Volume) {
-        volume.flushed(self.take());
+        volume.subtract_unflushed(self.take());
     }
 
     /// Resets the count for a flush. The directory counts the bytes until that has ended.
@@ -152,7 +152,7 @@ impl UnflushedBytes {
 }
 
 /// Makes the name of the log's folder durable.
-pub(super) fn sync_log_directory(folder: &Place) -> Result<(), Error> {
+pub(super) fn sync_log_directory(folder: &LogFolder) -> Result<(), Error> {
     let root = &folder.volume.root;
-    folder.volume.done("fsync", root, folder.disk().sync_dir(root))
+    folder.volume.check_io("fsync", root, folder.disk().sync_dir(root))
 }

@@ -8,8 +8,8 @@ use std::ops::Range;
 use super::Log;
 use crate::{
     error::{Error, HOLE},
-    index::Entry,
-    segment::{Active, NO_TIMESTAMP, Segment},
+    index::IndexEntry,
+    segment::{ActiveSegment, NO_TIMESTAMP, Segment},
 };
 
 /// The end of a segment's batches.
@@ -33,7 +33,7 @@ impl<'a> HoleDetector<'a> {
     /// Fails with [`Error::Corrupt`] if a hole follows the segment, and has the segment repaired.
     pub(super) fn check(&self, segment: &Segment, next_base_offset: i64) -> Result<(), Error> {
         match self.find(segment, next_base_offset)? {
-            Some(_) => Err(segment.suspect(segment.corrupt(segment.size(), HOLE))),
+            Some(_) => Err(segment.mark_suspect(segment.corrupt(segment.size(), HOLE))),
             None => Ok(()),
         }
     }
@@ -46,7 +46,7 @@ impl<'a> HoleDetector<'a> {
     ) -> Result<Option<Range<i64>>, Error> {
         let mut walk = segment.walk_to(next_base_offset, segment.size())?;
         let mut max_timestamp = NO_TIMESTAMP;
-        while let Some((_, header)) = walk.next_whole()? {
+        while let Some((_, header)) = walk.next_skipping_damage()? {
             max_timestamp = max_timestamp.max(header.max_timestamp);
         }
         let end = SegmentEnd { offset: walk.next_offset(), max_timestamp };
@@ -76,12 +76,12 @@ impl<'a> HoleDetector<'a> {
             return Ok(());
         };
         let _writer = log.writer()?;
-        let mut empty = Active::create(&log.folder, lost.start, &log.config(), now)?;
+        let mut empty = ActiveSegment::create(&log.folder, lost.start, &log.config(), now)?;
         empty.seal()?;
         empty.segment.sync(true)?;
         log.folder.sync_dir()?;
         log.view_mut().prepend_segment(&empty.segment);
-        log.folder.suspect(lost.start);
+        log.folder.mark_suspect(lost.start);
         Ok(())
     }
 
@@ -135,11 +135,11 @@ impl<'a> HoleDetector<'a> {
 /// Whether an index knows a batch in the gap. Both fields of an entry must say so, or a flipped bit would pass for lost records.
 fn is_indexed(segment: &Segment, end: SegmentEnd, gap: &Range<i64>) -> Result<bool, Error> {
     let is_in_gap = |relative: i32| gap.contains(&(segment.base_offset + i64::from(relative)));
-    let by_position = segment.offsets.last(&segment.place)?.is_some_and(|entry| {
+    let by_position = segment.offset_index.last(&segment.folder)?.is_some_and(|entry| {
         let is_beyond_file = u64::try_from(entry.position).is_ok_and(|at| segment.size() <= at);
         !entry.is_zero() && is_in_gap(entry.relative_offset) && is_beyond_file
     });
-    let by_time = segment.times.last(&segment.place)?.is_some_and(|entry| {
+    let by_time = segment.time_index.last(&segment.folder)?.is_some_and(|entry| {
         !entry.is_zero() && is_in_gap(entry.relative_offset) && end.max_timestamp < entry.timestamp
     });
     Ok(by_position || by_time)

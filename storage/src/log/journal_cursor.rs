@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use super::{Log, writer::LogWriter};
-use crate::directory::{ENTRY_MAX, Frame};
+use crate::directory::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX};
 
 /// The position of a log that must not use the journal. A replay only adds bytes to files that exist, so any other change than an append to
 /// the active segment bars the log until its next flush.
@@ -56,7 +56,7 @@ impl JournalCursor {
     pub(super) fn copy_to_frame(
         &self,
         log: &Log,
-        frame: &mut Frame,
+        frame: &mut CommitFrame,
         frame_bytes_max: u64,
         generation: u64,
     ) -> Option<JournaledRecords> {
@@ -65,7 +65,7 @@ impl JournalCursor {
         let mut writer = log.writer().ok()?;
         let start = self.position()?;
         let end = writer.active().size;
-        if !(1..=ENTRY_MAX).contains(&(end - start)) {
+        if !(1..=JOURNAL_ENTRY_BYTES_MAX).contains(&(end - start)) {
             return None;
         }
         let segment = &writer.active().segment;
@@ -73,7 +73,7 @@ impl JournalCursor {
         let cached = log.view().tail().cached();
         let read = |buffer: &mut [u8], position| {
             cached.and_then(|newest| cache.fill(newest, position, buffer)).or_else(|| {
-                let file = segment.log.get(&log.folder).ok()?;
+                let file = segment.log.open(&log.folder).ok()?;
                 (file.read_at(buffer, position).ok()? == buffer.len()).then_some(())
             })
         };

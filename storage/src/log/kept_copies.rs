@@ -6,9 +6,9 @@ use super::lock_ranks;
 use crate::{
     config::Config,
     error::Error,
-    files::Place,
+    files::LogFolder,
     lock_order::RankedMutex,
-    recovery::copies::{self, Part},
+    recovery::copies::{self, CutPart},
     segment::Segment,
 };
 
@@ -24,9 +24,9 @@ impl KeptCopies {
     }
 
     /// Keeps a part of a segment, and returns the path of the copy if one was made.
-    pub(super) fn keep(&self, segment: &Segment, part: Part, now: i64) -> Option<PathBuf> {
+    pub(super) fn keep(&self, segment: &Segment, part: CutPart, now: i64) -> Option<PathBuf> {
         let name = copies::try_keep(segment, part, now)?;
-        let path = segment.place.path(&name);
+        let path = segment.folder.path(&name);
         self.files.lock().push((now, name));
         Some(path)
     }
@@ -34,7 +34,7 @@ impl KeptCopies {
     /// Removes the copies whose records `retention.ms` would have deleted by now.
     pub(super) fn remove_expired(
         &self,
-        folder: &Place,
+        folder: &LogFolder,
         config: &Config,
         now: i64,
     ) -> Result<(), Error> {

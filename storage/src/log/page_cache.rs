@@ -15,7 +15,7 @@ pub(super) fn release(log: &Log, kept_bytes: u64) {
         before_newest(sizes, kept_bytes).take(SEGMENTS_MAX).collect()
     };
     for (segment, size) in released.into_iter().rev() {
-        if let Ok(file) = segment.log.get(&log.folder) {
+        if let Ok(file) = segment.log.open(&log.folder) {
             // This is only a hint to the kernel. The next sync reports a write that has failed.
             let _ = file.release(size);
         }

@@ -13,11 +13,11 @@ use std::{
 use super::Log;
 use crate::{
     checkpoint,
-    disk::{Mode, write_all},
+    disk::{OpenMode, write_all},
     error::Error,
-    files::{DELETED, Place, file_name, read_small},
-    producers::Producers,
-    recovery::{self, SNAPSHOT},
+    files::{DELETED, LogFolder, file_name, read_small},
+    producers::ProducerTable,
+    recovery::{self, SNAPSHOT_SUFFIX},
 };
 
 /// A snapshot is written after this many bytes, if they are at least this many batches. Without a snapshot, loading costs one small read
@@ -56,7 +56,12 @@ impl ProducerSnapshots {
     }
 
     /// Reads the producer state at `offset` from the newest snapshot and the batches after it. Damaged snapshots are removed.
-    pub(super) fn load(&mut self, log: &Log, offset: i64, now: i64) -> Result<Producers, Error> {
+    pub(super) fn load(
+        &mut self,
+        log: &Log,
+        offset: i64,
+        now: i64,
+    ) -> Result<ProducerTable, Error> {
         let segments = log.view().segments().clone();
         let config = log.config();
         recovery::load_producers(&log.folder, &segments, &mut self.offsets, offset, &config, now)
@@ -76,8 +81,8 @@ impl ProducerSnapshots {
     /// Writes the newest snapshot, if the `producers` are loaded. The others inside the active segment are then stale.
     pub(super) fn write_newest(
         &mut self,
-        folder: &Place,
-        producers: Option<&Producers>,
+        folder: &LogFolder,
+        producers: Option<&ProducerTable>,
         offset: i64,
         active_base_offset: i64,
     ) -> Result<(), Error> {
@@ -96,7 +101,7 @@ impl ProducerSnapshots {
         self.write(folder, offset, &bytes)?;
         let inside = active_base_offset + 1;
         for stale in Vec::from_iter(self.offsets.range(inside..offset.max(inside)).copied()) {
-            let name = file_name(stale, SNAPSHOT);
+            let name = file_name(stale, SNAPSHOT_SUFFIX);
             let deleted = format!("{name}{DELETED}");
             folder.rename_file(&name, &deleted)?;
             self.stale_files.push(deleted);
@@ -106,9 +111,14 @@ impl ProducerSnapshots {
     }
 
     /// Writes the snapshot at `offset` without a sync.
-    pub(super) fn write(&mut self, folder: &Place, offset: i64, bytes: &[u8]) -> Result<(), Error> {
-        folder.at("write", &file_name(offset, SNAPSHOT), |path| {
-            let file = folder.volume.open(path, Mode::Replace)?;
+    pub(super) fn write(
+        &mut self,
+        folder: &LogFolder,
+        offset: i64,
+        bytes: &[u8],
+    ) -> Result<(), Error> {
+        folder.with_path("write", &file_name(offset, SNAPSHOT_SUFFIX), |path| {
+            let file = folder.volume.open(path, OpenMode::Replace)?;
             write_all(&*file, &mut [IoSlice::new(bytes)], 0)
         })?;
         self.offsets.insert(offset);
@@ -118,17 +128,17 @@ impl ProducerSnapshots {
     /// Replaces the snapshot at `offset` atomically and durably.
     pub(super) fn replace(
         &mut self,
-        folder: &Place,
+        folder: &LogFolder,
         offset: i64,
         bytes: &[u8],
     ) -> Result<(), Error> {
         let replace = |path: &_| checkpoint::replace(folder.disk(), path, bytes);
-        folder.at("write", &file_name(offset, SNAPSHOT), replace)?;
+        folder.with_path("write", &file_name(offset, SNAPSHOT_SUFFIX), replace)?;
         self.offsets.insert(offset);
         Ok(())
     }
 
-    pub(super) fn remove_after(&mut self, folder: &Place, offset: i64) -> Result<(), Error> {
+    pub(super) fn remove_after(&mut self, folder: &LogFolder, offset: i64) -> Result<(), Error> {
         let later = self.offsets.split_off(&(offset + 1));
         later.into_iter().try_for_each(|offset| SnapshotFile::new(folder, offset).remove())
     }
@@ -154,13 +164,13 @@ impl ProducerSnapshots {
 
 /// The file of one snapshot, for the calls that need no writer's lock.
 pub(super) struct SnapshotFile<'a> {
-    folder: &'a Place,
+    folder: &'a LogFolder,
     name: String,
 }
 
 impl<'a> SnapshotFile<'a> {
-    pub(super) fn new(folder: &'a Place, offset: i64) -> Self {
-        Self { folder, name: file_name(offset, SNAPSHOT) }
+    pub(super) fn new(folder: &'a LogFolder, offset: i64) -> Self {
+        Self { folder, name: file_name(offset, SNAPSHOT_SUFFIX) }
     }
 
     pub(super) fn path(&self) -> PathBuf {
@@ -169,21 +179,21 @@ impl<'a> SnapshotFile<'a> {
 
     /// Returns `None` if the file is missing.
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, Error> {
-        self.folder.at("read", &self.name, |path| read_small(self.folder.disk(), path))
+        self.folder.with_path("read", &self.name, |path| read_small(self.folder.disk(), path))
     }
 
     /// Returns `None` if the file is missing or damaged.
     pub(super) fn read_valid(&self) -> Result<Option<Vec<u8>>, Error> {
-        Ok(self.read()?.filter(|bytes| Producers::decode(bytes).is_ok()))
+        Ok(self.read()?.filter(|bytes| ProducerTable::decode(bytes).is_ok()))
     }
 
     /// Makes the snapshot durable. That must precede the deletion of the batches from which it could be rebuilt.
     pub(super) fn sync(&self) -> Result<(), Error> {
-        let sync = |path: &_| match self.folder.volume.open(path, Mode::Open) {
+        let sync = |path: &_| match self.folder.volume.open(path, OpenMode::Open) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
             file => file?.sync(),
         };
-        self.folder.at("fsync", &self.name, sync)?;
+        self.folder.with_path("fsync", &self.name, sync)?;
         self.folder.sync_dir()
     }
 

@@ -2,40 +2,40 @@
 //!
 //! Each change is published to the [`ProducerSummary`].
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::{backlog::Backlog, producer_summary::ProducerSummary};
 use crate::{
     error::Error,
-    producers::{InFlight, Producers},
+    producers::{InFlightState, ProducerTable},
 };
 
 #[derive(Debug)]
 pub(super) struct ProducerState {
-    loaded: Option<Producers>,
+    loaded: Option<ProducerTable>,
     /// The verification guards and announced batches of an unloaded state. No file has them, so the next load takes them from here.
-    in_flight: Option<Box<InFlight>>,
+    in_flight: Option<Box<InFlightState>>,
     backlog: Option<Box<Backlog>>,
 }
 
 impl ProducerState {
     pub(super) fn empty() -> Self {
-        Self { loaded: Some(Producers::default()), ..Self::unloaded() }
+        Self { loaded: Some(ProducerTable::default()), ..Self::unloaded() }
     }
 
     pub(super) fn unloaded() -> Self {
         Self { loaded: None, in_flight: None, backlog: None }
     }
 
-    pub(super) fn get(&self) -> Option<&Producers> {
+    pub(super) fn get(&self) -> Option<&ProducerTable> {
         self.loaded.as_ref()
     }
 
     pub(super) fn get_or_load(
         &mut self,
         summary: &ProducerSummary,
-        load: impl FnOnce() -> Result<Producers, Error>,
-    ) -> Result<&mut Producers, Error> {
+        load: impl FnOnce() -> Result<ProducerTable, Error>,
+    ) -> Result<&mut ProducerTable, Error> {
         match &mut self.loaded {
             Some(producers) => Ok(producers),
             unloaded => {
@@ -92,7 +92,7 @@ impl ProducerState {
 
 /// Asserts in a debug build that `producers` knows the batch that was just applied to it.
 #[track_caller]
-pub(super) fn assert_applied(producers: &Producers, header: &Header, is_marker: bool) {
+pub(super) fn assert_applied(producers: &ProducerTable, header: &BatchHeader, is_marker: bool) {
     if !cfg!(debug_assertions) {
         return;
     }

@@ -6,7 +6,7 @@ use super::{Log, lock_ranks};
 use crate::{
     error::Error,
     lock_order::RankedMutex,
-    producers::{Ongoing, Producers},
+    producers::{OngoingTxn, ProducerTable},
 };
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct ProducerSummary {
 struct UnstableTransactions {
     /// Whether the producer state has been loaded since the log was opened or truncated.
     is_loaded: bool,
-    oldest_open: Option<Ongoing>,
+    oldest_open: Option<OngoingTxn>,
     /// The first and last offsets of the ended transactions whose markers the high watermark may not have passed.
     ended: Vec<(i64, i64)>,
 }
@@ -45,7 +45,7 @@ impl ProducerSummary {
         self.producer_count.load(Ordering::Relaxed)
     }
 
-    pub(super) fn oldest_transaction(&self) -> Option<Ongoing> {
+    pub(super) fn oldest_transaction(&self) -> Option<OngoingTxn> {
         self.transactions.lock().oldest_open
     }
 
@@ -75,7 +75,7 @@ impl ProducerSummary {
         self.transactions.lock().forget_ended(high_watermark);
     }
 
-    pub(super) fn note_loaded(&self, producers: &Producers) {
+    pub(super) fn note_loaded(&self, producers: &ProducerTable) {
         let mut transactions = self.transactions.lock();
         transactions.is_loaded = true;
         transactions.oldest_open = producers.oldest_ongoing();
@@ -90,7 +90,7 @@ impl ProducerSummary {
     /// Follows a transactional batch. `ended` has the first and last offset of the transaction that the batch has ended, if any.
     pub(super) fn note_transactions(
         &self,
-        oldest_open: Option<Ongoing>,
+        oldest_open: Option<OngoingTxn>,
         ended: Option<(i64, i64)>,
     ) {
         let mut transactions = self.transactions.lock();
@@ -100,7 +100,7 @@ impl ProducerSummary {
         }
     }
 
-    pub(super) fn count_producers(&self, producers: &Producers) {
+    pub(super) fn count_producers(&self, producers: &ProducerTable) {
         self.producer_count.store(producers.len(), Ordering::Relaxed);
     }
 }

@@ -24,16 +24,15 @@ use crate::{
     checkpoint,
     config::Config,
     error::Error,
-    files::{Place, read_small},
+    files::{LogFolder, read_small},
     lock_order::RankedMutex,
-    recovery::MARKS,
+    recovery::COMPACTION_MARKS_FILE,
 };
 
 /// The extent of a log's purges, which it reports to the replicas that copy it.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-// RENAME: PurgeState
-pub struct Purges {
+pub struct PurgeState {
     /// No tombstone or marker is missing from this offset on.
     pub end_offset: i64,
     /// A number that changes with each purge, and is unique in the process.
@@ -65,7 +64,7 @@ const ALL_COPIED: i64 = i64::MAX;
 /// The file with a log's [`CompactionMarks`]. Each change is on the disk when its call returns.
 #[derive(Debug)]
 pub(super) struct MarksFile {
-    folder: Arc<Place>,
+    folder: Arc<LogFolder>,
     write_lock: RankedMutex<(), { lock_ranks::MARKS_FILE }>,
     /// The marks, once they have been needed.
     cached: RankedMutex<Option<CompactionMarks>, { lock_ranks::MARKS }>,
@@ -88,7 +87,7 @@ pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
 }
 
 impl MarksFile {
-    pub(super) fn new(folder: Arc<Place>, exists: bool, default_compacted_end: i64) -> Self {
+    pub(super) fn new(folder: Arc<LogFolder>, exists: bool, default_compacted_end: i64) -> Self {
         Self {
             folder,
             write_lock: RankedMutex::default(),
@@ -113,11 +112,11 @@ impl MarksFile {
         Ok(base_offset < self.get()?.compacted_end)
     }
 
-    pub(super) fn purges(&self, log: &Log) -> Result<Purges, Error> {
+    pub(super) fn purges(&self, log: &Log) -> Result<PurgeState, Error> {
         let end_offset = self.get()?.purged_end;
         let cleaned_end = self.cleaned_offset();
         let view = log.view();
-        Ok(Purges {
+        Ok(PurgeState {
             end_offset,
             serial: self.purge_serial.load(Ordering::SeqCst),
             end_epoch: view.epochs().at(end_offset - 1).unwrap_or(0),
@@ -152,7 +151,7 @@ impl MarksFile {
     /// Takes over the gaps and purges of the leader's batches, which a follower is about to append at `start`.
     pub(super) fn note_fetched(
         &self,
-        leader: Option<Purges>,
+        leader: Option<PurgeState>,
         start: i64,
         batches: &[Batch],
         high_watermark: i64,
@@ -189,9 +188,9 @@ impl MarksFile {
         change(&mut marks);
         let lacks_file = config.compact && !self.exists.load(Ordering::Relaxed);
         if marks != before || lacks_file {
-            self.folder.volume.check()?;
+            self.folder.volume.check_online()?;
             let replace = |path: &_| checkpoint::replace(self.folder.disk(), path, &marks.encode());
-            self.folder.at("write", MARKS, replace)?;
+            self.folder.with_path("write", COMPACTION_MARKS_FILE, replace)?;
             self.exists.store(true, Ordering::Relaxed);
             *self.cached.lock() = Some(marks);
         }
@@ -205,7 +204,9 @@ impl MarksFile {
 
     fn read(&self) -> Result<CompactionMarks, Error> {
         let bytes = if self.exists.load(Ordering::Relaxed) {
-            self.folder.at("read", MARKS, |path| read_small(self.folder.disk(), path))?
+            self.folder.with_path("read", COMPACTION_MARKS_FILE, |path| {
+                read_small(self.folder.disk(), path)
+            })?
         } else {
             None
         };
@@ -243,18 +244,18 @@ impl CompactionMarks {
     }
 
     /// Whether the log has finished a copy that the purges of this leader cannot concern.
-    pub(super) fn is_complete_copy_for(self, leader: Purges) -> bool {
+    pub(super) fn is_complete_copy_for(self, leader: PurgeState) -> bool {
         self.copied_end == ALL_COPIED && self.source_covers(leader)
     }
 
-    pub(super) fn begin_copy(&mut self, source: Purges) {
+    pub(super) fn begin_copy(&mut self, source: PurgeState) {
         self.copied_end = 0;
         self.source_cleaned_end = source.cleaned_end;
         self.source_epoch = source.latest_epoch;
     }
 
     /// Goes on with an earlier copy if the purges of this leader cannot concern it, and begins a new copy otherwise.
-    pub(super) fn resume_or_begin_copy(&mut self, leader: Purges) {
+    pub(super) fn resume_or_begin_copy(&mut self, leader: PurgeState) {
         if !self.source_covers(leader) {
             self.begin_copy(leader);
         }
@@ -280,7 +281,7 @@ impl CompactionMarks {
     }
 
     /// Whether the purges of this leader cannot concern the copied records.
-    fn source_covers(self, leader: Purges) -> bool {
+    fn source_covers(self, leader: PurgeState) -> bool {
         leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
     }
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::{
-    Log, Slice,
+    Log, LogSlice,
     holes::HoleDetector,
     slice::{ReadLimits, ReadPlan},
 };
 use crate::{
-    aborted::Aborted,
-    batch_walk::Expected,
+    aborted::AbortedTxn,
+    batch_walk::BatchConstraints,
     error::Error,
     segment::{Segment, TimestampOffset},
 };
@@ -27,8 +27,8 @@ impl<'a> LogReader<'a> {
         Self { log }
     }
 
-    pub(super) fn read(&self, offset: i64, limits: ReadLimits) -> Result<Slice, Error> {
-        self.log.folder.volume.check()?;
+    pub(super) fn read(&self, offset: i64, limits: ReadLimits) -> Result<LogSlice, Error> {
+        self.log.folder.volume.check_online()?;
         self.retry_if_gone(|| self.read_once(offset, limits))
     }
 
@@ -37,8 +37,8 @@ impl<'a> LogReader<'a> {
         offset: i64,
         limits: ReadLimits,
         now: i64,
-    ) -> Result<(Slice, Vec<Aborted>), Error> {
-        self.log.folder.volume.check()?;
+    ) -> Result<(LogSlice, Vec<AbortedTxn>), Error> {
+        self.log.folder.volume.check_online()?;
         // Loading also restores the entries of the transaction index that a crash has lost.
         self.log.load_producers(now)?;
         self.retry_if_gone(|| {
@@ -59,7 +59,7 @@ impl<'a> LogReader<'a> {
         })
     }
 
-    pub(super) fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<Aborted>, Error> {
+    pub(super) fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<AbortedTxn>, Error> {
         // Loading also restores the entries of the transaction index that a crash has lost.
         self.log.load_producers(now)?;
         self.retry_if_gone(|| {
@@ -83,7 +83,7 @@ impl<'a> LogReader<'a> {
         &self,
         timestamp: i64,
     ) -> Result<Option<TimestampOffset>, Error> {
-        self.log.folder.volume.check()?;
+        self.log.folder.volume.check_online()?;
         self.retry_if_gone(|| {
             let (start_offset, segments) = self.log.view().sized_segments();
             for (index, (segment, size)) in segments.iter().enumerate() {
@@ -109,18 +109,18 @@ impl<'a> LogReader<'a> {
     }
 
     pub(super) fn offset_of_max_timestamp(&self) -> Result<Option<TimestampOffset>, Error> {
-        self.log.folder.volume.check()?;
+        self.log.folder.volume.check_online()?;
         self.retry_if_gone(|| {
             let (_, segments) = self.log.view().sized_segments();
             let mut newest: Option<(i64, Arc<Segment>, u64)> = None;
             for (segment, size) in segments {
-                let (timestamp, _) = segment.newest()?;
+                let (timestamp, _) = segment.max_timestamp_and_offset()?;
                 if newest.as_ref().is_none_or(|(largest, ..)| *largest < timestamp) {
                     newest = Some((timestamp, segment, size));
                 }
             }
             match newest {
-                Some((_, segment, size)) => segment.find_newest(size),
+                Some((_, segment, size)) => segment.find_max_timestamp(size),
                 None => Ok(None),
             }
         })
@@ -140,7 +140,7 @@ impl<'a> LogReader<'a> {
         attempt()
     }
 
-    fn read_once(&self, offset: i64, limits: ReadLimits) -> Result<Slice, Error> {
+    fn read_once(&self, offset: i64, limits: ReadLimits) -> Result<LogSlice, Error> {
         let mut from = offset;
         loop {
             let plan = self.plan(from, offset, limits.end_offset)?;
@@ -184,7 +184,7 @@ impl<'a> LogReader<'a> {
             segment: Arc::clone(segment),
             segment_size,
             next_base_offset,
-            expected: Expected {
+            expected: BatchConstraints {
                 end_offset: next_base_offset.unwrap_or(view.end_offset()),
                 epochs: view.epochs().clone(),
             },
@@ -201,13 +201,13 @@ impl<'a> LogReader<'a> {
         let segments = self.log.view().segments_from(segment.base_offset);
         match segments.first() {
             Some(first) if Arc::ptr_eq(first, segment) => Ok(segments),
-            _ => Err(Error::Gone { path: segment.log.path(&segment.place) }),
+            _ => Err(Error::Gone { path: segment.log.path(&segment.folder) }),
         }
     }
 }
 
 /// Returns the aborted transactions with records in `from..to`. `segments` begins with the segment that holds `from`.
-fn aborted_in(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>, Error> {
+fn aborted_in(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<AbortedTxn>, Error> {
     let mut aborted = Vec::new();
     for segment in segments {
         if segment.aborted_within(from, to, &mut aborted)? {

@@ -4,7 +4,8 @@ use std::sync::MutexGuard;
 
 use super::{Log, producer_snapshots::SnapshotFile};
 use crate::{
-    aborted::Aborts, error::Error, lock_order::RankedGuard, producers::Producers, segment::Segment,
+    aborted::AbortedTxnCollector, error::Error, lock_order::RankedGuard, producers::ProducerTable,
+    segment::Segment,
 };
 
 /// While this guard exists, no other thread takes a segment out of the log or removes the files of a deleted one.
@@ -44,7 +45,11 @@ impl<'a> RemovalGuard<'a> {
     }
 
     /// Returns a collector of aborted transactions that knows those which are open where the segment begins.
-    pub(super) fn aborts_from(&self, segment: &Segment, now: i64) -> Result<Aborts, Error> {
+    pub(super) fn aborts_from(
+        &self,
+        segment: &Segment,
+        now: i64,
+    ) -> Result<AbortedTxnCollector, Error> {
         let base_offset = segment.base_offset;
         let is_after_first = self.log.view().first_base_offset() < base_offset
             && self.log.view().segments().contains_key(&base_offset);
@@ -52,7 +57,7 @@ impl<'a> RemovalGuard<'a> {
             self.ensure_snapshot(base_offset, now)?;
         }
         let snapshot = SnapshotFile::new(&self.log.folder, base_offset).read_valid()?;
-        let producers = snapshot.and_then(|bytes| Producers::decode(&bytes).ok());
-        Ok(Aborts::after(producers.unwrap_or_default()))
+        let producers = snapshot.and_then(|bytes| ProducerTable::decode(&bytes).ok());
+        Ok(AbortedTxnCollector::after(producers.unwrap_or_default()))
     }
 }

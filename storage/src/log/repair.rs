@@ -12,17 +12,19 @@ mod segment_copy;
 
 use std::{ops::Range, slice, sync::atomic::Ordering};
 
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 
 pub(super) use self::download::LogDownload;
 use self::segment_copy::SegmentCopy;
-use super::{Findings, Log, Purges, first_gap, removal_guard::RemovalGuard, swap::SourceSegments};
+use super::{
+    Log, PurgeState, SegmentFindings, first_gap, removal_guard::RemovalGuard, swap::SourceSegments,
+};
 use crate::{
-    aborted::Aborts,
-    batch_walk::{Damage, Part, Walk},
-    compaction::Pace,
+    aborted::AbortedTxnCollector,
+    batch_walk::{BatchWalk, DamagedRange, SegmentPart},
+    compaction::PaceCallback,
     error::Error,
-    producers::Producers,
+    producers::ProducerTable,
 };
 
 /// Damage of up to this many bytes is fetched once to choose a replica, and again for the copy. Larger damage is tried by its first batch.
@@ -30,32 +32,31 @@ const TRIAL_BYTES_MAX: u64 = 1 << 20;
 
 /// Another replica of a log, from which a repair fetches records.
 #[doc(hidden)]
-// RENAME: RepairSource
-pub trait Replica {
+pub trait RepairSource {
     /// Returns committed batches with valid CRCs, from the one with this offset on.
     ///
     /// # Errors
-    /// [`Unrepaired::NoCopy`] if the replica lacks them too, or [`Unrepaired::Unavailable`].
-    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired>;
+    /// [`RepairError::NoCopy`] if the replica lacks them too, or [`RepairError::Unavailable`].
+    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, RepairError>;
 
     /// Fetches like [`Self::fetch`]. After the first batch, it may leave out those beyond `offsets`.
-    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, Unrepaired> {
+    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, RepairError> {
         self.fetch(offsets.start)
     }
 
     /// Returns `None` if the replica does not report its purges. Apache Kafka does not.
     ///
     /// # Errors
-    /// [`Unrepaired::Unavailable`].
-    fn purges(&self) -> Result<Option<Purges>, Unrepaired> {
+    /// [`RepairError::Unavailable`].
+    fn purges(&self) -> Result<Option<PurgeState>, RepairError> {
         Ok(None)
     }
 
     /// Returns `None` if the replica does not send its producer state. Apache Kafka does not.
     ///
     /// # Errors
-    /// [`Unrepaired::Unavailable`].
-    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired>;
+    /// [`RepairError::Unavailable`].
+    fn producer_state(&self) -> Result<Option<ProducerTable>, RepairError>;
 
     fn is_in_sync(&self) -> bool;
 }
@@ -63,8 +64,7 @@ pub trait Replica {
 /// The reason why a repair has changed nothing.
 #[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
-// RENAME: RepairError
-pub enum Unrepaired {
+pub enum RepairError {
     #[error("no other replica has these records intact")]
     NoCopy,
     #[error("another replica may have these records, but cannot serve them now")]
@@ -78,46 +78,46 @@ pub enum Unrepaired {
     Storage(#[from] Error),
 }
 
-/// The replacement for a [`Damage`].
+/// The replacement for a [`DamagedRange`].
 enum Patch<'a> {
     /// The damaged records are below the log start offset, and need no replacement.
     Omit,
-    Fetch(&'a dyn Replica),
+    Fetch(&'a dyn RepairSource),
     /// The same batch, with this header.
-    Restamp(Header),
+    Restamp(BatchHeader),
 }
 
 /// The repair of the segment in which a scrub has found damage.
 pub(super) struct SegmentRepair<'a> {
     log: &'a Log,
-    findings: &'a Findings,
-    replicas: &'a [&'a dyn Replica],
+    findings: &'a SegmentFindings,
+    replicas: &'a [&'a dyn RepairSource],
     now: i64,
 }
 
 impl<'a> SegmentRepair<'a> {
     pub(super) fn new(
         log: &'a Log,
-        findings: &'a Findings,
-        replicas: &'a [&'a dyn Replica],
+        findings: &'a SegmentFindings,
+        replicas: &'a [&'a dyn RepairSource],
         now: i64,
     ) -> Self {
         Self { log, findings, replicas, now }
     }
 
-    pub(super) fn run(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
+    pub(super) fn run(&self, pace: PaceCallback<'_>) -> Result<(), RepairError> {
         let result = match self.rewrite_segment(pace) {
-            Err(Unrepaired::Compacted) => self.download_log(pace),
+            Err(RepairError::Compacted) => self.download_log(pace),
             result => result,
         };
-        result.map_err(|err| if self.findings.is_file_changed() { Unrepaired::Stale } else { err })
+        result.map_err(|err| if self.findings.is_file_changed() { RepairError::Stale } else { err })
     }
 
-    fn rewrite_segment(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
+    fn rewrite_segment(&self, pace: PaceCallback<'_>) -> Result<(), RepairError> {
         let Self { log, findings, now, .. } = *self;
         let segment = &findings.segment;
         if !self.sources().are_current() {
-            return Err(Unrepaired::Stale);
+            return Err(RepairError::Stale);
         }
         let mut patches = Vec::with_capacity(findings.damages.len());
         for damage in &findings.damages {
@@ -127,7 +127,7 @@ impl<'a> SegmentRepair<'a> {
         let _no_compaction = log.compaction.lock();
         close_segment(log, segment.base_offset, now)?;
         let (_, size, expected) =
-            log.view().segment_at(segment.base_offset).ok_or(Unrepaired::Stale)?;
+            log.view().segment_at(segment.base_offset).ok_or(RepairError::Stale)?;
         let start = log.start_offset().min(expected.end_offset);
         // The producer state at the start offset stands in for the deleted batches, if one of those is damaged.
         let start_state = if findings.damages.iter().any(|damage| damage.offsets.start < start) {
@@ -136,18 +136,18 @@ impl<'a> SegmentRepair<'a> {
             None
         };
         let (first_offset, aborts) = match &start_state {
-            Some(producers) => (start, Aborts::after(producers.clone())),
+            Some(producers) => (start, AbortedTxnCollector::after(producers.clone())),
             None => (segment.base_offset, RemovalGuard::lock(log).aborts_from(segment, now)?),
         };
         let offsets = first_offset..expected.end_offset;
         let mut copy = SegmentCopy::begin(self.sources(), offsets, aborts, now, pace)?;
-        let mut walk = Walk::past_cache(segment, size);
+        let mut walk = BatchWalk::past_cache(segment, size);
         while let Some(part) = walk.next_part(&expected)? {
             let (position, header) = match part {
-                Part::Intact(position, header) => (position, header),
-                Part::Damaged(damage) => {
+                SegmentPart::Intact(position, header) => (position, header),
+                SegmentPart::Damaged(damage) => {
                     let patch = patches.find(|(positions, _)| *positions == damage.positions);
-                    match patch.ok_or(Unrepaired::Stale)?.1 {
+                    match patch.ok_or(RepairError::Stale)?.1 {
                         Patch::Restamp(header) => (damage.positions.start, header),
                         Patch::Fetch(replica) => {
                             self.fetch_patch(&damage, replica, |batch| {
@@ -160,7 +160,7 @@ impl<'a> SegmentRepair<'a> {
                 }
             };
             let batch = Batch::parse(walk.batch(position, header.size)?.to_vec().into());
-            copy.push(&header, &batch.or(Err(Unrepaired::Stale))?)?;
+            copy.push(&header, &batch.or(Err(RepairError::Stale))?)?;
         }
         // A hole at the segment's end has no bytes, so the walk has not met it.
         if let Some((_, Patch::Fetch(replica))) =
@@ -188,10 +188,10 @@ impl<'a> SegmentRepair<'a> {
     }
 
     /// Replaces the whole log by that of an ISR member. A replica outside the ISR may itself have missed tombstones.
-    fn download_log(&self, pace: Pace<'_>) -> Result<(), Unrepaired> {
-        let mut result = Err(Unrepaired::Unavailable);
+    fn download_log(&self, pace: PaceCallback<'_>) -> Result<(), RepairError> {
+        let mut result = Err(RepairError::Unavailable);
         for replica in self.isr() {
-            result = result.or_else(|_| self.log.copy_anew(replica, self.now, pace).map(drop));
+            result = result.or_else(|_| self.log.copy_at_once(replica, self.now, pace).map(drop));
         }
         result
     }
@@ -204,7 +204,7 @@ impl<'a> SegmentRepair<'a> {
         }
     }
 
-    fn isr(&self) -> impl Iterator<Item = &'a dyn Replica> {
+    fn isr(&self) -> impl Iterator<Item = &'a dyn RepairSource> {
         self.replicas.iter().copied().filter(|replica| replica.is_in_sync())
     }
 
@@ -213,7 +213,7 @@ impl<'a> SegmentRepair<'a> {
     }
 
     /// Only a member of the ISR is known to have had all deleted batches.
-    fn producer_state_from_isr(&self) -> Result<Option<Producers>, Unrepaired> {
+    fn producer_state_from_isr(&self) -> Result<Option<ProducerTable>, RepairError> {
         let mut result = Ok(None);
         for replica in self.isr() {
             match replica.producer_state() {
@@ -225,13 +225,13 @@ impl<'a> SegmentRepair<'a> {
     }
 
     /// Makes `producers` the snapshot of the segment, before its copy takes its place.
-    fn replace_snapshot(&self, producers: &Producers) -> Result<(), Unrepaired> {
+    fn replace_snapshot(&self, producers: &ProducerTable) -> Result<(), RepairError> {
         let log = self.log;
         // The new snapshot fits only the copy, so the state must not be loaded from it and the old segment.
         log.load_producers(self.now)?;
         let _no_removal = RemovalGuard::lock(log);
         if !self.sources().are_current() {
-            return Err(Unrepaired::Stale);
+            return Err(RepairError::Stale);
         }
         let offset = self.findings.base_offset();
         Ok(log.writer()?.snapshots_mut().replace(&log.folder, offset, &producers.encode())?)
@@ -250,37 +250,41 @@ impl<'a> SegmentRepair<'a> {
         log.load_producers(self.now)
     }
 
-    fn find_patch(&self, damage: &Damage) -> Result<Patch<'a>, Unrepaired> {
+    fn find_patch(&self, damage: &DamagedRange) -> Result<Patch<'a>, RepairError> {
         if damage.offsets.end <= self.log.start_offset() {
             return Ok(Patch::Omit);
         }
         if let Some(header) = damage.header {
             let leader_epoch = self.resolve_epoch(&header)?;
-            return Ok(Patch::Restamp(Header { leader_epoch, ..header }));
+            return Ok(Patch::Restamp(BatchHeader { leader_epoch, ..header }));
         }
-        let mut reason = Unrepaired::NoCopy;
+        let mut reason = RepairError::NoCopy;
         for &replica in self.replicas {
             match self.try_patch(damage, replica) {
                 Ok(()) => return Ok(Patch::Fetch(replica)),
-                Err(Unrepaired::NoCopy) => (),
-                Err(_) if matches!(reason, Unrepaired::Compacted) => (),
+                Err(RepairError::NoCopy) => (),
+                Err(_) if matches!(reason, RepairError::Compacted) => (),
                 Err(other) => reason = other,
             }
         }
-        if matches!(reason, Unrepaired::NoCopy)
+        if matches!(reason, RepairError::NoCopy)
             && damage.positions.is_empty()
             && !self.may_have_gaps()?
             && self.isr().any(|replica| skips_offsets(replica, &damage.offsets))
         {
             // Another program has compacted the log, before its cleanup policy was changed.
             self.log.marks.note_compacted(damage.offsets.end, 0, &self.log.config())?;
-            return Err(Unrepaired::Stale);
+            return Err(RepairError::Stale);
         }
         Err(reason)
     }
 
     /// Fails unless the replica has the batches. For a hole or large damage only the first is tried, so that they are not fetched twice.
-    fn try_patch(&self, damage: &Damage, replica: &dyn Replica) -> Result<(), Unrepaired> {
+    fn try_patch(
+        &self,
+        damage: &DamagedRange,
+        replica: &dyn RepairSource,
+    ) -> Result<(), RepairError> {
         let size = damage.positions.end - damage.positions.start;
         if (1..=TRIAL_BYTES_MAX).contains(&size) {
             return self.fetch_patch(damage, replica, |_| Ok(()));
@@ -289,25 +293,25 @@ impl<'a> SegmentRepair<'a> {
         let has_gaps = compact && self.may_have_gaps()?;
         if has_gaps && size == 0 {
             // Nothing tells which of the replica's batches this log had.
-            return Err(Unrepaired::Compacted);
+            return Err(RepairError::Compacted);
         }
         let offset = damage.offsets.start.max(self.log.start_offset());
         match replica.fetch_range(offset..offset + 1)?.first() {
-            None => Err(Unrepaired::Unavailable),
+            None => Err(RepairError::Unavailable),
             Some(first) if has_gaps || first.header().base_offset <= offset => Ok(()),
-            Some(_) if compact => Err(Unrepaired::Compacted),
-            Some(_) => Err(Unrepaired::NoCopy),
+            Some(_) if compact => Err(RepairError::Compacted),
+            Some(_) => Err(RepairError::NoCopy),
         }
     }
 
     /// Returns the leader epoch for a batch that contradicts the checkpoint. The checkpoint is right unless an ISR member agrees with the
     /// batch.
-    fn resolve_epoch(&self, own: &Header) -> Result<i32, Unrepaired> {
+    fn resolve_epoch(&self, own: &BatchHeader) -> Result<i32, RepairError> {
         let epoch = own.leader_epoch;
         let offset = own.base_offset;
         for replica in self.isr() {
             let batches = match replica.fetch(offset.max(self.log.start_offset())) {
-                Err(Unrepaired::NoCopy) => continue,
+                Err(RepairError::NoCopy) => continue,
                 batches => batches?,
             };
             let other = batches.first().map(Batch::header);
@@ -327,10 +331,10 @@ impl<'a> SegmentRepair<'a> {
     /// Passes the replica's batches at the damaged offsets to `take`. Fails unless they are those that this log had.
     fn fetch_patch(
         &self,
-        damage: &Damage,
-        replica: &dyn Replica,
-        mut take: impl FnMut(&Batch) -> Result<(), Unrepaired>,
-    ) -> Result<(), Unrepaired> {
+        damage: &DamagedRange,
+        replica: &dyn RepairSource,
+        mut take: impl FnMut(&Batch) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
         let end = damage.offsets.end;
         let mut taken_end = damage.offsets.start;
         let mut fetch_offset = taken_end.max(self.log.start_offset());
@@ -347,7 +351,7 @@ impl<'a> SegmentRepair<'a> {
                 if header.base_offset < taken_end
                     || !epoch.map_or(replica.is_in_sync(), |epoch| epoch == header.leader_epoch)
                 {
-                    return Err(Unrepaired::NoCopy);
+                    return Err(RepairError::NoCopy);
                 }
                 take(batch)?;
                 taken_end = header.next_offset();
@@ -360,9 +364,9 @@ impl<'a> SegmentRepair<'a> {
         if has_same_size || (!is_compacted && taken_end == end) {
             Ok(())
         } else if self.log.config().compact {
-            Err(Unrepaired::Compacted)
+            Err(RepairError::Compacted)
         } else {
-            Err(Unrepaired::NoCopy)
+            Err(RepairError::NoCopy)
         }
     }
 }
@@ -377,14 +381,14 @@ fn close_segment(log: &Log, offset: i64, now: i64) -> Result<(), Error> {
 }
 
 /// Returns the offset after the `last` batch of a fetch. Fails if the fetch has made no progress.
-fn offset_after(last: Option<&Batch>, fetch_offset: i64) -> Result<i64, Unrepaired> {
+fn offset_after(last: Option<&Batch>, fetch_offset: i64) -> Result<i64, RepairError> {
     last.map(|batch| batch.header().next_offset())
         .filter(|next_offset| fetch_offset < *next_offset)
-        .ok_or(Unrepaired::Unavailable)
+        .ok_or(RepairError::Unavailable)
 }
 
 /// Whether the replica leads its readers past all of these offsets.
-fn skips_offsets(replica: &dyn Replica, offsets: &Range<i64>) -> bool {
+fn skips_offsets(replica: &dyn RepairSource, offsets: &Range<i64>) -> bool {
     let is_beyond = |batch: &Batch| offsets.end <= batch.header().base_offset;
     replica.fetch(offsets.start).is_ok_and(|batches| batches.first().is_some_and(is_beyond))
 }

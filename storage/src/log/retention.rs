@@ -18,8 +18,8 @@ use super::{
 use crate::{
     config::Config,
     error::Error,
-    files::Place,
-    retention::{self, Candidate, Reason},
+    files::LogFolder,
+    retention::{self, DeletionReason, RetentionCandidate},
     segment::Segment,
 };
 
@@ -27,8 +27,7 @@ const LOG: &str = "storage::log::trim";
 
 /// A segment that stays longer than `retention.ms`, because a record in it has a timestamp in the future.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: PostponedSegment released
-pub struct Postponed {
+pub struct PostponedSegment {
     pub base_offset: i64,
     /// The time at which the segment's retention begins, in ms since the epoch.
     pub largest_timestamp: i64,
@@ -43,22 +42,22 @@ impl PostponementNotice {
         Self(AtomicI64::new(-1))
     }
 
-    pub(super) fn take(&self, log: &Log, now: i64) -> Result<Option<Postponed>, Error> {
+    pub(super) fn take(&self, log: &Log, now: i64) -> Result<Option<PostponedSegment>, Error> {
         let oldest = log.view().segments().values().next().cloned();
         let Some(segment) = oldest else {
             return Ok(None);
         };
         let base_offset = segment.base_offset;
         let size = segment.size();
-        let (largest_timestamp, _) = segment.newest()?;
-        let candidate = Candidate { size, largest_timestamp, end_offset: base_offset };
+        let (largest_timestamp, _) = segment.max_timestamp_and_offset()?;
+        let candidate = RetentionCandidate { size, largest_timestamp, end_offset: base_offset };
         let config = log.config();
         if config.local_retention().is_some() || !retention::is_postponed(&candidate, &config, now)
         {
             return Ok(None);
         }
         let is_new = self.0.swap(base_offset, Ordering::Relaxed) != base_offset;
-        Ok(is_new.then_some(Postponed { base_offset, largest_timestamp }))
+        Ok(is_new.then_some(PostponedSegment { base_offset, largest_timestamp }))
     }
 }
 
@@ -87,7 +86,7 @@ impl<'a> RetentionPass<'a> {
         copied_end: i64,
         now: i64,
     ) -> Result<usize, Error> {
-        log.folder.volume.check()?;
+        log.folder.volume.check_online()?;
         // A log without readers never computes its last stable offset, which would do this.
         log.forget_ended_transactions(high_watermark);
         let config = log.config();
@@ -95,7 +94,7 @@ impl<'a> RetentionPass<'a> {
         // The first pass after a start reads the timestamps from the indexes. It holds no lock yet, so that no flush waits for that.
         let (_, segments) = log.view().sized_segments();
         for (segment, _) in segments {
-            match segment.newest() {
+            match segment.max_timestamp_and_offset() {
                 Ok(_) | Err(Error::Gone { .. }) => (),
                 Err(err) => return Err(err),
             }
@@ -208,11 +207,11 @@ impl<'a> RetentionPass<'a> {
         self.local_rules.is_some()
     }
 
-    fn candidates(&self) -> Result<Vec<Candidate>, Error> {
+    fn candidates(&self) -> Result<Vec<RetentionCandidate>, Error> {
         let mut candidates = Vec::with_capacity(self.segments.len());
         for (index, (segment, size)) in self.segments.iter().enumerate() {
             let next = self.segments.get(index + 1);
-            candidates.push(Candidate {
+            candidates.push(RetentionCandidate {
                 size: *size,
                 largest_timestamp: match segment.largest_timestamp()? {
                     // The record stays in remote storage until its time comes, and need not fill the disk.
@@ -226,7 +225,11 @@ impl<'a> RetentionPass<'a> {
     }
 
     /// Returns the reason for each of the oldest segments that may be deleted, for `count_max` at most.
-    fn reasons(&self, candidates: &[Candidate], count_max: usize) -> Result<Vec<Reason>, Error> {
+    fn reasons(
+        &self,
+        candidates: &[RetentionCandidate],
+        count_max: usize,
+    ) -> Result<Vec<DeletionReason>, Error> {
         let rules = self.local_rules.as_ref().unwrap_or(&self.config);
         let mut reasons = retention::deletable(
             candidates,
@@ -250,10 +253,10 @@ impl<'a> RetentionPass<'a> {
     /// the retention. If one was too low, the next pass has the true timestamp.
     fn has_true_timestamps(&self, count: usize) -> Result<bool, Error> {
         for (segment, size) in &self.segments[..count] {
-            let (indexed, _) = segment.newest()?;
-            segment.reread_newest(*size)?;
-            if indexed < segment.newest()?.0 {
-                self.log.folder.suspect(segment.base_offset);
+            let (indexed, _) = segment.max_timestamp_and_offset()?;
+            segment.reread_max_timestamp(*size)?;
+            if indexed < segment.max_timestamp_and_offset()?.0 {
+                self.log.folder.mark_suspect(segment.base_offset);
                 return Ok(false);
             }
         }
@@ -348,7 +351,7 @@ pub(super) fn sync_start_offset(log: &Log) -> Result<(), Error> {
 
 /// Renames the files of [detached](LogWriter::detach_segments) segments to `.deleted`, and removes their snapshots.
 pub(super) fn mark_deleted(
-    folder: &Place,
+    folder: &LogFolder,
     segments: &[Arc<Segment>],
     snapshot_offsets: &[i64],
 ) -> Result<(), Error> {

@@ -21,28 +21,27 @@ use super::{
     swap::SourceSegments,
 };
 use crate::{
-    batch_walk::{Damage, Expected, Part, Walk},
-    compaction::{Flow, Pace},
+    batch_walk::{BatchConstraints, BatchWalk, DamagedRange, SegmentPart},
+    compaction::{PaceCallback, PaceDecision},
     error::Error,
     mutex::lock,
-    producers::Producers,
-    recovery::EPOCHS,
+    producers::ProducerTable,
+    recovery::EPOCHS_FILE,
     segment::Segment,
 };
 
-/// A scrub or a repair calls its [`Pace`] after this many bytes.
+/// A scrub or a repair calls its [`PaceCallback`] after this many bytes.
 pub(super) const STEP_BYTES: usize = 256 << 10;
 
 /// The result of the scrub of one segment.
 #[doc(hidden)]
 #[derive(Debug)]
-// RENAME: SegmentFindings
-pub struct Findings {
+pub struct SegmentFindings {
     pub(super) segment: Arc<Segment>,
     /// [`Log::truncations`] before the scrub.
     pub(super) truncation_count: u64,
-    pub(super) expected: Expected,
-    pub(super) damages: Vec<Damage>,
+    pub(super) expected: BatchConstraints,
+    pub(super) damages: Vec<DamagedRange>,
     /// The segment's size before the scrub.
     size: u64,
     /// The time of the file's last change before the scrub, in ms since the epoch.
@@ -53,7 +52,7 @@ pub struct Findings {
     pub rebuilt_files: Vec<PathBuf>,
 }
 
-impl Findings {
+impl SegmentFindings {
     pub fn base_offset(&self) -> i64 {
         self.segment.base_offset
     }
@@ -61,7 +60,7 @@ impl Findings {
     /// Drops an intact segment from the page cache, where the damage may be that a reader has met.
     pub fn release_cache_if_intact(&self) {
         if self.damaged_file.is_none()
-            && let Ok(file) = self.segment.log.get(&self.segment.place)
+            && let Ok(file) = self.segment.log.open(&self.segment.folder)
             && let Some(size) = NonZero::new(self.segment.size())
         {
             // This is only a hint to the kernel.
@@ -118,7 +117,7 @@ impl<'a> SegmentScrub<'a> {
         Self { log, base_offset, now }
     }
 
-    pub(super) fn run(&self, pace: Pace<'_>) -> Result<Option<Findings>, Error> {
+    pub(super) fn run(&self, pace: PaceCallback<'_>) -> Result<Option<SegmentFindings>, Error> {
         let Self { log, base_offset, now } = *self;
         let truncation_count = log.writer()?.truncation_count();
         self.reopen_if_damaged();
@@ -136,14 +135,14 @@ impl<'a> SegmentScrub<'a> {
         let mut epochs = Vec::new();
         let mut has_wrong_epochs = false;
         let mut paced_position = 0;
-        let mut walk = Walk::past_cache(&segment, size);
+        let mut walk = BatchWalk::past_cache(&segment, size);
         while let Some(part) = walk.next_part(&expected)? {
             match part {
-                Part::Damaged(damage) => damages.push(damage),
-                Part::Intact(position, header) => {
+                SegmentPart::Damaged(damage) => damages.push(damage),
+                SegmentPart::Intact(position, header) => {
                     indexes.add(position, &header);
                     aborts.add(&header, || walk.batch(position, header.size))?;
-                    has_wrong_epochs |= expected.epochs.contradict(&header);
+                    has_wrong_epochs |= expected.epochs.contradicts(&header);
                     if epochs.last().is_none_or(|(epoch, _)| *epoch != header.leader_epoch) {
                         epochs.push((header.leader_epoch, header.base_offset));
                     }
@@ -152,7 +151,7 @@ impl<'a> SegmentScrub<'a> {
             let step = usize::try_from(walk.position() - paced_position).unwrap_or(usize::MAX);
             if STEP_BYTES <= step || walk.position() == size {
                 paced_position = walk.position();
-                if pace(step) == Flow::Stop || !sources.are_current() {
+                if pace(step) == PaceDecision::Stop || !sources.are_current() {
                     return Ok(None);
                 }
             }
@@ -164,7 +163,7 @@ impl<'a> SegmentScrub<'a> {
         }
         let offsets = base_offset..expected.end_offset;
         if has_wrong_epochs && log.writer()?.correct_epochs(offsets, &epochs, truncation_count)? {
-            rebuilt_files.push(log.folder.path(EPOCHS));
+            rebuilt_files.push(log.folder.path(EPOCHS_FILE));
         }
         let is_compacted = log.config().compact || indexes.has_gaps();
 
@@ -182,13 +181,13 @@ impl<'a> SegmentScrub<'a> {
             && let Some(offsets) =
                 HoleDetector::new(log).find_after(&segment, indexes.end(), expected.end_offset)?
         {
-            damages.push(Damage { positions: size..size, offsets, header: None });
+            damages.push(DamagedRange { positions: size..size, offsets, header: None });
         }
         let damaged = match indexes.damaged_index(&segment) {
             _ if !damages.is_empty() => Some(&segment.log),
             Some(index) => Some(index),
             None if has_all_aborted(&segment, &aborted, first_base_offset, is_compacted)? => None,
-            None => Some(&segment.txns),
+            None => Some(&segment.txn_index),
         };
         let damaged_file = damaged.map(|file| file.path(&log.folder));
         if damaged_file.is_some() {
@@ -198,7 +197,7 @@ impl<'a> SegmentScrub<'a> {
         if was_damaged && damaged_file.is_none() {
             log.damage.note_repair();
         }
-        Ok(Some(Findings {
+        Ok(Some(SegmentFindings {
             segment,
             truncation_count,
             expected,
@@ -242,16 +241,16 @@ impl<'a> SegmentScrub<'a> {
         }
         let file = SnapshotFile::new(&self.log.folder, self.base_offset);
         let bytes = file.read()?.unwrap_or_default();
-        if Producers::decode(&bytes).is_ok() {
+        if ProducerTable::decode(&bytes).is_ok() {
             return Ok(None);
         }
         removal.ensure_snapshot(self.base_offset, self.now)?;
-        Ok((!Producers::is_torn(&bytes)).then(|| file.path()))
+        Ok((!ProducerTable::is_torn(&bytes)).then(|| file.path()))
     }
 }
 
 /// Returns `None` if the file is missing. That is damage here, and no failure of the directory.
 fn modified_ms(segment: &Segment) -> Option<i64> {
-    let folder = &segment.place;
+    let folder = &segment.folder;
     folder.disk().modified(&segment.log.path(folder)).ok()
 }

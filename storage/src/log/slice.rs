@@ -8,10 +8,10 @@ use bytes::{Bytes, BytesMut};
 use protocol::batch::HEADER_SIZE;
 
 use crate::{
-    batch_walk::{Expected, Walk},
+    batch_walk::{BatchConstraints, BatchWalk},
     error::Error,
-    segment::{Located, Segment},
-    tail_cache::Cached,
+    segment::{BatchLocation, Segment},
+    tail_cache::CachedWrite,
 };
 
 /// The limits of a [read](super::Log::read).
@@ -28,21 +28,21 @@ pub(super) struct ReadPlan {
     pub(super) segment: Arc<Segment>,
     pub(super) segment_size: u64,
     pub(super) next_base_offset: Option<i64>,
-    pub(super) expected: Expected,
+    pub(super) expected: BatchConstraints,
     /// There is nothing to read below the requested end offset.
     pub(super) is_empty: bool,
     /// The first batch to read, if the tail knows it.
-    pub(super) first_batch: Option<Located>,
-    pub(super) cached: Option<Cached>,
+    pub(super) first_batch: Option<BatchLocation>,
+    pub(super) cached: Option<CachedWrite>,
     /// The position of the first batch not to be read, if it is known without reading the file.
     pub(super) end_position: Option<u64>,
 }
 
 impl ReadPlan {
     /// Looks up the positions that the plan lacks, and applies the limits.
-    pub(super) fn into_slice(self, offset: i64, limits: ReadLimits) -> Result<Slice, Error> {
+    pub(super) fn into_slice(self, offset: i64, limits: ReadLimits) -> Result<LogSlice, Error> {
         let ReadLimits { max_bytes, min_one, end_offset } = limits;
-        let mut slice = Slice {
+        let mut slice = LogSlice {
             segment: self.segment,
             cached: self.cached,
             position: 0,
@@ -85,7 +85,8 @@ impl ReadPlan {
         } else if first.size <= max_bytes {
             // A client discards a partial batch and fetches it again. With batches of nearly a megabyte and fetches of one megabyte, that
             // wastes an eighth of all bytes. The slice therefore ends at a batch boundary if the index knows one.
-            let boundary = slice.segment.known_start(first.position + max_bytes as u64)?;
+            let boundary =
+                slice.segment.indexed_position_before(first.position + max_bytes as u64)?;
             boundary
                 .and_then(|boundary| boundary.checked_sub(first.position))
                 .and_then(|size| usize::try_from(size).ok())
@@ -103,16 +104,15 @@ impl ReadPlan {
 
 /// A range of consecutive batches in a segment's file. It holds no file descriptor.
 #[derive(Debug, Clone)]
-// RENAME: LogSlice released
-pub struct Slice {
+pub struct LogSlice {
     segment: Arc<Segment>,
     /// The segment's last write when the slice was found.
-    cached: Option<Cached>,
+    cached: Option<CachedWrite>,
     position: u64,
     size: usize,
     /// The least base offset that the first batch can have.
     min_base_offset: i64,
-    expected: Expected,
+    expected: BatchConstraints,
     /// The segment has no batch at or after the requested offset.
     is_after_last_batch: bool,
     has_more: bool,
@@ -124,7 +124,7 @@ pub struct Slice {
     gaps: Vec<Range<u64>>,
 }
 
-impl Slice {
+impl LogSlice {
     /// The number of bytes to send.
     pub fn size(&self) -> usize {
         self.size - self.gaps.iter().map(size_of_range).sum::<usize>()
@@ -141,7 +141,7 @@ impl Slice {
 
     /// Returns the slice without the batches from the one with `offset` on. The first batch stays.
     #[doc(hidden)]
-    pub fn before(self, offset: i64) -> Result<Slice, Error> {
+    pub fn before(self, offset: i64) -> Result<LogSlice, Error> {
         let size = match self.segment.locate(offset, self.segment.size()) {
             Ok(Some(batch)) if batch.position <= self.position => batch.size,
             Ok(Some(batch)) => size_of_range(&(self.position..batch.position)),
@@ -149,7 +149,7 @@ impl Slice {
             Ok(None) | Err(Error::Corrupt { .. }) => self.size,
             Err(err) => return Err(err),
         };
-        Ok(Slice { size: size.min(self.size), ..self })
+        Ok(LogSlice { size: size.min(self.size), ..self })
     }
 
     /// Returns the slice up to its first corrupt batch, for a caller that sends the bytes without reading them.
@@ -159,9 +159,9 @@ impl Slice {
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
-    pub fn sound(self) -> Result<Slice, Error> {
+    pub fn sound(self) -> Result<LogSlice, Error> {
         let size = if self.is_sound { self.size } else { self.valid_size(&[])? };
-        Ok(Slice { size, is_sound: true, ..self })
+        Ok(LogSlice { size, is_sound: true, ..self })
     }
 
     /// Reads the bytes up to the first corrupt batch. Blocks if they are not in the page cache.
@@ -172,7 +172,7 @@ impl Slice {
         if self.size == 0 {
             return Ok(Bytes::new());
         }
-        let file = self.segment.log.get(&self.segment.place)?;
+        let file = self.segment.log.open(&self.segment.folder)?;
         let mut buffer = BytesMut::zeroed(self.size);
         let count = self.segment.read_at(&file, &mut buffer, self.position)?;
         buffer.truncate(count);
@@ -186,12 +186,12 @@ impl Slice {
     /// Reads like [`Self::read`] if the bytes are in memory. That takes no system call if they were just written, and one otherwise.
     /// Returns `None` if that call would wait for the disk, or finds the file truncated.
     pub fn read_now(&self) -> Result<Option<Bytes>, Error> {
-        let cache = &self.segment.place.volume.tail_cache;
+        let cache = &self.segment.folder.volume.tail_cache;
         let cached = |newest| cache.read(newest, self.position, self.size);
         if let Some(bytes) = self.cached.and_then(cached) {
             return Ok(Some(bytes));
         }
-        let file = self.segment.log.get(&self.segment.place)?;
+        let file = self.segment.log.open(&self.segment.folder)?;
         let mut buffer = BytesMut::zeroed(self.size);
         if !self.check_read(file.read_now_at(&mut buffer, self.position))? {
             self.segment.unchecked.reset(self.segment.size());
@@ -210,7 +210,7 @@ impl Slice {
         }
         let segment = &*self.segment;
         let range = self.range();
-        let mut walk = self.walk(CHUNK)?.holding(held, range.end);
+        let mut walk = self.walk(CHUNK)?.with_preread(held, range.end);
         let mut end = range.start;
         let mut outcome = Ok(());
         while outcome.is_ok() && end < range.end {
@@ -237,7 +237,7 @@ impl Slice {
         match outcome {
             Err(damage @ Error::Corrupt { .. }) => {
                 let size = usize::try_from(end - range.start).ok().filter(|size| 0 < *size);
-                size.ok_or(segment.suspect(damage))
+                size.ok_or(segment.mark_suspect(damage))
             }
             outcome => outcome.map(|()| self.size),
         }
@@ -263,8 +263,8 @@ impl Slice {
         Ok(true)
     }
 
-    fn walk(&self, chunk: usize) -> Result<Walk<'_>, Error> {
-        Ok(Walk::new(&self.segment, self.position, self.segment.size(), chunk)?
+    fn walk(&self, chunk: usize) -> Result<BatchWalk<'_>, Error> {
+        Ok(BatchWalk::new(&self.segment, self.position, self.segment.size(), chunk)?
             .after(self.min_base_offset))
     }
 
@@ -273,7 +273,7 @@ impl Slice {
     }
 
     fn check_read<T>(&self, read: std::io::Result<T>) -> Result<T, Error> {
-        self.segment.log.done(&self.segment.place, "read", read)
+        self.segment.log.check_io(&self.segment.folder, "read", read)
     }
 
     /// Whether the range is in the page cache.
@@ -282,7 +282,7 @@ impl Slice {
         let is_resident = self.size == 0
             || segment
                 .log
-                .get(&segment.place)
+                .open(&segment.folder)
                 .is_ok_and(|file| file.resident(self.position, self.size));
         if !is_resident {
             segment.unchecked.reset(segment.size());
@@ -310,7 +310,7 @@ impl Slice {
     /// Sends the range from its byte `from` on with `sendfile`, as far as the socket takes it now. Fails with `WouldBlock` if the socket
     /// takes nothing.
     pub fn send(&self, socket: BorrowedFd<'_>, from: usize) -> std::io::Result<usize> {
-        let file = self.segment.log.get(&self.segment.place).map_err(std::io::Error::other)?;
+        let file = self.segment.log.open(&self.segment.folder).map_err(std::io::Error::other)?;
         let part = self.part_from(from);
         file.send(socket, part.start, size_of_range(&part))
     }
@@ -318,7 +318,7 @@ impl Slice {
     /// Copies the range from its byte `from` on, for connections that cannot use `sendfile`. Returns the size copied, which is 0 at the end
     /// of the range or of the file.
     pub fn copy(&self, from: usize, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let file = self.segment.log.get(&self.segment.place).map_err(std::io::Error::other)?;
+        let file = self.segment.log.open(&self.segment.folder).map_err(std::io::Error::other)?;
         let part = self.part_from(from);
         let size = buffer.len().min(size_of_range(&part));
         file.read_at(&mut buffer[..size], part.start)

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{Log, flush::FlushGuard, producer_snapshots::SnapshotFile};
-use crate::{error::Error, files::Stage, segment::Segment};
+use crate::{error::Error, files::FileStage, segment::Segment};
 
 /// Segments that a job reads without a lock, and may replace.
 #[derive(Clone, Copy)]
@@ -34,19 +34,19 @@ impl SourceSegments<'_> {
         let sources = self.segments;
         // Retention and truncation wait. Appends go on while the files are renamed.
         let _segments = log.lock_segments();
-        log.folder.volume.check()?;
+        log.folder.volume.check_online()?;
         if !self.are_current() || log.compaction.is_ended() {
             copies.iter().try_for_each(|copy| copy.remove())?;
             return Ok(false);
         }
-        copies.iter().rev().try_for_each(|copy| copy.rename_to(Stage::Swap))?;
+        copies.iter().rev().try_for_each(|copy| copy.rename_to(FileStage::Swap))?;
         log.folder.sync_dir()?;
 
         // The sources need the names of the segments that an earlier swap has deleted.
         let namesakes = log.writer()?.deleted_mut().take_early(|offset| has_base(sources, offset));
         namesakes.iter().try_for_each(|segment| segment.remove())?;
         sources.iter().try_for_each(|source| source.mark_deleted())?;
-        copies.iter().try_for_each(|copy| copy.rename_to(Stage::Live))?;
+        copies.iter().try_for_each(|copy| copy.rename_to(FileStage::Live))?;
 
         let mut writer = log.writer()?;
         let mut view = log.view_mut();

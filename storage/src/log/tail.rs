@@ -8,9 +8,9 @@ use std::{
     sync::atomic::{AtomicU8, Ordering},
 };
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
-use crate::{segment::Located, tail_cache::Cached};
+use crate::{segment::BatchLocation, tail_cache::CachedWrite};
 
 /// The tail knows this many batches. The next one displaces the oldest.
 const BATCHES_MAX: usize = 32;
@@ -23,7 +23,7 @@ pub(super) struct Tail {
     /// The last batches of the active segment, in ascending order.
     batches: VecDeque<BatchPosition>,
     /// The last write, if the directory's tail cache has taken it.
-    cached: Option<Cached>,
+    cached: Option<CachedWrite>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +34,7 @@ struct BatchPosition {
 }
 
 impl Tail {
-    pub(super) fn push(&mut self, header: &Header, position: u64) {
+    pub(super) fn push(&mut self, header: &BatchHeader, position: u64) {
         if self.batches.len() == BATCHES_MAX {
             self.batches.pop_front();
         }
@@ -47,13 +47,13 @@ impl Tail {
 
     /// Returns the batch that holds `offset`, or the next one if the leader's compaction has removed that offset. Returns `None` if
     /// there is no such batch, or if it may lie before the tail.
-    pub(super) fn locate(&self, offset: i64, segment_size: u64) -> Option<Located> {
+    pub(super) fn locate(&self, offset: i64, segment_size: u64) -> Option<BatchLocation> {
         // The search begins at the end, where nearly all readers are.
         let floor = self.batches.iter().rposition(|batch| batch.base_offset <= offset)?;
         let index = floor + usize::from(self.batches[floor].next_offset <= offset);
         let batch = self.batches.get(index)?;
         let end = self.batches.get(index + 1).map_or(segment_size, |next| next.position);
-        Some(Located {
+        Some(BatchLocation {
             position: batch.position,
             size: usize::try_from(end - batch.position).ok()?,
             floor: batch.base_offset,
@@ -65,11 +65,11 @@ impl Tail {
         self.batches.back().map(|batch| batch.next_offset)
     }
 
-    pub(super) fn cached(&self) -> Option<Cached> {
+    pub(super) fn cached(&self) -> Option<CachedWrite> {
         self.cached
     }
 
-    pub(super) fn set_cached(&mut self, cached: Option<Cached>) {
+    pub(super) fn set_cached(&mut self, cached: Option<CachedWrite>) {
         self.cached = cached;
     }
 }

@@ -16,15 +16,15 @@ use super::{
     truncation::Truncation,
 };
 use crate::{
-    aborted::Aborted,
+    aborted::AbortedTxn,
     checkpoint,
-    disk::{File, Mode},
-    epochs::Epochs,
+    disk::{File, OpenMode},
+    epochs::LeaderEpochCache,
     error::Error,
-    files::{Handle, file_name, read_small},
-    producers::Producers,
-    recovery::EPOCHS,
-    segment::{Active, Segment},
+    files::{FileHandle, file_name, read_small},
+    producers::ProducerTable,
+    recovery::EPOCHS_FILE,
+    segment::{ActiveSegment, Segment},
 };
 
 /// A segment on this disk.
@@ -119,20 +119,22 @@ impl<'a> TieredLog<'a> {
         let segment = self.segment(local)?;
         HoleDetector::new(self.log).check(&segment, local.next_offset)?;
         let folder = &self.log.folder;
-        let read = |handle: &Handle| {
-            let bytes = handle.ask("read", folder, |path| {
+        let read = |handle: &FileHandle| {
+            let bytes = handle.with_path("read", folder, |path| {
                 read_small(folder.disk(), path)?.ok_or(io::ErrorKind::NotFound.into())
             });
             bytes.map(Bytes::from)
         };
         let aborted = segment.aborted()?;
-        let log = segment.log.ask("open", folder, |path| folder.volume.open(path, Mode::Open))?;
+        let log = segment
+            .log
+            .with_path("open", folder, |path| folder.volume.open(path, OpenMode::Open))?;
         Ok(SegmentFiles {
             log: log.into(),
-            offset_index: read(&segment.offsets.handle)?,
-            time_index: read(&segment.times.handle)?,
+            offset_index: read(&segment.offset_index.handle)?,
+            time_index: read(&segment.time_index.handle)?,
             txn_index: (!aborted.is_empty())
-                .then(|| aborted.iter().flat_map(Aborted::encode).collect()),
+                .then(|| aborted.iter().flat_map(AbortedTxn::encode).collect()),
             state,
         })
     }
@@ -166,24 +168,30 @@ impl<'a> TieredLog<'a> {
         }
         let entries = checkpoint::parse_epochs(&state.leader_epochs)
             .map_err(|_| invalid("the leader epochs are damaged"))?;
-        let mut epochs = Epochs::new(entries);
+        let mut epochs = LeaderEpochCache::new(entries);
         epochs.truncate_from_end(offset);
         epochs.truncate_from_start(start_offset);
-        Producers::decode(&state.producer_snapshot)
+        ProducerTable::decode(&state.producer_snapshot)
             .map_err(|_| invalid("the producer snapshot is damaged"))?;
 
         let _segments = log.lock_segments_outside_journal()?;
         let mut writer = log.writer()?;
-        Truncation::new(log, now).start_over(&mut writer, start_offset, &Producers::default())?;
+        Truncation::new(log, now).start_over(
+            &mut writer,
+            start_offset,
+            &ProducerTable::default(),
+        )?;
         // Beside the new segment, the empty one would make the remote records look like a gap.
         let empty = Arc::clone(&writer.active().segment);
         empty.mark_deleted()?;
         empty.remove()?;
         // The new segment comes last, because recovery discards these two files without it.
         let rendered = checkpoint::render_epochs(epochs.entries());
-        folder.at("write", EPOCHS, |path| checkpoint::replace(folder.disk(), path, &rendered))?;
+        folder.with_path("write", EPOCHS_FILE, |path| {
+            checkpoint::replace(folder.disk(), path, &rendered)
+        })?;
         writer.snapshots_mut().replace(folder, offset, &state.producer_snapshot)?;
-        writer.resume(Active::create(folder, offset, &log.config(), now)?, offset);
+        writer.resume(ActiveSegment::create(folder, offset, &log.config(), now)?, offset);
         folder.sync_dir()?;
         let mut view = log.view_mut();
         view.reset(start_offset, &writer.active().segment, epochs);
@@ -194,7 +202,7 @@ impl<'a> TieredLog<'a> {
     pub(super) fn prepend_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), Error> {
         let mut writer = self.log.writer()?;
         let mut view = self.log.view_mut();
-        let mut epochs = Epochs::new([earlier, view.epochs().entries()].concat());
+        let mut epochs = LeaderEpochCache::new([earlier, view.epochs().entries()].concat());
         epochs.truncate_from_start(view.start_offset());
         *view.epochs_mut() = epochs;
         drop(view);

@@ -7,11 +7,11 @@ use super::{
     writer::LogWriter,
 };
 use crate::{
-    epochs::Epochs,
+    epochs::LeaderEpochCache,
     error::Error,
-    producers::Producers,
-    recovery::{copies::Part, remove_epochs},
-    segment::{Active, Segment},
+    producers::ProducerTable,
+    recovery::{copies::CutPart, remove_epochs},
+    segment::{ActiveSegment, Segment},
 };
 
 /// One truncation of a log.
@@ -54,7 +54,7 @@ impl<'a> Truncation<'a> {
             if cut.end_offset <= log.start_offset() {
                 return Ok(None);
             }
-            Ok(log.kept_copies.keep(&last, Part::From(cut.position), self.now))
+            Ok(log.kept_copies.keep(&last, CutPart::From(cut.position), self.now))
         })
     }
 
@@ -90,7 +90,7 @@ impl<'a> Truncation<'a> {
         let Some(last) = last else {
             // A tiered log has no producer state below its local part. It is fetched again from its start offset, which must not rise.
             let new_start = to.min(start_offset);
-            self.start_over(&mut writer, new_start, &Producers::default())?;
+            self.start_over(&mut writer, new_start, &ProducerTable::default())?;
             return Ok(new_start);
         };
         let cut = self.cut_point(&last, to)?;
@@ -125,20 +125,20 @@ impl<'a> Truncation<'a> {
         let snapshot_offsets = writer.detach_segments(&later, self.now);
         retention::mark_deleted(folder, &later, &snapshot_offsets)?;
 
-        let shortened = last.log.get(folder)?.set_size(size);
-        folder.volume.done("truncate", &last.log.path(folder), shortened)?;
+        let shortened = last.log.open(folder)?.set_size(size);
+        folder.volume.check_io("truncate", &last.log.path(folder), shortened)?;
         // Without these syncs, a power cut could bring the old end back behind the next appends.
         last.sync(false)?;
         folder.sync_dir()?;
         let stays = |relative: i32| last.base_offset + i64::from(relative) < end_offset;
-        last.offsets.truncate(folder, |entry| stays(entry.relative_offset))?;
-        last.times.truncate(folder, |entry| stays(entry.relative_offset))?;
+        last.offset_index.truncate(folder, |entry| stays(entry.relative_offset))?;
+        last.time_index.truncate(folder, |entry| stays(entry.relative_offset))?;
         last.truncate_aborted(end_offset)?;
-        last.reread_newest(size)?;
+        last.reread_max_timestamp(size)?;
         let ends_in_gap = last.damage_start(end_offset)?.1 < end_offset;
 
         writer.unsynced_mut().forget_segments(|other| Arc::ptr_eq(other, &last));
-        writer.resume(Active::resume(last, &log.config(), self.now), end_offset);
+        writer.resume(ActiveSegment::resume(last, &log.config(), self.now), end_offset);
         writer.discount_removed_bytes();
         writer.unload_producers(end_offset)?;
         writer.write_epochs()?;
@@ -155,7 +155,7 @@ impl<'a> Truncation<'a> {
         &mut self,
         writer: &mut LogWriter<'_>,
         new_start: i64,
-        producers: &Producers,
+        producers: &ProducerTable,
     ) -> Result<(), Error> {
         let log = self.log;
         let folder = &log.folder;
@@ -189,9 +189,9 @@ impl<'a> Truncation<'a> {
         for offset in stale_snapshots {
             SnapshotFile::new(folder, offset).remove()?;
         }
-        let active = Active::create(folder, new_start, &log.config(), self.now)?;
+        let active = ActiveSegment::create(folder, new_start, &log.config(), self.now)?;
         folder.sync_dir()?;
-        log.view_mut().reset(new_start, &active.segment, Epochs::default());
+        log.view_mut().reset(new_start, &active.segment, LeaderEpochCache::default());
         // The files are removed without the usual delay, because new segments may get the same names.
         for segment in segments {
             segment.remove()?;
@@ -213,7 +213,7 @@ impl<'a> Truncation<'a> {
 
     fn keep(&mut self, segment: &Segment) {
         if let Some(paths) = &mut self.kept_paths {
-            paths.extend(self.log.kept_copies.keep(segment, Part::Whole, self.now));
+            paths.extend(self.log.kept_copies.keep(segment, CutPart::Whole, self.now));
         }
     }
 

@@ -8,15 +8,15 @@ use std::{
     sync::Arc,
 };
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::tail::Tail;
 use crate::{
-    batch_walk::Expected,
-    epochs::Epochs,
+    batch_walk::BatchConstraints,
+    epochs::LeaderEpochCache,
     error::Error,
-    segment::{Active, Segment},
-    tail_cache::Cached,
+    segment::{ActiveSegment, Segment},
+    tail_cache::CachedWrite,
 };
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) struct LogView {
     recovery_point: i64,
     /// The segments by their base offsets. The map is never empty, and its last segment is the active one.
     segments: BTreeMap<i64, Arc<Segment>>,
-    epochs: Epochs,
+    epochs: LeaderEpochCache,
     tail: Tail,
 }
 
@@ -37,7 +37,7 @@ impl LogView {
         segments: BTreeMap<i64, Arc<Segment>>,
         offsets: Range<i64>,
         flushed_offset: i64,
-        epochs: Epochs,
+        epochs: LeaderEpochCache,
     ) -> Self {
         Self {
             start_offset: offsets.start,
@@ -70,11 +70,11 @@ impl LogView {
         &self.segments
     }
 
-    pub(super) fn epochs(&self) -> &Epochs {
+    pub(super) fn epochs(&self) -> &LeaderEpochCache {
         &self.epochs
     }
 
-    pub(super) fn epochs_mut(&mut self) -> &mut Epochs {
+    pub(super) fn epochs_mut(&mut self) -> &mut LeaderEpochCache {
         &mut self.epochs
     }
 
@@ -117,9 +117,12 @@ impl LogView {
     }
 
     /// The segment with this base offset, its present size, and the offsets and epochs that its batches must have up to that size.
-    pub(super) fn segment_at(&self, base_offset: i64) -> Option<(Arc<Segment>, u64, Expected)> {
+    pub(super) fn segment_at(
+        &self,
+        base_offset: i64,
+    ) -> Option<(Arc<Segment>, u64, BatchConstraints)> {
         let segment = self.segments.get(&base_offset)?;
-        let expected = Expected {
+        let expected = BatchConstraints {
             end_offset: self.next_base_offset(base_offset).unwrap_or(self.end_offset),
             epochs: self.epochs.clone(),
         };
@@ -135,10 +138,10 @@ impl LogView {
     /// a leader epoch.
     pub(super) fn publish_batches<'a>(
         &mut self,
-        headers: impl Iterator<Item = &'a Header>,
+        headers: impl Iterator<Item = &'a BatchHeader>,
         mut position: u64,
-        cached: Option<Cached>,
-        active: &Active,
+        cached: Option<CachedWrite>,
+        active: &ActiveSegment,
     ) -> bool {
         let mut begins_epoch = false;
         for header in headers {
@@ -198,7 +201,12 @@ impl LogView {
     }
 
     /// Replaces all segments by an empty one, which is on the disk.
-    pub(super) fn reset(&mut self, start_offset: i64, empty: &Arc<Segment>, epochs: Epochs) {
+    pub(super) fn reset(
+        &mut self,
+        start_offset: i64,
+        empty: &Arc<Segment>,
+        epochs: LeaderEpochCache,
+    ) {
         let end_offset = empty.base_offset;
         let segments = BTreeMap::from([(end_offset, Arc::clone(empty))]);
         *self = LogView::new(segments, start_offset..end_offset, end_offset, epochs);
@@ -225,7 +233,7 @@ impl LogView {
 
     /// Asserts that readers and the writer agree on the end of the log. That holds after recovery and after each successful write.
     #[track_caller]
-    pub(super) fn assert_ends_with(&self, active: &Active, next_offset: i64) {
+    pub(super) fn assert_ends_with(&self, active: &ActiveSegment, next_offset: i64) {
         if !cfg!(debug_assertions) {
             return;
         }

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, MutexGuard},
 };
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::{
     Log,
@@ -17,19 +17,19 @@ use super::{
     unsynced_files::UnsyncedFiles,
 };
 use crate::{
-    aborted::Aborted,
+    aborted::AbortedTxn,
     config::Config,
     error::Error,
     lock_order::RankedGuard,
-    producers::{Marker, Producers},
-    segment::{Active, Segment},
-    tail_cache::Cached,
+    producers::{ProducerTable, TransactionMarker},
+    segment::{ActiveSegment, Segment},
+    tail_cache::CachedWrite,
 };
 
 /// The state that the writer's lock guards. Only a [`LogWriter`] reaches it.
 #[derive(Debug)]
 pub(super) struct WriterState {
-    active: Active,
+    active: ActiveSegment,
     next_offset: i64,
     /// The last epoch in which this process has begun to lead, or -1.
     led_epoch: i32,
@@ -47,7 +47,7 @@ pub(super) struct WriterState {
 
 impl WriterState {
     pub(super) fn new(
-        active: Active,
+        active: ActiveSegment,
         next_offset: i64,
         producers: ProducerState,
         snapshots: ProducerSnapshots,
@@ -78,7 +78,7 @@ impl<'a> LogWriter<'a> {
     /// Fails if the directory is offline or the log is abandoned.
     #[track_caller]
     pub(super) fn lock(log: &'a Log) -> Result<Self, Error> {
-        log.folder.volume.check()?;
+        log.folder.volume.check_online()?;
         let writer = Self::lock_unchecked(log);
         if log.folder.is_abandoned() {
             return Err(Error::Gone { path: log.folder.dir() });
@@ -92,11 +92,11 @@ impl<'a> LogWriter<'a> {
         Self { log, state: log.writer.lock() }
     }
 
-    pub(super) fn active(&self) -> &Active {
+    pub(super) fn active(&self) -> &ActiveSegment {
         &self.state.active
     }
 
-    pub(super) fn active_mut(&mut self) -> &mut Active {
+    pub(super) fn active_mut(&mut self) -> &mut ActiveSegment {
         &mut self.state.active
     }
 
@@ -144,7 +144,7 @@ impl<'a> LogWriter<'a> {
     pub(super) fn write(
         &mut self,
         parts: &mut [IoSlice<'_>],
-        batches: &[(Header, Option<Marker>)],
+        batches: &[(BatchHeader, Option<TransactionMarker>)],
         config: &Config,
         now: i64,
     ) -> Result<(), Error> {
@@ -160,7 +160,7 @@ impl<'a> LogWriter<'a> {
         let end = self.state.active.size;
         self.state.next_offset = last.next_offset();
         self.state.unsynced.note_append(now);
-        if config.flushes() {
+        if config.has_flush_policy() {
             self.list_as_pending();
         }
 
@@ -184,7 +184,7 @@ impl<'a> LogWriter<'a> {
             self.write_epochs()?;
         }
 
-        self.state.active.segment.has_written(start..end, config);
+        self.state.active.segment.note_written(start..end, config);
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
         if self.state.snapshots.is_due() {
@@ -195,7 +195,10 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    fn check_ascending(&self, batches: &[(Header, Option<Marker>)]) -> Result<(), Error> {
+    fn check_ascending(
+        &self,
+        batches: &[(BatchHeader, Option<TransactionMarker>)],
+    ) -> Result<(), Error> {
         let mut end = self.state.next_offset;
         for (header, _) in batches {
             let first = header.base_offset;
@@ -215,8 +218,8 @@ impl<'a> LogWriter<'a> {
         position: u64,
         parts: &[IoSlice<'_>],
         config: &Config,
-    ) -> Option<Cached> {
-        if !config.flushes() && !self.log.tail_demand.take_one() {
+    ) -> Option<CachedWrite> {
+        if !config.has_flush_policy() && !self.log.tail_demand.take_one() {
             return None;
         }
         let previous = self.log.view().tail().cached();
@@ -225,8 +228,8 @@ impl<'a> LogWriter<'a> {
 
     fn apply_to_producers(
         &mut self,
-        header: &Header,
-        marker: Option<&Marker>,
+        header: &BatchHeader,
+        marker: Option<&TransactionMarker>,
         now: i64,
     ) -> Result<(), Error> {
         let summary = &self.log.producer_summary;
@@ -240,7 +243,8 @@ impl<'a> LogWriter<'a> {
         if let Some(completed) = completed
             && !completed.commit
         {
-            let is_index_new = self.state.active.segment.add_aborted(&Aborted::from(completed))?;
+            let is_index_new =
+                self.state.active.segment.add_aborted(&AbortedTxn::from(completed))?;
             if is_index_new {
                 self.state.unsynced.note_folder_change();
             }
@@ -280,7 +284,7 @@ impl<'a> LogWriter<'a> {
         // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers(now)?;
         self.write_snapshot_at(base_offset)?;
-        let active = Active::create(&log.folder, base_offset, config, now)?;
+        let active = ActiveSegment::create(&log.folder, base_offset, config, now)?;
         log.view_mut().push_active_segment(&active.segment);
         let sealed = mem::replace(&mut self.state.active, active);
         self.state.unsynced.add_segment(sealed.segment);
@@ -289,7 +293,7 @@ impl<'a> LogWriter<'a> {
     }
 
     /// Continues the log at `next_offset` in another active segment, after a truncation.
-    pub(super) fn resume(&mut self, active: Active, next_offset: i64) {
+    pub(super) fn resume(&mut self, active: ActiveSegment, next_offset: i64) {
         self.state.active = active;
         self.state.next_offset = next_offset;
     }
@@ -393,13 +397,13 @@ impl<'a> LogWriter<'a> {
         *view.epochs_mut() = epochs;
         drop(view);
         // A wrong entry may reach into the next segment.
-        self.log.folder.suspect(offsets.end);
+        self.log.folder.mark_suspect(offsets.end);
         self.write_epochs()?;
         Ok(true)
     }
 
     /// Returns the producer state. The first call loads it from the last snapshot and the batches after that.
-    pub(super) fn producers(&mut self, now: i64) -> Result<&mut Producers, Error> {
+    pub(super) fn producers(&mut self, now: i64) -> Result<&mut ProducerTable, Error> {
         let log = self.log;
         let WriterState { producers, snapshots, .. } = &mut *self.state;
         producers.get_or_load(&log.producer_summary, || snapshots.load(log, log.end_offset(), now))
@@ -463,7 +467,7 @@ impl<'a> LogWriter<'a> {
     /// timer a visit to each idle log.
     pub(super) fn list_as_pending(&mut self) {
         if !mem::replace(&mut self.state.is_listed_as_pending, true) {
-            self.log.folder.volume.pending().push(self.log.weak_self.clone());
+            self.log.folder.volume.pending_logs().push(self.log.weak_self.clone());
         }
     }
 
@@ -472,7 +476,8 @@ impl<'a> LogWriter<'a> {
         self.state.is_listed_as_pending = false;
         let has_work = !self.state.deleted.is_empty()
             || self.state.snapshots.stale_file_count() > 0
-            || (self.log.config().flushes() && self.log.flushed_offset() < self.state.next_offset);
+            || (self.log.config().has_flush_policy()
+                && self.log.flushed_offset() < self.state.next_offset);
         if has_work {
             self.list_as_pending();
         }

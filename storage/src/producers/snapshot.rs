@@ -10,14 +10,14 @@
 //! Apache Kafka's part has only each producer's last batch, and not the time of its append. The trailer completes the state. Apache Kafka
 //! and earlier releases include it in the CRC, and read no further than their own part.
 
-use super::{Producer, Producers, Remembered};
+use super::{BatchMetadata, ProducerStateEntry, ProducerTable};
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const TRAILER: &[u8] = b"SRD1";
 const SECTOR_SIZE: usize = 512;
 
-impl Producers {
+impl ProducerTable {
     /// Encodes the state as a `.snapshot` file.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::from(VERSION.to_be_bytes());
@@ -29,7 +29,7 @@ impl Producers {
             bytes.extend(id.to_be_bytes());
             bytes.extend(producer.epoch.to_be_bytes());
             let last = producer.batches.back();
-            let last = Remembered {
+            let last = BatchMetadata {
                 last_sequence: producer.last_sequence(),
                 last_offset: last.map_or(-1, |last| last.last_offset),
                 offset_delta: last.map_or(0, |last| last.offset_delta),
@@ -49,7 +49,7 @@ impl Producers {
     }
 
     /// Decodes a `.snapshot` file, with or without the trailer.
-    pub fn decode(bytes: &[u8]) -> Result<Producers, &'static str> {
+    pub fn decode(bytes: &[u8]) -> Result<ProducerTable, &'static str> {
         Self::parse(SnapshotReader::checked(bytes)?)
     }
 
@@ -60,9 +60,9 @@ impl Producers {
         bytes.chunks(SECTOR_SIZE).any(is_blank) || Self::parse(SnapshotReader(content)).is_err()
     }
 
-    fn parse(mut reader: SnapshotReader<'_>) -> Result<Producers, &'static str> {
+    fn parse(mut reader: SnapshotReader<'_>) -> Result<ProducerTable, &'static str> {
         let mut entries = reader.entries()?;
-        let mut producers = Producers::default();
+        let mut producers = ProducerTable::default();
         if let Some(mut trailer) = reader.0.strip_prefix(TRAILER).map(SnapshotReader) {
             producers.leader_epoch = trailer.i32()?;
             producers.leader_epoch_start = trailer.i64()?;
@@ -98,11 +98,11 @@ impl Producers {
 }
 
 /// Decodes the producers in Apache Kafka's part of a `.snapshot` file with their ids, in the file's order. Each has only its last batch.
-pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static str> {
+pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerStateEntry)>, &'static str> {
     SnapshotReader::checked(bytes)?.entries()
 }
 
-fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
+fn encode_batch(batch: &BatchMetadata, bytes: &mut Vec<u8>) {
     bytes.extend(batch.last_sequence.to_be_bytes());
     bytes.extend(batch.last_offset.to_be_bytes());
     bytes.extend(batch.offset_delta.to_be_bytes());
@@ -126,17 +126,17 @@ impl<'a> SnapshotReader<'a> {
     }
 
     /// Reads Apache Kafka's part.
-    fn entries(&mut self) -> Result<Vec<(i64, Producer)>, &'static str> {
+    fn entries(&mut self) -> Result<Vec<(i64, ProducerStateEntry)>, &'static str> {
         (0..self.i32()?).map(|_| self.entry()).collect()
     }
 
-    fn entry(&mut self) -> Result<(i64, Producer), &'static str> {
+    fn entry(&mut self) -> Result<(i64, ProducerStateEntry), &'static str> {
         let id = self.i64()?;
         let epoch = self.i16()?;
         let last = self.batch()?;
         let coordinator_epoch = self.i32()?;
         let first = self.i64()?;
-        let producer = Producer {
+        let producer = ProducerStateEntry {
             epoch,
             coordinator_epoch,
             last_timestamp: last.timestamp,
@@ -147,8 +147,8 @@ impl<'a> SnapshotReader<'a> {
         Ok((id, producer))
     }
 
-    fn batch(&mut self) -> Result<Remembered, &'static str> {
-        Ok(Remembered {
+    fn batch(&mut self) -> Result<BatchMetadata, &'static str> {
+        Ok(BatchMetadata {
             last_sequence: self.i32()?,
             last_offset: self.i64()?,
             offset_delta: self.i32()?,

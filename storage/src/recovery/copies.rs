@@ -17,7 +17,7 @@ use crate::{
         Volume,
         space::{is_out_of_space, preallocation},
     },
-    disk::{File, Mode, write_all},
+    disk::{File, OpenMode, write_all},
     error::Error,
     files::file_name,
     segment::Segment,
@@ -30,8 +30,7 @@ const CHUNK_SIZE: usize = 1 << 20;
 
 /// The part of a segment that is truncated.
 #[derive(Debug, Clone, Copy)]
-// RENAME: CutPart
-pub(crate) enum Part {
+pub(crate) enum CutPart {
     /// The whole segment leaves the log.
     Whole,
     /// The segment stays in the log, and is truncated at this position.
@@ -60,10 +59,10 @@ pub(super) fn keep_end(
     position: u64,
     now: i64,
 ) -> Result<Option<String>, Error> {
-    let folder = &segment.place;
+    let folder = &segment.folder;
     let name = name(segment, position, now);
     let path = segment.log.path(folder);
-    let from = segment.log.get(folder)?;
+    let from = segment.log.open(folder)?;
     let to = folder.path(&name);
     match copy(&folder.volume, &**from, position, &to) {
         Ok(any) => Ok(any.then_some(name)),
@@ -72,14 +71,14 @@ pub(super) fn keep_end(
             folder.remove(&name)?;
             Ok(None)
         }
-        Err(("read", err)) => folder.volume.done("read", &path, Err(err)),
-        Err((op, err)) => folder.volume.done(op, &to, Err(err)),
+        Err(("read", err)) => folder.volume.check_io("read", &path, Err(err)),
+        Err((op, err)) => folder.volume.check_io(op, &to, Err(err)),
     }
 }
 
 /// Turns a segment that has left the log into a copy, by renaming its file.
 pub(super) fn keep_whole(segment: &Segment, now: i64) -> Result<String, Error> {
-    let folder = &segment.place;
+    let folder = &segment.folder;
     let name = name(segment, 0, now);
     segment.log.close(folder);
     folder.rename_file(&segment.log.name(), &name)?;
@@ -90,19 +89,19 @@ pub(super) fn keep_whole(segment: &Segment, now: i64) -> Result<String, Error> {
 /// Keeps the part of a segment that an open log truncates. A whole segment is renamed, and counts as deleted from then on.
 ///
 /// A failure is only logged. The log does not need the copy, so its directory stays online.
-pub(crate) fn try_keep(segment: &Segment, part: Part, now: i64) -> Option<String> {
+pub(crate) fn try_keep(segment: &Segment, part: CutPart, now: i64) -> Option<String> {
     let position = match part {
-        Part::Whole => 0,
-        Part::From(position) => position,
+        CutPart::Whole => 0,
+        CutPart::From(position) => position,
     };
     if segment.size() <= position {
         return None;
     }
-    let folder = &segment.place;
+    let folder = &segment.folder;
     let name = name(segment, position, now);
     let kept = match part {
-        Part::Whole => segment.log.rename_aside(&name, folder).map(|()| true),
-        Part::From(_) => try_copy(segment, position, &folder.path(&name)),
+        CutPart::Whole => segment.log.rename_aside(&name, folder).map(|()| true),
+        CutPart::From(_) => try_copy(segment, position, &folder.path(&name)),
     };
     if let Err(err) = &kept {
         let path = segment.log.path(folder);
@@ -112,14 +111,14 @@ pub(crate) fn try_keep(segment: &Segment, part: Part, now: i64) -> Option<String
 }
 
 fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
-    let folder = &segment.place;
+    let folder = &segment.folder;
     // If the copy filled the disk, the next append to any log would take the directory offline.
     let needed = 2 * (segment.size() - position);
     let reported = folder.disk().space(&folder.dir())?;
     if !preallocation::has_room(folder.disk(), [folder.volume.root.as_path()], reported, needed) {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let from = folder.volume.open(&segment.log.path(folder), Mode::Open)?;
+    let from = folder.volume.open(&segment.log.path(folder), OpenMode::Open)?;
     copy(&folder.volume, &*from, position, to).map_err(|(_, err)| {
         // The file may not have been created.
         let _ = folder.disk().remove_file(to);
@@ -146,7 +145,7 @@ fn copy(
         }
         let bytes = &buffer[..count];
         if to.is_none() && bytes.iter().any(|byte| *byte != 0) {
-            to = Some(volume.open(path, Mode::Replace).map_err(failed("write"))?);
+            to = Some(volume.open(path, OpenMode::Replace).map_err(failed("write"))?);
         }
         if let Some(to) = &to {
             write_all(&**to, &mut [IoSlice::new(bytes)], at - position).map_err(failed("write"))?;

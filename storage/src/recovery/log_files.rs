@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{MARKS, SNAPSHOT, copies};
+use super::{COMPACTION_MARKS_FILE, SNAPSHOT_SUFFIX, copies};
 use crate::{
-    disk::Mode,
+    disk::OpenMode,
     error::Error,
-    files::{CLEANED, DELETED, Kind, Place, SWAP, file_name},
+    files::{CLEANED, DELETED, FileKind, LogFolder, SWAP, file_name},
 };
 
 /// The files that a log has once no temporary file is left.
@@ -20,11 +20,11 @@ pub(super) struct LogFiles {
 }
 
 impl LogFiles {
-    pub(super) fn has(&self, base_offset: i64, kind: Kind) -> bool {
+    pub(super) fn has(&self, base_offset: i64, kind: FileKind) -> bool {
         self.indexes.contains(&(base_offset, kind.suffix()))
     }
 
-    pub(super) fn list_and_clean_up(folder: &Place) -> Result<LogFiles, Error> {
+    pub(super) fn list_and_clean_up(folder: &LogFolder) -> Result<LogFiles, Error> {
         let names = list(folder)?;
         if names.iter().any(|name| is_temporary(name)) {
             finish_swap(folder, &names)?;
@@ -33,12 +33,12 @@ impl LogFiles {
         LogFiles::collect(folder, names)
     }
 
-    fn collect(folder: &Place, names: Vec<String>) -> Result<LogFiles, Error> {
+    fn collect(folder: &LogFolder, names: Vec<String>) -> Result<LogFiles, Error> {
         let mut collected = LogFiles {
             logs: BTreeSet::new(),
             snapshots: BTreeSet::new(),
             copies: Vec::new(),
-            has_marks: names.iter().any(|it| it == MARKS),
+            has_marks: names.iter().any(|it| it == COMPACTION_MARKS_FILE),
             indexes: BTreeSet::new(),
         };
         for name in &names {
@@ -46,11 +46,11 @@ impl LogFiles {
                 Some((offset, "log")) => {
                     collected.logs.insert(offset);
                 }
-                Some((offset, SNAPSHOT)) => {
+                Some((offset, SNAPSHOT_SUFFIX)) => {
                     collected.snapshots.insert(offset);
                 }
                 Some((offset, suffix)) => {
-                    let kind = Kind::ALL.iter().find(|kind| kind.suffix() == suffix);
+                    let kind = FileKind::ALL.iter().find(|kind| kind.suffix() == suffix);
                     if let Some(kind) = kind {
                         collected.indexes.insert((offset, kind.suffix()));
                     } else if copies::is_copy(name) {
@@ -75,9 +75,9 @@ impl LogFiles {
     }
 }
 
-fn list(folder: &Place) -> Result<Vec<String>, Error> {
+fn list(folder: &LogFolder) -> Result<Vec<String>, Error> {
     let dir = folder.dir();
-    let entries = folder.volume.done("list", &dir, folder.disk().list(&dir))?;
+    let entries = folder.volume.check_io("list", &dir, folder.disk().list(&dir))?;
     Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
 }
 
@@ -97,7 +97,7 @@ fn is_temporary(name: &str) -> bool {
 
 /// Completes or undoes an interrupted compaction, by Kafka's rules. `.cleaned` files are unfinished copies, which are removed. `.swap`
 /// files are finished copies, which replace the segments that they cover.
-fn finish_swap(folder: &Place, names: &[String]) -> Result<(), Error> {
+fn finish_swap(folder: &LogFolder, names: &[String]) -> Result<(), Error> {
     let offset = |name: &str| parse(name).map(|(offset, _)| offset);
     let unfinished = names
         .iter()
@@ -127,7 +127,8 @@ fn finish_swap(folder: &Place, names: &[String]) -> Result<(), Error> {
     }
     if let Some((low, high)) = covered {
         // Compaction does not change the producer state, and the snapshot at the first segment cannot be rebuilt.
-        let is_replaced = |(offset, suffix)| (low..high).contains(&offset) && suffix != SNAPSHOT;
+        let is_replaced =
+            |(offset, suffix)| (low..high).contains(&offset) && suffix != SNAPSHOT_SUFFIX;
         for name in names.iter().filter(|name| !is_temporary(name)) {
             if parse(name).is_some_and(is_replaced) {
                 folder.remove(name)?;
@@ -138,23 +139,23 @@ fn finish_swap(folder: &Place, names: &[String]) -> Result<(), Error> {
         let from = folder.path(name);
         let to = folder.path(name.trim_end_matches(SWAP));
         let renamed = folder.disk().rename(&from, &to);
-        folder.volume.done("rename", &from, renamed)?;
+        folder.volume.check_io("rename", &from, renamed)?;
     }
     folder.sync_dir()
 }
 
 /// Returns the offset after the last batch of a `.log.swap` file.
-fn end_of_file(folder: &Place, name: &str, base_offset: i64) -> Result<i64, Error> {
-    use protocol::batch::{HEADER_SIZE, Header};
+fn end_of_file(folder: &LogFolder, name: &str, base_offset: i64) -> Result<i64, Error> {
+    use protocol::batch::{BatchHeader, HEADER_SIZE};
     let path = folder.path(name);
-    let file = folder.volume.done("open", &path, folder.volume.open(&path, Mode::Open))?;
-    let size = folder.volume.done("stat", &path, file.size())?;
+    let file = folder.volume.check_io("open", &path, folder.volume.open(&path, OpenMode::Open))?;
+    let size = folder.volume.check_io("stat", &path, file.size())?;
     let mut position = 0;
     let mut end = base_offset;
     let mut bytes = [0; HEADER_SIZE];
     while position < size {
-        let count = folder.volume.done("read", &path, file.read_at(&mut bytes, position))?;
-        let Ok(header) = Header::parse(&bytes[..count]) else {
+        let count = folder.volume.check_io("read", &path, file.read_at(&mut bytes, position))?;
+        let Ok(header) = BatchHeader::parse(&bytes[..count]) else {
             break;
         };
         end = header.next_offset();

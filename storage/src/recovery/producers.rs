@@ -8,35 +8,35 @@ use std::{
 
 use protocol::batch::Batch;
 
-use super::SNAPSHOT;
+use super::SNAPSHOT_SUFFIX;
 use crate::{
-    aborted::Aborted,
-    batch_walk::Walk,
+    aborted::AbortedTxn,
+    batch_walk::BatchWalk,
     config::Config,
     error::Error,
-    files::{Place, file_name, read_small},
-    producers::{Marker, Producers},
+    files::{LogFolder, file_name, read_small},
+    producers::{ProducerTable, TransactionMarker},
     segment::Segment,
 };
 
 /// Returns the producer state at `end_offset`. Aborted transactions that end in the replayed batches are added to their index, in case a
 /// crash has lost them.
 pub(crate) fn load_producers(
-    folder: &Place,
+    folder: &LogFolder,
     segments: &BTreeMap<i64, Arc<Segment>>,
     snapshots: &mut BTreeSet<i64>,
     end_offset: i64,
     config: &Config,
     now: i64,
-) -> Result<Producers, Error> {
-    let mut producers = Producers::default();
+) -> Result<ProducerTable, Error> {
+    let mut producers = ProducerTable::default();
     // Batches below the log start offset count too, because their producers continue after DeleteRecords.
     let mut from = segments.keys().next().copied().unwrap_or(end_offset);
     while let Some(offset) = snapshots.range(..=end_offset).next_back().copied() {
-        let path = folder.path(&file_name(offset, SNAPSHOT));
+        let path = folder.path(&file_name(offset, SNAPSHOT_SUFFIX));
         let read = read_small(folder.disk(), &path);
-        let bytes = folder.volume.done("read", &path, read)?.unwrap_or_default();
-        match Producers::decode(&bytes) {
+        let bytes = folder.volume.check_io("read", &path, read)?.unwrap_or_default();
+        match ProducerTable::decode(&bytes) {
             Ok(decoded) => {
                 producers = decoded;
                 from = offset;
@@ -44,7 +44,7 @@ pub(crate) fn load_producers(
             }
             Err(reason) => {
                 tracing::warn!(path = %path.display(), reason, "cannot use producer snapshot");
-                folder.remove(&file_name(offset, SNAPSHOT))?;
+                folder.remove(&file_name(offset, SNAPSHOT_SUFFIX))?;
                 snapshots.remove(&offset);
             }
         }
@@ -72,7 +72,7 @@ pub(crate) fn load_producers(
 fn replay(
     segment: &Segment,
     offsets: Range<i64>,
-    producers: &mut Producers,
+    producers: &mut ProducerTable,
     now: i64,
 ) -> Result<bool, Error> {
     let size = segment.size();
@@ -85,11 +85,11 @@ fn replay(
     };
     let mut created = false;
     segment.walk(start, size, 4096, |walk| {
-        let skip_damage = |walk: &mut Walk<'_>| {
-            let position = walk.pass_damage()?;
-            segment.place.suspect(segment.base_offset);
+        let skip_damage = |walk: &mut BatchWalk<'_>| {
+            let position = walk.skip_damage()?;
+            segment.folder.mark_suspect(segment.base_offset);
             tracing::warn!(
-                path = %segment.log.path(&segment.place).display(),
+                path = %segment.log.path(&segment.folder).display(),
                 position,
                 "damaged records: if a transaction ended here, it counts as open until its producer ends another one"
             );
@@ -111,7 +111,7 @@ fn replay(
             let marker = if header.is_control() {
                 let bytes = bytes::Bytes::copy_from_slice(walk.batch(at, header.size)?);
                 match Batch::parse(bytes) {
-                    Ok(batch) => Marker::of(&batch)?,
+                    Ok(batch) => TransactionMarker::of(&batch)?,
                     Err(_) => {
                         skip_damage(walk)?;
                         continue;
@@ -124,7 +124,7 @@ fn replay(
             if let Some(completed) = completed
                 && !completed.commit
             {
-                created |= segment.add_aborted(&Aborted::from(completed))?;
+                created |= segment.add_aborted(&AbortedTxn::from(completed))?;
             }
         }
     })

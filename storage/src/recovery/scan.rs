@@ -5,15 +5,15 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Shutdown, Start, copies};
+use super::{RecoveryInput, ShutdownKind, copies};
 use crate::{
-    batch_walk::Walk,
+    batch_walk::BatchWalk,
     config::Config,
-    epochs::Epochs,
+    epochs::LeaderEpochCache,
     error::Error,
-    files::{Place, read_small},
-    index::{Entry, OffsetEntry, SparseIndex, decode_ascending},
-    segment::{Active, NO_TIMESTAMP, Segment},
+    files::{LogFolder, read_small},
+    index::{IndexEntry, OffsetEntry, SparseIndex, decode_ascending},
+    segment::{ActiveSegment, NO_TIMESTAMP, Segment},
 };
 
 /// The read-ahead in bytes when all batches of a segment are checked.
@@ -21,13 +21,13 @@ const SCAN_CHUNK_SIZE: usize = 1 << 20;
 
 /// The state of a scan through the segments of one log.
 pub(super) struct RecoveryScan<'a> {
-    pub(super) folder: &'a Arc<Place>,
+    pub(super) folder: &'a Arc<LogFolder>,
     pub(super) config: &'a Config,
-    pub(super) start: Start,
+    pub(super) start: RecoveryInput,
     pub(super) now: i64,
-    pub(super) epochs: Epochs,
+    pub(super) epochs: LeaderEpochCache,
     /// The epochs as the checkpoint has them.
-    pub(super) checkpointed: Epochs,
+    pub(super) checkpointed: LeaderEpochCache,
     pub(super) epochs_lost: bool,
     /// The epochs from the first scanned batch on have been dropped, so that the scan rebuilds them.
     pub(super) epochs_cut: bool,
@@ -61,25 +61,27 @@ impl RecoveryScan<'_> {
         segment: &Arc<Segment>,
         successor: Option<&Segment>,
         indexes: IndexFiles,
-    ) -> Result<(Active, i64), Error> {
+    ) -> Result<(ActiveSegment, i64), Error> {
         let file_size = segment.size();
-        let mut active = Active::resume(Arc::clone(segment), self.config, self.now);
+        let mut active = ActiveSegment::resume(Arc::clone(segment), self.config, self.now);
         let trusted = if indexes != IndexFiles::Both || self.epochs_lost {
             None
         } else {
             match self.start.shutdown {
-                Shutdown::Clean | Shutdown::Killed => Some(i64::MAX),
-                Shutdown::PowerLost => Some(self.start.recovery_point),
+                ShutdownKind::Clean | ShutdownKind::Killed => Some(i64::MAX),
+                ShutdownKind::PowerLost => Some(self.start.recovery_point),
             }
         };
-        let is_clean = self.start.shutdown == Shutdown::Clean && trusted.is_some();
+        let is_clean = self.start.shutdown == ShutdownKind::Clean && trusted.is_some();
         let from = match trusted {
             Some(_) if is_clean => self.last_indexed(segment, file_size)?,
             Some(below) => self.trust_index(segment, file_size, below)?,
             // Creating the two files would take longer than the rest of the scan. They are created at the next clean shutdown.
-            None if indexes == IndexFiles::Neither && self.start.shutdown == Shutdown::Killed => {
-                segment.offsets.note_missing();
-                segment.times.note_missing();
+            None if indexes == IndexFiles::Neither
+                && self.start.shutdown == ShutdownKind::Killed =>
+            {
+                segment.offset_index.note_missing();
+                segment.time_index.note_missing();
                 ScanStart::start_of(segment)
             }
             None => self.drop_index(segment)?,
@@ -92,11 +94,11 @@ impl RecoveryScan<'_> {
         match self.start.shutdown {
             // The index of aborted transactions may have reached the disk without its batches, and truncated entries may be back. Loading
             // the producers restores the entries that are dropped here.
-            Shutdown::PowerLost => {
+            ShutdownKind::PowerLost => {
                 segment.truncate_aborted(end_offset.min(self.start.recovery_point))?;
             }
-            Shutdown::Killed => segment.truncate_aborted(end_offset)?,
-            Shutdown::Clean => (),
+            ShutdownKind::Killed => segment.truncate_aborted(end_offset)?,
+            ShutdownKind::Clean => (),
         }
         if successor.is_some() {
             active.seal()?;
@@ -114,7 +116,7 @@ impl RecoveryScan<'_> {
     /// Truncates the file at the end of the segment, and keeps a copy of the rest.
     fn truncate_file(
         &mut self,
-        active: &Active,
+        active: &ActiveSegment,
         file_size: u64,
         end_offset: i64,
     ) -> Result<(), Error> {
@@ -132,10 +134,10 @@ impl RecoveryScan<'_> {
             );
             self.copies.push(copy);
         }
-        let done = segment.log.get(self.folder)?.set_size(active.size);
-        self.folder.volume.done("truncate", &path, done)?;
+        let done = segment.log.open(self.folder)?.set_size(active.size);
+        self.folder.volume.check_io("truncate", &path, done)?;
         segment.set_size(active.size);
-        if self.start.shutdown == Shutdown::PowerLost {
+        if self.start.shutdown == ShutdownKind::PowerLost {
             // The truncated part may have intact batches. Another power cut must not bring them back behind the records that are written
             // next.
             segment.sync(false)?;
@@ -146,7 +148,7 @@ impl RecoveryScan<'_> {
     /// Indexes the batches from `active.size` to the end of the segment. Returns the offset after the last batch.
     fn index_batches(
         &mut self,
-        active: &mut Active,
+        active: &mut ActiveSegment,
         from_offset: i64,
         successor: Option<&Segment>,
         checks_batches: bool,
@@ -154,13 +156,13 @@ impl RecoveryScan<'_> {
         let segment = Arc::clone(&active.segment);
         let end = segment.size();
         let next_base = successor.map(|next| next.base_offset);
-        let power_lost = self.start.shutdown == Shutdown::PowerLost;
+        let power_lost = self.start.shutdown == ShutdownKind::PowerLost;
         let mut end_offset = from_offset;
         let chunk = if checks_batches { SCAN_CHUNK_SIZE } else { 4096 };
         let mut leader_epoch = i32::MIN;
         // This holds the position and the first offset of damage that stays in the log.
         let mut damage: Option<(u64, i64)> = None;
-        let mut walk = Walk::new(&segment, active.size, end, chunk)?.after(from_offset);
+        let mut walk = BatchWalk::new(&segment, active.size, end, chunk)?.after(from_offset);
         loop {
             let next = match walk.next() {
                 Ok(Some((at, mut header))) => {
@@ -170,8 +172,8 @@ impl RecoveryScan<'_> {
                         header.next_offset() <= flushed || !power_lost && walk.position() < end;
                     if is_checkpointed && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
                         header.leader_epoch =
-                            self.checkpointed.of(&header).unwrap_or(header.leader_epoch);
-                        self.folder.suspect(segment.base_offset);
+                            self.checkpointed.epoch_of(&header).unwrap_or(header.leader_epoch);
+                        self.folder.mark_suspect(segment.base_offset);
                     }
                     // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
                     if is_checkpointed
@@ -181,12 +183,12 @@ impl RecoveryScan<'_> {
                         header.leader_epoch = header.leader_epoch.min(epoch);
                     }
                     let is_raised = end_offset + i64::from(header.last_offset_delta) + 1 == flushed
-                        && self.start.shutdown == Shutdown::Clean
+                        && self.start.shutdown == ShutdownKind::Clean
                         && walk.position() == end
                         && next_base.is_none()
                         && end_offset < header.base_offset;
                     // Epochs never descend. Trusting a raised one would put the log ahead of the cluster's metadata.
-                    let checkpointed_epoch = self.checkpointed.of(&header);
+                    let checkpointed_epoch = self.checkpointed.epoch_of(&header);
                     let mut has_raised_epoch = false;
                     if !is_checkpointed
                         && leader_epoch < header.leader_epoch
@@ -198,7 +200,7 @@ impl RecoveryScan<'_> {
                         has_raised_epoch = walk.position() < end;
                         header.leader_epoch =
                             checkpointed_epoch.unwrap_or(next).clamp(leader_epoch, next);
-                        self.folder.suspect(segment.base_offset);
+                        self.folder.mark_suspect(segment.base_offset);
                     }
                     // A batch with an older epoch, or with offsets that came before, is left over from an earlier truncation.
                     let fits = header.base_offset >= end_offset
@@ -210,7 +212,8 @@ impl RecoveryScan<'_> {
                     // A damaged header must not change the end offset of the log.
                     let is_sparse = header.record_count <= header.last_offset_delta;
                     let is_whole = fits
-                        && (!checks_batches && !is_sparse || walk.is_whole(at, header.size)?);
+                        && (!checks_batches && !is_sparse
+                            || walk.has_valid_crc(at, header.size)?);
                     if !is_whole {
                         walk.reject(at);
                     }
@@ -226,11 +229,13 @@ impl RecoveryScan<'_> {
                 let was_flushed = offset < self.start.recovery_point;
                 let is_torn = match self.start.shutdown {
                     _ if was_flushed => false,
-                    Shutdown::PowerLost => true,
+                    ShutdownKind::PowerLost => true,
                     // Only the last write can be torn.
-                    Shutdown::Killed => next_base.is_none() && !walk.has_intact_batch_from(next)?,
+                    ShutdownKind::Killed => {
+                        next_base.is_none() && !walk.has_intact_batch_from(next)?
+                    }
                     // Only a preallocated end that was never written is truncated.
-                    Shutdown::Clean => next_base.is_none() && walk.is_blank(position)?,
+                    ShutdownKind::Clean => next_base.is_none() && walk.is_blank(position)?,
                 };
                 if is_torn {
                     if let Some((position, offset)) = damage {
@@ -270,7 +275,7 @@ impl RecoveryScan<'_> {
 
     fn keep_damage(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
         self.is_damaged = true;
-        self.folder.suspect(segment.base_offset);
+        self.folder.mark_suspect(segment.base_offset);
         // Only the checkpoint knows the epochs that begin in the damage. A repair takes no batch of another epoch.
         for &(epoch, first) in self.checkpointed.entries() {
             if offsets.contains(&first) && self.epochs.latest() < Some(epoch) {
@@ -290,9 +295,9 @@ impl RecoveryScan<'_> {
 
     /// Returns the batch of the last index entry, for a segment that was closed cleanly.
     fn last_indexed(&self, segment: &Segment, file_size: u64) -> Result<ScanStart, Error> {
-        segment.offsets.trim(self.folder)?;
-        segment.times.trim(self.folder)?;
-        let Some(entry) = segment.offsets.last(self.folder)? else {
+        segment.offset_index.trim(self.folder)?;
+        segment.time_index.trim(self.folder)?;
+        let Some(entry) = segment.offset_index.last(self.folder)? else {
             return Ok(ScanStart::start_of(segment));
         };
         match batch_at(segment, file_size, entry)? {
@@ -311,9 +316,9 @@ impl RecoveryScan<'_> {
         // This many entries that do not point to their batches are dropped from the end. After that, the whole index is rebuilt.
         const TRIES: usize = 16;
         let base_offset = segment.base_offset;
-        let mut entries = self.read_entries(&segment.offsets)?;
+        let mut entries = self.read_entries(&segment.offset_index)?;
         entries.retain(|entry| base_offset + i64::from(entry.relative_offset) < below);
-        if self.start.shutdown == Shutdown::PowerLost
+        if self.start.shutdown == ShutdownKind::PowerLost
             && let Some(last) = entries.last().copied()
         {
             // The index is not synced with its batches. Its last write may be incomplete, and a torn entry can look valid. The entries for
@@ -334,25 +339,25 @@ impl RecoveryScan<'_> {
         let Some(from) = batch_at(segment, file_size, last)? else {
             return self.drop_index(segment);
         };
-        let mut times = self.read_entries(&segment.times)?;
+        let mut times = self.read_entries(&segment.time_index)?;
         times.retain(|entry| entry.relative_offset <= last.relative_offset);
-        segment.offsets.resume(self.folder, &entries)?;
-        segment.times.resume(self.folder, &times)?;
-        segment.reread_newest(from.position)?;
+        segment.offset_index.resume(self.folder, &entries)?;
+        segment.time_index.resume(self.folder, &times)?;
+        segment.reread_max_timestamp(from.position)?;
         Ok(from)
     }
 
-    fn read_entries<E: Entry>(&self, index: &SparseIndex<E>) -> Result<Vec<E>, Error> {
+    fn read_entries<E: IndexEntry>(&self, index: &SparseIndex<E>) -> Result<Vec<E>, Error> {
         let path = index.handle.path(self.folder);
         let bytes =
-            self.folder.volume.done("read", &path, read_small(self.folder.disk(), &path))?;
+            self.folder.volume.check_io("read", &path, read_small(self.folder.disk(), &path))?;
         Ok(decode_ascending(&bytes.unwrap_or_default()))
     }
 
     fn drop_index(&self, segment: &Segment) -> Result<ScanStart, Error> {
-        segment.offsets.resume(self.folder, &[])?;
-        segment.times.resume(self.folder, &[])?;
-        segment.set_newest((NO_TIMESTAMP, segment.base_offset));
+        segment.offset_index.resume(self.folder, &[])?;
+        segment.time_index.resume(self.folder, &[])?;
+        segment.set_max_timestamp_and_offset((NO_TIMESTAMP, segment.base_offset));
         Ok(ScanStart::start_of(segment))
     }
 }
@@ -374,7 +379,7 @@ fn epoch_at(
     }
     segment.walk(rest.start, rest.end, 0, |walk| match walk.next() {
         Ok(Some((at, header))) => {
-            Ok(walk.is_whole(at, header.size)?.then_some(header.leader_epoch))
+            Ok(walk.has_valid_crc(at, header.size)?.then_some(header.leader_epoch))
         }
         Ok(None) | Err(Error::Corrupt { .. }) => Ok(None),
         Err(err) => Err(err),

@@ -7,17 +7,17 @@ use std::{
 
 use super::Segment;
 use crate::{
-    aborted::{self, Aborted, CHECKSUM_SIZE, ENTRY_SIZE},
+    aborted::{self, AbortedTxn, CHECKSUM_SIZE, ENTRY_SIZE},
     disk::write_all,
     error::{Error, WRONG_ABORTED},
-    files::{Handle, Open},
+    files::{FileHandle, OpenFile},
     mutex::lock,
 };
 
 /// The content of a segment's index.
 pub(crate) struct AbortedIndex {
     /// The entries up to the first one that is damaged or torn.
-    pub(crate) entries: Vec<Aborted>,
+    pub(crate) entries: Vec<AbortedTxn>,
     pub(crate) fails_checksum: bool,
     /// Each of `entries` has a checksum.
     pub(crate) has_checksums: bool,
@@ -46,13 +46,13 @@ impl Segment {
     }
 
     /// Returns the aborted transactions whose markers lie in this segment.
-    pub(crate) fn aborted(&self) -> Result<Vec<Aborted>, Error> {
+    pub(crate) fn aborted(&self) -> Result<Vec<AbortedTxn>, Error> {
         let index = self.read_aborted()?;
         if index.fails_checksum { Err(self.wrong_aborted()) } else { Ok(index.entries) }
     }
 
     pub(crate) fn read_aborted(&self) -> Result<AbortedIndex, Error> {
-        let read = |handle: &Handle, file: Option<Arc<Open>>| {
+        let read = |handle: &FileHandle, file: Option<Arc<OpenFile>>| {
             let Some(file) = file else {
                 return Ok(Vec::new());
             };
@@ -62,10 +62,10 @@ impl Segment {
                 bytes.truncate(count);
                 Ok(bytes)
             });
-            handle.done(&self.place, "read", done)
+            handle.check_io(&self.folder, "read", done)
         };
         let checksums = read(&self.txn_checksums, self.open_checksums()?)?;
-        let bytes = read(&self.txns, self.open_aborted()?)?;
+        let bytes = read(&self.txn_index, self.open_aborted()?)?;
         let mut entries = aborted::decode_all(&bytes);
         let damaged = aborted::first_damaged(&bytes, &checksums);
         entries.truncate(damaged.unwrap_or(usize::MAX));
@@ -86,7 +86,7 @@ impl Segment {
         &self,
         from: i64,
         to: i64,
-        found: &mut Vec<Aborted>,
+        found: &mut Vec<AbortedTxn>,
     ) -> Result<bool, Error> {
         let Some(file) = self.open_aborted()? else {
             // Checksums without their entries show that the index was removed.
@@ -100,12 +100,12 @@ impl Segment {
             to,
             found,
         );
-        self.txns.done(&self.place, "read", done)?.ok_or_else(|| self.wrong_aborted())
+        self.txn_index.check_io(&self.folder, "read", done)?.ok_or_else(|| self.wrong_aborted())
     }
 
     /// Adds an aborted transaction, unless the index has it already, as it may during recovery. Returns whether the file was created, in
     /// which case its name is durable only after the folder is synced.
-    pub(crate) fn add_aborted(&self, entry: &Aborted) -> Result<bool, Error> {
+    pub(crate) fn add_aborted(&self, entry: &AbortedTxn) -> Result<bool, Error> {
         let mut end = lock(&self.txns_end);
         let (count, last_offset) = match *end {
             Some(end) => end,
@@ -123,7 +123,7 @@ impl Segment {
     }
 
     /// Writes the aborted transactions of a rewritten segment, all at once.
-    pub(crate) fn set_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
+    pub(crate) fn set_aborted(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
         if entries.is_empty() {
             return Ok(());
         }
@@ -138,34 +138,34 @@ impl Segment {
         let kept = index.entries.partition_point(|entry| entry.last_offset < end);
         if index.fails_checksum && kept == index.entries.len() {
             *lock(&self.txns_end) = Some(index.end());
-            self.place.suspect(self.base_offset);
+            self.folder.mark_suspect(self.base_offset);
             return Ok(());
         }
         self.keep_aborted(&index.entries[..kept])
     }
 
     /// Truncates the index after these entries.
-    pub(crate) fn keep_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
+    pub(crate) fn keep_aborted(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
         *lock(&self.txns_end) =
             Some((entries.len(), entries.last().map_or(-1, |entry| entry.last_offset)));
         for (handle, file, entry_size) in [
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
-            (&self.txns, self.open_aborted()?, ENTRY_SIZE),
+            (&self.txn_index, self.open_aborted()?, ENTRY_SIZE),
         ] {
             let size = (entries.len() * entry_size) as u64;
             if let Some(file) = file
-                && size < handle.done(&self.place, "stat", file.size())?
+                && size < handle.check_io(&self.folder, "stat", file.size())?
             {
                 // A power cut must not pair an old checksum with a new entry.
-                handle.done(&self.place, "truncate", file.set_size(size))?;
-                handle.done(&self.place, "fsync", file.sync())?;
+                handle.check_io(&self.folder, "truncate", file.set_size(size))?;
+                handle.check_io(&self.folder, "fsync", file.sync())?;
             }
         }
         Ok(())
     }
 
     /// Writes the checksums of entries from the index `at` on. They need no sync, because a missing checksum is harmless.
-    pub(crate) fn write_checksums(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
+    pub(crate) fn write_checksums(&self, at: usize, entries: &[AbortedTxn]) -> Result<(), Error> {
         let bytes =
             Vec::from_iter(entries.iter().flat_map(|entry| aborted::checksum(&entry.encode())));
         self.write_to(&self.txn_checksums, at * CHECKSUM_SIZE, &bytes)?;
@@ -173,40 +173,40 @@ impl Segment {
         Ok(())
     }
 
-    fn write_aborted(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
+    fn write_aborted(&self, at: usize, entries: &[AbortedTxn]) -> Result<(), Error> {
         self.write_to(
-            &self.txns,
+            &self.txn_index,
             at * ENTRY_SIZE,
-            &Vec::from_iter(entries.iter().flat_map(Aborted::encode)),
+            &Vec::from_iter(entries.iter().flat_map(AbortedTxn::encode)),
         )?;
         self.txns_changed.store(true, Ordering::Release);
         self.has_txns.store(true, Ordering::Release);
         self.write_checksums(at, entries)
     }
 
-    fn write_to(&self, handle: &Handle, position: usize, bytes: &[u8]) -> Result<(), Error> {
-        let file = handle.create(&self.place)?;
-        handle.done(
-            &self.place,
+    fn write_to(&self, handle: &FileHandle, position: usize, bytes: &[u8]) -> Result<(), Error> {
+        let file = handle.create(&self.folder)?;
+        handle.check_io(
+            &self.folder,
             "write",
             write_all(&**file, &mut [IoSlice::new(bytes)], position as u64),
         )
     }
 
-    fn open_aborted(&self) -> Result<Option<Arc<Open>>, Error> {
-        self.has_aborted().then(|| self.txns.get(&self.place)).transpose()
+    fn open_aborted(&self) -> Result<Option<Arc<OpenFile>>, Error> {
+        self.has_aborted().then(|| self.txn_index.open(&self.folder)).transpose()
     }
 
-    fn open_checksums(&self) -> Result<Option<Arc<Open>>, Error> {
+    fn open_checksums(&self) -> Result<Option<Arc<OpenFile>>, Error> {
         self.has_txn_checksums
             .load(Ordering::Acquire)
-            .then(|| self.txn_checksums.get(&self.place))
+            .then(|| self.txn_checksums.open(&self.folder))
             .transpose()
     }
 
     fn wrong_aborted(&self) -> Error {
-        self.suspect(Error::Corrupt {
-            path: self.txns.path(&self.place),
+        self.mark_suspect(Error::Corrupt {
+            path: self.txn_index.path(&self.folder),
             position: 0,
             reason: WRONG_ABORTED,
         })

@@ -2,7 +2,7 @@
 
 use std::{io::IoSlice, sync::Arc};
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::Segment;
 use crate::{
@@ -10,8 +10,8 @@ use crate::{
     directory::space::is_out_of_space,
     disk::write_all,
     error::Error,
-    files::{Kind, Place, file_name},
-    index::{Entry, OffsetEntry, TimeEntry},
+    files::{FileKind, LogFolder, file_name},
+    index::{IndexEntry, OffsetEntry, TimeEntry},
 };
 
 /// Index entries are written to their files at least once in this many bytes of the log. After a kill, the batches after the last written
@@ -20,8 +20,7 @@ const SPILL_INTERVAL_BYTES: u64 = 512 << 10;
 
 /// The newest segment of a log, with the state that only its single writer needs.
 #[derive(Debug)]
-// RENAME: ActiveSegment
-pub(crate) struct Active {
+pub(crate) struct ActiveSegment {
     pub(crate) segment: Arc<Segment>,
     pub(crate) size: u64,
     bytes_since_index: u64,
@@ -38,14 +37,14 @@ pub(crate) struct Active {
     preallocated: bool,
 }
 
-impl Active {
+impl ActiveSegment {
     /// Creates the files of a new segment.
     pub(crate) fn create(
-        folder: &Arc<Place>,
+        folder: &Arc<LogFolder>,
         base_offset: i64,
         config: &Config,
         now: i64,
-    ) -> Result<Active, Error> {
+    ) -> Result<ActiveSegment, Error> {
         let segment = Segment::new(folder, base_offset);
         let file = segment.log.create(folder)?;
         // A leftover file of the same name is emptied. A new file is not, because ext4 treats a truncated file as one that is being
@@ -54,9 +53,9 @@ impl Active {
             0 => Ok(()),
             _ => file.set_size(0),
         });
-        segment.log.done(folder, "create", done)?;
+        segment.log.check_io(folder, "create", done)?;
         // The index files are created with their first entries, because most partitions are idle.
-        for kind in Kind::ALL.into_iter().filter(|kind| *kind != Kind::Log) {
+        for kind in FileKind::ALL.into_iter().filter(|kind| *kind != FileKind::Log) {
             folder.remove(&file_name(base_offset, kind.suffix()))?;
         }
         if config.preallocate {
@@ -66,28 +65,28 @@ impl Active {
                 folder.volume.cannot_preallocate(&err);
             }
         }
-        let mut active = Active::resume(Arc::new(segment), config, now);
+        let mut active = ActiveSegment::resume(Arc::new(segment), config, now);
         active.preallocated = config.preallocate;
         Ok(active)
     }
 
     /// Creates the files of a compacted copy, with the suffix `.cleaned`.
     pub(crate) fn create_cleaned(
-        folder: &Arc<Place>,
+        folder: &Arc<LogFolder>,
         base_offset: i64,
         config: &Config,
         now: i64,
-    ) -> Result<Active, Error> {
+    ) -> Result<ActiveSegment, Error> {
         let segment = Segment::cleaned(folder, base_offset);
         // An earlier attempt may have left files.
         segment.remove()?;
         segment.log.create(folder)?;
-        Ok(Active::resume(Arc::new(segment), config, now))
+        Ok(ActiveSegment::resume(Arc::new(segment), config, now))
     }
 
     /// Continues writing at the end of a segment.
-    pub(crate) fn resume(segment: Arc<Segment>, config: &Config, now: i64) -> Active {
-        Active {
+    pub(crate) fn resume(segment: Arc<Segment>, config: &Config, now: i64) -> ActiveSegment {
+        ActiveSegment {
             size: segment.size(),
             bytes_since_index: 0,
             bytes_since_spill: 0,
@@ -102,8 +101,7 @@ impl Active {
     }
 
     /// Whether the log must roll before it appends batches of `size` bytes that end at `last_offset`.
-    // RENAME: should_roll
-    pub(crate) fn is_full(
+    pub(crate) fn should_roll(
         &mut self,
         size: usize,
         last_offset: i64,
@@ -119,9 +117,9 @@ impl Active {
             return Ok(true);
         }
         let index_bytes = config.segment_index_bytes as usize;
-        if segment.offsets.count(&segment.place)? >= index_bytes / OffsetEntry::SIZE
+        if segment.offset_index.count(&segment.folder)? >= index_bytes / OffsetEntry::SIZE
             // One entry is reserved for the one that sealing adds.
-            || segment.times.count(&segment.place)? >= (index_bytes / TimeEntry::SIZE).saturating_sub(1)
+            || segment.time_index.count(&segment.folder)? >= (index_bytes / TimeEntry::SIZE).saturating_sub(1)
         {
             return Ok(true);
         }
@@ -139,7 +137,7 @@ impl Active {
     pub(crate) fn age_ms(&mut self, timestamp: i64, now: i64) -> Result<i64, Error> {
         if self.first_timestamp.is_none() && self.size > 0 {
             // Damaged batches are skipped, because damage must not block appends.
-            let first = self.segment.walk(0, self.size, 0, |walk| walk.next_whole())?;
+            let first = self.segment.walk(0, self.size, 0, |walk| walk.next_skipping_damage())?;
             self.first_timestamp = first.map(|(_, header)| header.max_timestamp);
         }
         Ok(match self.first_timestamp {
@@ -155,11 +153,11 @@ impl Active {
     pub(crate) fn append(
         &mut self,
         parts: &mut [IoSlice<'_>],
-        headers: impl Iterator<Item = Header>,
+        headers: impl Iterator<Item = BatchHeader>,
         config: &Config,
     ) -> Result<(), Error> {
-        let folder = &self.segment.place;
-        let file = self.segment.log.get(folder)?;
+        let folder = &self.segment.folder;
+        let file = self.segment.log.open(folder)?;
         let done = write_all(&**file, parts, self.size);
         if let Err(err) = &done {
             // The write may be partial, for example on a full disk. It is undone, so that the file ends with a complete batch for the next
@@ -170,7 +168,7 @@ impl Active {
                 return Err(Error::no_room(&folder.volume.root));
             }
         }
-        self.segment.log.done(folder, "write", done)?;
+        self.segment.log.check_io(folder, "write", done)?;
         drop(file);
         for header in headers {
             self.index(&header, config)?;
@@ -182,18 +180,18 @@ impl Active {
     }
 
     /// Accounts for a batch at the end of the file.
-    pub(crate) fn index(&mut self, header: &Header, config: &Config) -> Result<(), Error> {
+    pub(crate) fn index(&mut self, header: &BatchHeader, config: &Config) -> Result<(), Error> {
         let segment = &self.segment;
-        let folder = &segment.place;
+        let folder = &segment.folder;
         let last_offset = header.last_offset();
         segment.note_batch(header);
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }
-        let mut newest = segment.newest()?;
+        let mut newest = segment.max_timestamp_and_offset()?;
         if header.max_timestamp > newest.0 {
             newest = (header.max_timestamp, last_offset);
-            segment.set_newest(newest);
+            segment.set_max_timestamp_and_offset(newest);
         }
         self.last_entry = None;
         if let Ok(relative_offset) = i32::try_from(last_offset - segment.base_offset)
@@ -201,7 +199,7 @@ impl Active {
         {
             let entry = OffsetEntry { relative_offset, position };
             if self.bytes_since_index > u64::from(config.index_interval_bytes) {
-                segment.offsets.push(folder, entry)?;
+                segment.offset_index.push(folder, entry)?;
                 self.index_max_timestamp(newest)?;
                 self.bytes_since_index = 0;
             } else if config.compact && 0 < position {
@@ -223,13 +221,13 @@ impl Active {
     /// Adds the largest timestamp to the time index, if it is larger than that of the last entry.
     fn index_max_timestamp(&self, (timestamp, offset): (i64, i64)) -> Result<(), Error> {
         let segment = &self.segment;
-        let last = segment.times.last(&segment.place)?;
+        let last = segment.time_index.last(&segment.folder)?;
         if last.is_none_or(|last| last.timestamp < timestamp)
             && timestamp >= 0
             && let Ok(relative_offset) = i32::try_from(offset - segment.base_offset)
         {
             let entry = TimeEntry { timestamp, relative_offset };
-            segment.times.push(&segment.place, entry)?;
+            segment.time_index.push(&segment.folder, entry)?;
         }
         Ok(())
     }
@@ -237,29 +235,29 @@ impl Active {
     /// Writes the buffered index entries, so that they survive a crash of the process.
     pub(crate) fn spill(&mut self) -> Result<(), Error> {
         self.bytes_since_spill = 0;
-        self.segment.offsets.spill(&self.segment.place)?;
-        self.segment.times.spill(&self.segment.place)
+        self.segment.offset_index.spill(&self.segment.folder)?;
+        self.segment.time_index.spill(&self.segment.folder)
     }
 
     /// Completes the files. Nothing is appended to the segment afterwards.
     pub(crate) fn seal(&mut self) -> Result<(), Error> {
         if std::mem::take(&mut self.preallocated) {
             let log = &self.segment.log;
-            let folder = &self.segment.place;
-            let done = log.get(folder)?.set_size(self.size);
-            log.done(folder, "truncate", done)?;
+            let folder = &self.segment.folder;
+            let done = log.open(folder)?.set_size(self.size);
+            log.check_io(folder, "truncate", done)?;
         }
         if let Some(entry) = self.last_entry.take()
-            && self.segment.offsets.last(&self.segment.place)? != Some(entry)
+            && self.segment.offset_index.last(&self.segment.folder)? != Some(entry)
         {
-            self.segment.offsets.push(&self.segment.place, entry)?;
+            self.segment.offset_index.push(&self.segment.folder, entry)?;
         }
         // The last entry of a time index is the segment's largest timestamp.
-        self.index_max_timestamp(self.segment.newest()?)?;
+        self.index_max_timestamp(self.segment.max_timestamp_and_offset()?)?;
         self.spill()?;
         // A sealed segment has both index files, even empty ones, because Kafka treats a missing one as damage.
-        self.segment.offsets.handle.create(&self.segment.place)?;
-        self.segment.times.handle.create(&self.segment.place)?;
+        self.segment.offset_index.handle.create(&self.segment.folder)?;
+        self.segment.time_index.handle.create(&self.segment.folder)?;
         Ok(())
     }
 }

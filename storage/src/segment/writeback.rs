@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::Segment;
-use crate::{config::Config, directory::ENTRY_MAX};
+use crate::{config::Config, directory::JOURNAL_ENTRY_BYTES_MAX};
 
 /// The number of bytes that a segment grows by between two write-backs.
 const STEP_BYTES: u64 = 1 << 20;
@@ -29,11 +29,10 @@ const WRITE_BYTES_MAX: u64 = 64 << 10;
 
 impl Segment {
     /// Queues the segment for write-back if the write at these positions completes a step.
-    // RENAME: note_written
-    pub(crate) fn has_written(self: &Arc<Self>, positions: Range<u64>, config: &Config) {
+    pub(crate) fn note_written(self: &Arc<Self>, positions: Range<u64>, config: &Config) {
         let Range { start, end } = positions;
-        let step = match (config.flushes(), end - start) {
-            (true, ..=ENTRY_MAX) => JOURNALED_STEP_BYTES,
+        let step = match (config.has_flush_policy(), end - start) {
+            (true, ..=JOURNAL_ENTRY_BYTES_MAX) => JOURNALED_STEP_BYTES,
             (false, ..=WRITE_BYTES_MAX) => STEP_BYTES,
             // A compacted log syncs the segment when it rolls, and appends wait for that.
             _ if config.compact => STEP_BYTES,
@@ -42,14 +41,14 @@ impl Segment {
         let shift = self.path_hash % SHIFTS * (step / SHIFTS);
         let step_end = ((end + shift) / step * step).saturating_sub(shift);
         if start < step_end && self.writeback_end.swap(step_end, Ordering::AcqRel) == 0 {
-            self.place.volume.write_back(Arc::downgrade(self));
+            self.folder.volume.write_back(Arc::downgrade(self));
         }
     }
 
     /// Starts writing all complete steps to the disk. Waits while the disk's queue is full.
     pub(crate) fn write_back_steps(&self) {
         if let Some(size) = NonZero::new(self.writeback_end.swap(0, Ordering::AcqRel))
-            && let Ok(file) = self.log.get(&self.place)
+            && let Ok(file) = self.log.open(&self.folder)
         {
             // This is only a hint. A write that fails is reported by the next sync.
             let _ = file.start_writeback_below(size);

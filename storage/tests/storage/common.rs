@@ -6,20 +6,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::batch::{Batch, Builder, Header};
+use protocol::batch::{Batch, BatchBuilder, BatchHeader};
 use storage::{
     config::Config,
-    directory::{Directory, Flushed},
+    directory::{Directory, FlushCallback},
     disk,
     error::Error,
     log::Log,
-    properties::Identity,
+    properties::NodeIdentity,
 };
 
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
-pub(crate) fn identity() -> Identity {
-    Identity { cluster_id: "cluster".to_owned(), node_id: 1 }
+pub(crate) fn identity() -> NodeIdentity {
+    NodeIdentity { cluster_id: "cluster".to_owned(), node_id: 1 }
 }
 
 pub(crate) fn directory(path: &Path) -> Directory {
@@ -33,7 +33,7 @@ pub(crate) fn small() -> Config {
 
 /// A batch of `count` records whose times ascend by one from `timestamp`.
 pub(crate) fn batch(count: i32, timestamp: i64) -> Batch {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     for at in 0..i64::from(count) {
         builder.push(timestamp + at, None, Some(b"some value or other"), &[]);
     }
@@ -41,7 +41,7 @@ pub(crate) fn batch(count: i32, timestamp: i64) -> Batch {
 }
 
 pub(crate) fn idempotent(producer: i64, epoch: i16, sequence: i32, count: i32) -> Batch {
-    let mut builder = Builder::new().producer(producer, epoch, sequence);
+    let mut builder = BatchBuilder::new().producer(producer, epoch, sequence);
     for _ in 0..count {
         builder.push(NOW, None, Some(b"v"), &[]);
     }
@@ -49,7 +49,7 @@ pub(crate) fn idempotent(producer: i64, epoch: i16, sequence: i32, count: i32) -
 }
 
 pub(crate) fn transactional(producer: i64, sequence: i32, count: i32) -> Batch {
-    let mut builder = Builder::new().producer(producer, 0, sequence).transactional();
+    let mut builder = BatchBuilder::new().producer(producer, 0, sequence).transactional();
     for _ in 0..count {
         builder.push(NOW, None, Some(b"v"), &[]);
     }
@@ -57,7 +57,7 @@ pub(crate) fn transactional(producer: i64, sequence: i32, count: i32) -> Batch {
 }
 
 pub(crate) fn marker(producer: i64, epoch: i16, coordinator_epoch: i32, commit: bool) -> Batch {
-    let mut builder = Builder::new().producer(producer, epoch, -1).transactional().control();
+    let mut builder = BatchBuilder::new().producer(producer, epoch, -1).transactional().control();
     let mut value = vec![0, 0];
     value.extend_from_slice(&coordinator_epoch.to_be_bytes());
     builder.push(NOW, Some(&[0, 0, 0, u8::from(commit)]), Some(&value), &[]);
@@ -82,7 +82,7 @@ pub(crate) fn offsets(log: &Log, from: i64) -> Vec<i64> {
 /// The batches in a slice without the last if that is cut off, as clients take it.
 pub(crate) fn whole_batches(mut bytes: Bytes) -> Vec<Batch> {
     let mut batches = Vec::new();
-    while let Ok(header) = Header::parse(&bytes)
+    while let Ok(header) = BatchHeader::parse(&bytes)
         && header.size <= bytes.len()
     {
         batches.push(Batch::parse(bytes.split_to(header.size)).unwrap());
@@ -94,7 +94,7 @@ pub(crate) fn whole_batches(mut bytes: Bytes) -> Vec<Batch> {
 pub(crate) fn flush_together(directory: &Directory, logs: &[Arc<Log>]) -> Vec<Result<i64, Error>> {
     let (senders, receivers): (Vec<_>, Vec<_>) = logs.iter().map(|_| mpsc::channel()).unzip();
     directory.flush_all_then(logs.iter().zip(senders).map(|(log, sender)| {
-        let done: Flushed = Box::new(move |result| sender.send(result).unwrap());
+        let done: FlushCallback = Box::new(move |result| sender.send(result).unwrap());
         (Arc::clone(log), log.end_offset(), done)
     }));
     receivers.iter().map(|it| it.recv().unwrap()).collect()

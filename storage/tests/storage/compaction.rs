@@ -14,17 +14,17 @@ use std::{
 };
 
 use protocol::{
-    batch::{Batch, Builder, Header},
+    batch::{Batch, BatchBuilder, BatchHeader},
     compression::Compression,
 };
 use storage::{
-    compaction::{Compacted, Flow, Settings},
+    compaction::{CompactionSettings, CompactionStats, PaceDecision},
     config::Config,
     directory::Directory,
     disk::{self, Disk},
     error::Error,
     log::Log,
-    producers::Origin,
+    producers::AppendOrigin,
 };
 
 use crate::{
@@ -35,7 +35,7 @@ use crate::{
 
 const ROOT: &str = "/data";
 const NAME: &str = "accounts-0";
-const COORDINATOR: Origin = Origin::Coordinator { transaction_version: 0 };
+const COORDINATOR: AppendOrigin = AppendOrigin::Coordinator { transaction_version: 0 };
 
 fn config() -> Config {
     Config {
@@ -51,7 +51,7 @@ fn config() -> Config {
     }
 }
 
-const SETTINGS: Settings = Settings {
+const SETTINGS: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 20,
     map_load_factor: 0.9,
     buffer_bytes: 700,
@@ -62,9 +62,9 @@ fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
     Directory::open(disk, root, &identity(), 32, NOW).unwrap()
 }
 
-fn compact(directory: &Directory, log: &Log, now: i64) -> Compacted {
+fn compact(directory: &Directory, log: &Log, now: i64) -> CompactionStats {
     let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), now).unwrap();
-    let done = log.compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue).unwrap();
+    let done = log.compact(&dirty, &SETTINGS, now, &mut |_| PaceDecision::Continue).unwrap();
     if done.cleaned.is_some() {
         assert_eq!(directory.cleaned_offset(NAME), done.cleaned);
     }
@@ -80,10 +80,10 @@ fn seal(log: &Log, now: i64) {
 }
 
 fn keyed(now: i64, records: &[(&str, Option<&str>)]) -> Batch {
-    keyed_in(Builder::new(), now, records)
+    keyed_in(BatchBuilder::new(), now, records)
 }
 
-fn keyed_in(mut builder: Builder, now: i64, records: &[(&str, Option<&str>)]) -> Batch {
+fn keyed_in(mut builder: BatchBuilder, now: i64, records: &[(&str, Option<&str>)]) -> Batch {
     for (key, value) in records {
         let value = value.map(str::as_bytes);
         builder.push(now, Some(key.as_bytes()), value, &[(b"h", Some(b"1"))]);
@@ -208,7 +208,7 @@ fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
     log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     let (expected, dirty) = (content(&log), log.dirty(None, log.end_offset(), NOW).unwrap());
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap_err();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
     drop((log, directory));
     let directory = open(disk::real(), dir.path());
     assert_eq!(content(&directory.open_log(NAME, config(), NOW).unwrap()), expected);
@@ -249,7 +249,8 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
 
         let cleaned = directory.cleaned_offset(NAME);
         let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
-        let refused = log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap_err();
+        let refused =
+            log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
         let reason = "the batch's CRC is wrong";
         assert!(refused.to_string().contains(reason), "{refused}");
         assert_eq!(std::fs::read(path).unwrap(), damaged);
@@ -272,7 +273,7 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
             assert_eq!(content(&log), expected, "seed {seed}, after opening");
             for _ in 0..150 {
                 now += 1;
-                let mut builder = Builder::new().compression(codec, None);
+                let mut builder = BatchBuilder::new().compression(codec, None);
                 for _ in 0..=random.below(3) {
                     let key = format!("key-{}", random.below(20));
                     let value = (!random.chance(30)).then(|| format!("value-{now}"));
@@ -403,7 +404,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
         let root = tempfile::tempdir().unwrap();
         let directory = open(disk::real(), root.path());
         let log = directory.open_log(NAME, config(), NOW).unwrap();
-        let builder = || Builder::new().compression(codec, None);
+        let builder = || BatchBuilder::new().compression(codec, None);
         let value = "v".repeat(100);
         let batch = keyed_in(
             builder(),
@@ -443,7 +444,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
 fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
     let root = tempfile::tempdir().unwrap();
     let produced = |sequence| {
-        let builder = Builder::new().producer(9, 0, sequence);
+        let builder = BatchBuilder::new().producer(9, 0, sequence);
         keyed_in(builder, NOW, &[("a", Some("1")), ("b", Some("1"))])
     };
     {
@@ -480,7 +481,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
 }
 
 fn in_transaction(producer: i64, sequence: i32, records: &[(&str, Option<&str>)]) -> Batch {
-    let builder = Builder::new().producer(producer, 0, sequence).transactional();
+    let builder = BatchBuilder::new().producer(producer, 0, sequence).transactional();
     keyed_in(builder, NOW, records)
 }
 
@@ -655,7 +656,7 @@ fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
     end(&log, 1, true);
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     log.truncate(log.end_offset() - 1, NOW).unwrap();
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap();
     end(&log, 1, false);
     assert_eq!(content(&log).get("a").map(String::as_str), Some("old"));
 }
@@ -675,7 +676,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
     }
     seal(&log, NOW);
     expected.insert("filler".to_owned(), "x".to_owned());
-    let little = Settings { map_bytes: 50 * 16, ..SETTINGS };
+    let little = CompactionSettings { map_bytes: 50 * 16, ..SETTINGS };
     let mut turns = 0;
     loop {
         let cleaned = directory.cleaned_offset(NAME);
@@ -683,7 +684,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
         if !dirty.is_due(0.0) {
             break;
         }
-        let done = log.compact(&dirty, &little, NOW, &mut |_| Flow::Continue).unwrap();
+        let done = log.compact(&dirty, &little, NOW, &mut |_| PaceDecision::Continue).unwrap();
         assert!(done.cleaned.unwrap() > dirty.first_dirty);
         assert_eq!(content(&log), expected);
         turns += 1;
@@ -701,7 +702,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
     let mut failed = None;
     for _ in 0..3 {
         let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), NOW).unwrap();
-        match log.compact(&dirty, &little, NOW, &mut |_| Flow::Continue) {
+        match log.compact(&dirty, &little, NOW, &mut |_| PaceDecision::Continue) {
             Ok(_) => (),
             Err(err) => failed = Some(err),
         }
@@ -723,7 +724,7 @@ fn it_stops_when_told_to_and_leaves_nothing_behind() {
         let mut left = calls;
         let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| {
             left -= 1;
-            if left < 0 { Flow::Stop } else { Flow::Continue }
+            if left < 0 { PaceDecision::Stop } else { PaceDecision::Continue }
         });
         assert_eq!(done.unwrap().cleaned, None);
         assert_eq!(content(&log)["a"], "199");
@@ -749,7 +750,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
             log.truncate(10, NOW).unwrap();
             truncated = true;
         }
-        Flow::Continue
+        PaceDecision::Continue
     });
     assert_eq!(done.ok().and_then(|done| done.cleaned), None);
     assert_eq!(records(&log).len(), 10);
@@ -901,7 +902,7 @@ fn a_crash_at_any_point_loses_nothing() {
                 let log = directory.open_log(NAME, config(), NOW).unwrap();
                 let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
                 disk.fail_in(calls, Fault::Die);
-                let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue);
+                let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue);
                 done.is_err()
             };
             if power {
@@ -963,7 +964,7 @@ fn readers_go_on_while_segments_are_exchanged() {
                         break;
                     }
                     for batch in batches {
-                        let header: Header = *batch.header();
+                        let header: BatchHeader = *batch.header();
                         assert!(header.last_offset() >= next);
                         next = header.next_offset();
                         for record in batch.records(1000).unwrap() {

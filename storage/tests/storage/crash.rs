@@ -9,13 +9,13 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use bytes::Bytes;
-use protocol::batch::{Batch, Builder, Header};
+use protocol::batch::{Batch, BatchBuilder, BatchHeader};
 use storage::{
     config::Config,
     directory::Directory,
     error::Error,
-    log::{Log, Shutdown},
-    producers::Origin,
+    log::{Log, ShutdownKind},
+    producers::AppendOrigin,
 };
 
 use crate::{
@@ -148,18 +148,18 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
     }
     disk.restart();
     let directory = open();
-    assert_eq!(directory.shutdown(), Shutdown::PowerLost);
+    assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
     let log = directory.open_log(LOGS[0], config(), NOW).unwrap();
     let end = log.end_offset();
     assert!((50..250).contains(&end), "{end}");
     assert_eq!(common::offsets(&log, 0), (0..end).collect::<Vec<_>>());
     drop((log, directory));
     // `recovered` was not called, so the logs still count as unchecked.
-    assert_eq!(open().shutdown(), Shutdown::PowerLost);
+    assert_eq!(open().shutdown(), ShutdownKind::PowerLost);
     let directory = open();
     directory.recovered().unwrap();
     drop(directory);
-    assert_eq!(open().shutdown(), Shutdown::Killed);
+    assert_eq!(open().shutdown(), ShutdownKind::Killed);
 }
 
 /// A log that could not be opened is such a one.
@@ -176,11 +176,11 @@ fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
     disk.lose_power();
     open().close(1).unwrap();
     let directory = open();
-    assert_eq!(directory.shutdown(), Shutdown::PowerLost);
+    assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
     directory.recovered().unwrap();
     directory.close(1).unwrap();
     drop(directory);
-    assert_eq!(open().shutdown(), Shutdown::Clean);
+    assert_eq!(open().shutdown(), ShutdownKind::Clean);
 }
 
 const ROOT: &str = "/data";
@@ -210,7 +210,7 @@ impl Model {
         self.batches
             .values()
             .next_back()
-            .map_or(self.start, |bytes| Header::parse(bytes).unwrap().next_offset())
+            .map_or(self.start, |bytes| BatchHeader::parse(bytes).unwrap().next_offset())
             .max(self.start)
     }
 }
@@ -267,7 +267,7 @@ impl Life {
         match opened {
             Ok((directory, logs)) => {
                 if left == Left::Closed {
-                    assert_eq!(directory.shutdown(), Shutdown::Clean);
+                    assert_eq!(directory.shutdown(), ShutdownKind::Clean);
                 }
                 self.disk.restart();
                 for (at, log) in logs.iter().enumerate() {
@@ -361,7 +361,7 @@ impl Life {
     fn record(&mut self) -> Batch {
         let size = usize::try_from(self.random.below(300)).unwrap();
         let count = 1 + self.random.below(3);
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         for _ in 0..count {
             builder.push(self.clock, None, Some(&vec![7; size]), &[]);
         }
@@ -369,31 +369,31 @@ impl Life {
     }
 
     /// A batch of a producer that continues what the log holds of it.
-    fn produced(&mut self, log: &Log) -> Result<(Batch, Origin), Error> {
+    fn produced(&mut self, log: &Log) -> Result<(Batch, AppendOrigin), Error> {
         let producer = i64::try_from(self.random.below(3)).unwrap();
         let known = log.producers(self.clock)?;
         let known = known.iter().find(|(id, _)| *id == producer);
         let open = known.is_some_and(|(_, known)| known.current_txn_first_offset.is_some());
         if open && self.random.chance(40) {
-            let origin = Origin::Coordinator { transaction_version: 0 };
+            let origin = AppendOrigin::Coordinator { transaction_version: 0 };
             let commit = self.random.chance(50);
             return Ok((marker(producer, 0, 0, commit), origin));
         }
         let next = known.map_or(0, |(_, known)| known.last_sequence() + 1);
         let transactional = open || self.random.chance(50);
-        let mut builder = Builder::new().producer(producer, 0, next);
+        let mut builder = BatchBuilder::new().producer(producer, 0, next);
         if transactional {
             builder = builder.transactional();
         }
         for _ in 0..=self.random.below(3) {
             builder.push(self.clock, None, Some(b"produced"), &[]);
         }
-        Ok((builder.build().unwrap(), Origin::Client))
+        Ok((builder.build().unwrap(), AppendOrigin::Client))
     }
 
     fn append(&mut self, at: usize, log: &Log) -> Result<(), Error> {
         let (batch, origin) = if self.random.chance(50) {
-            (self.record(), Origin::Client)
+            (self.record(), AppendOrigin::Client)
         } else {
             self.produced(log)?
         };
@@ -445,7 +445,7 @@ impl Life {
         model.cut = Some(to);
         let end = log.truncate(to, self.clock)?;
         model.cut = None;
-        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() < to);
+        model.batches.retain(|_, bytes| BatchHeader::parse(bytes).unwrap().last_offset() < to);
         assert!(end <= to);
         if log.start_offset() == end {
             // Nothing was left, and the log begins anew.
@@ -465,7 +465,9 @@ impl Life {
         // As a broker does it: never above what is durable.
         let before = before.min(model.flushed);
         model.start = log.delete_records(before)?.max(model.start);
-        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() >= model.start);
+        model
+            .batches
+            .retain(|_, bytes| BatchHeader::parse(bytes).unwrap().last_offset() >= model.start);
         directory.checkpoint()?;
         model.durable_start = model.start;
         Ok(())
@@ -485,7 +487,7 @@ impl Life {
     fn first_open(&self, at: usize) -> Option<i64> {
         let mut open = BTreeMap::new();
         for bytes in self.models[at].batches.values() {
-            let header = Header::parse(bytes).unwrap();
+            let header = BatchHeader::parse(bytes).unwrap();
             if header.is_control() {
                 open.remove(&header.producer_id);
             } else if header.is_transactional() {
@@ -518,11 +520,11 @@ impl Life {
             floor = floor.min(cut);
             model.undone = model.batches.clone();
             let straddles = |bytes: &&Bytes| {
-                let header = Header::parse(bytes).unwrap();
+                let header = BatchHeader::parse(bytes).unwrap();
                 header.base_offset < cut && header.next_offset() > cut
             };
             if let Some(bytes) = model.batches.values().find(straddles) {
-                floor = floor.min(Header::parse(bytes).unwrap().base_offset);
+                floor = floor.min(BatchHeader::parse(bytes).unwrap().base_offset);
             }
         }
         assert!(end >= floor, "{left:?}: ends at {end}, {floor} was promised");
@@ -533,9 +535,10 @@ impl Life {
             model.batches.insert(offset, bytes);
         }
         let undone_end = model.undone.values().next_back();
-        let undone_end = undone_end.map_or(0, |bytes| Header::parse(bytes).unwrap().next_offset());
+        let undone_end =
+            undone_end.map_or(0, |bytes| BatchHeader::parse(bytes).unwrap().next_offset());
         assert!(end <= model.end().max(start).max(undone_end), "nothing was made up");
-        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().next_offset() <= end);
+        model.batches.retain(|_, bytes| BatchHeader::parse(bytes).unwrap().next_offset() <= end);
 
         let mut next = start;
         let mut read = BTreeMap::new();
@@ -560,7 +563,7 @@ impl Life {
             {
                 continue;
             }
-            if Header::parse(bytes).unwrap().last_offset() >= start
+            if BatchHeader::parse(bytes).unwrap().last_offset() >= start
                 && (found.is_none() || found != model.undone.get(offset))
             {
                 assert_eq!(found, Some(bytes), "at {offset}");
@@ -575,7 +578,7 @@ impl Life {
         let epochs = log.epochs();
         assert!(epochs.is_sorted(), "{epochs:?}");
         for bytes in model.batches.values() {
-            let header = Header::parse(bytes).unwrap();
+            let header = BatchHeader::parse(bytes).unwrap();
             let offset = header.base_offset.max(start);
             assert_eq!(log.epoch_at(offset), Some(header.leader_epoch), "{epochs:?}");
         }

@@ -11,12 +11,12 @@ use std::{
     },
 };
 
-use protocol::batch::{Builder, Header};
+use protocol::batch::{BatchBuilder, BatchHeader};
 use storage::{
     config::Config,
     directory::Directory,
     error::Error,
-    log::{Log, Shutdown},
+    log::{Log, ShutdownKind},
 };
 
 use crate::{
@@ -58,7 +58,7 @@ fn files(root: &Path) -> Vec<File> {
         let bytes = fs::read(&path).unwrap();
         let mut at = 0;
         let mut batches = Vec::new();
-        while let Ok(header) = Header::parse(&bytes[at..]) {
+        while let Ok(header) = BatchHeader::parse(&bytes[at..]) {
             batches.push((header.base_offset, at as u64, header.size));
             at += header.size;
         }
@@ -142,7 +142,7 @@ fn damaged_headers_are_not_sent_from_the_file() {
         let open =
             |directory: &Directory| directory.open_log(NAME, Config::default(), NOW).unwrap();
         let mut log = open(&opened);
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(NOW, None, Some(&vec![b'v'; size]), &[]);
         let one = builder.build().unwrap();
         for _ in 0..count {
@@ -167,13 +167,13 @@ fn damaged_headers_are_not_sent_from_the_file() {
 }
 
 /// How the process ended, or the machine.
-fn leave(directory: Directory, log: Arc<Log>, left: Shutdown) {
+fn leave(directory: Directory, log: Arc<Log>, left: ShutdownKind) {
     let root = directory.path().to_owned();
-    if left == Shutdown::Clean {
+    if left == ShutdownKind::Clean {
         directory.close(0).unwrap();
     }
     drop((log, directory));
-    if left == Shutdown::PowerLost {
+    if left == ShutdownKind::PowerLost {
         fs::write(root.join(".lock"), "another start of the machine").unwrap();
     }
 }
@@ -181,7 +181,7 @@ fn leave(directory: Directory, log: Arc<Log>, left: Shutdown) {
 /// Once, the log was cut there, and the whole records behind the damage were lost with one line in the log.
 #[test]
 fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
-    use Shutdown::{Clean, Killed, PowerLost};
+    use ShutdownKind::{Clean, Killed, PowerLost};
     for left in [Clean, Killed, PowerLost] {
         for (kind, place, bytes) in KINDS {
             // Of the last segment: its first batch, one in the middle, the last. Of the first one, with and without its indexes.
@@ -262,7 +262,7 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     let root = tempfile::tempdir().unwrap();
     let opened = directory(root.path());
     let log = filled(&opened, small(), 70);
-    leave(opened, log, Shutdown::Killed);
+    leave(opened, log, ShutdownKind::Killed);
     let file = files(root.path()).pop().unwrap();
     let (offset, position, size) = *file.batches.last().unwrap();
     let torn = position + size as u64 - 5;
@@ -278,7 +278,7 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     let position = usize::try_from(position).unwrap();
     assert_eq!(fs::read(copy).unwrap(), whole[position..]);
     // It is found again after a start, and goes when its records would have gone.
-    leave(opened, log, Shutdown::Killed);
+    leave(opened, log, ShutdownKind::Killed);
     let opened = directory(root.path());
     let log = opened.open_log(NAME, small(), NOW + 20).unwrap();
     log.set_config(Config { retention_ms: 1000, ..small() });
@@ -294,7 +294,7 @@ fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     let root = tempfile::tempdir().unwrap();
     let opened = directory(root.path());
     let log = filled(&opened, small(), 70);
-    leave(opened, log, Shutdown::PowerLost);
+    leave(opened, log, ShutdownKind::PowerLost);
     let files = files(root.path());
     let [first, rest @ ..] = &files[..] else {
         panic!("segments");
@@ -323,7 +323,7 @@ fn a_torn_base_offset_takes_no_earlier_batch_along() {
     opened.flush(&log, COUNT).unwrap();
     opened.checkpoint().unwrap();
     log.append(&batch(1, NOW), 0, NOW).unwrap();
-    leave(opened, log, Shutdown::PowerLost);
+    leave(opened, log, ShutdownKind::PowerLost);
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[1].1, &[0; 8]);
     let opened = directory(root.path());
@@ -334,7 +334,7 @@ fn a_torn_base_offset_takes_no_earlier_batch_along() {
 /// A file system may reserve a whole segment. After a kill it ends in zeros.
 #[test]
 fn zeros_at_the_end_of_a_file_are_no_records() {
-    for left in [Shutdown::Clean, Shutdown::Killed, Shutdown::PowerLost] {
+    for left in [ShutdownKind::Clean, ShutdownKind::Killed, ShutdownKind::PowerLost] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
         let log = filled(&opened, small(), 5);
@@ -357,7 +357,7 @@ fn producers_go_on_after_damage() {
     for at in 0..10 {
         log.append(&idempotent(9, 0, at, 1), 0, NOW).unwrap();
     }
-    leave(opened, log, Shutdown::Killed);
+    leave(opened, log, ShutdownKind::Killed);
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[4].1, &[0; 30]);
     let opened = directory(root.path());
@@ -372,7 +372,7 @@ fn producers_go_on_after_damage() {
 /// Without the index, who reads what is committed is given what was aborted.
 #[test]
 fn a_damaged_index_of_aborted_transactions_is_made_again() {
-    for left in [Shutdown::Clean, Shutdown::Killed] {
+    for left in [ShutdownKind::Clean, ShutdownKind::Killed] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
         let log = opened.open_log(NAME, small(), NOW).unwrap();
@@ -484,7 +484,7 @@ fn small_batches_are_looked_at_once_after_a_start() {
     let opened = open();
     let log = filled(&opened, Config::default(), 1000);
     assert_eq!(reads_for(&log), 1, "written by this process");
-    leave(opened, log, Shutdown::Killed);
+    leave(opened, log, ShutdownKind::Killed);
     let opened = open();
     let log = opened.open_log(NAME, Config::default(), NOW).unwrap();
     let first = reads_for(&log);

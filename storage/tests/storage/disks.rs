@@ -12,12 +12,12 @@ use std::{
     },
 };
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use storage::{
     config::Config,
-    directory::{Directory, Registration},
+    directory::{Directory, StoredRegistration},
     disk::Disk,
-    log::{Log, Shutdown},
+    log::{Log, ShutdownKind},
 };
 
 use crate::{
@@ -171,7 +171,7 @@ fn a_write_that_failed_on_an_old_kernel_makes_a_stop_unclean() {
     fill(&log, 1);
     failing.close(1).unwrap_err();
     drop((log, failing));
-    assert_eq!(directory(root.path()).shutdown(), Shutdown::PowerLost);
+    assert_eq!(directory(root.path()).shutdown(), ShutdownKind::PowerLost);
 }
 
 /// A file system that discards freed blocks waits for the disk then.
@@ -186,7 +186,7 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_background_task() {
     });
     let directory = open(disk, root.path());
     let log = directory.open_log(NAME, Config::default(), NOW).unwrap();
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(NOW, None, Some(&vec![0; 128 << 10]), &[]);
     let batch = builder.build().unwrap();
     is_appending.store(true, Ordering::Relaxed);
@@ -204,20 +204,20 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_background_task() {
 fn a_power_cut_that_took_all_logs_is_known_until_the_broker_has_recovered() {
     let root = tempfile::tempdir().unwrap();
     let first = directory(root.path());
-    first.note_registration(&Registration::default()).unwrap();
+    first.note_registration(&StoredRegistration::default()).unwrap();
     drop(first);
     std::fs::write(root.path().join(".lock"), "another boot").unwrap();
 
     // One start is killed, and one is stopped, before either has registered.
-    assert_eq!(directory(root.path()).shutdown(), Shutdown::PowerLost);
+    assert_eq!(directory(root.path()).shutdown(), ShutdownKind::PowerLost);
     let stopped = directory(root.path());
-    assert_eq!(stopped.shutdown(), Shutdown::PowerLost);
+    assert_eq!(stopped.shutdown(), ShutdownKind::PowerLost);
     stopped.close(-1).unwrap();
     drop(stopped);
 
     let last = directory(root.path());
-    assert_eq!(last.shutdown(), Shutdown::PowerLost);
+    assert_eq!(last.shutdown(), ShutdownKind::PowerLost);
     last.recovered().unwrap();
     drop(last);
-    assert_eq!(directory(root.path()).shutdown(), Shutdown::Killed);
+    assert_eq!(directory(root.path()).shutdown(), ShutdownKind::Killed);
 }

@@ -1,10 +1,10 @@
 //! Reads that leave out the batches without records.
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use storage::{
     config::Config,
     disk,
-    log::{Log, Slice, Start},
+    log::{Log, LogSlice, RecoveryInput},
 };
 
 use crate::common::{NOW, whole_batches};
@@ -29,9 +29,9 @@ fn a_slice_with_very_many_gaps_ends_early() {
 fn sent(batches: &str) -> Vec<i64> {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::default();
-    let log = Log::open(disk::real(), dir.path(), config, Start::clean(), NOW).unwrap();
+    let log = Log::open(disk::real(), dir.path(), config, RecoveryInput::clean(), NOW).unwrap();
     for (offset, kind) in (0..).zip(batches.chars()) {
-        let mut batch = Builder::new().base_offset(offset).spanning(0);
+        let mut batch = BatchBuilder::new().base_offset(offset).spanning(0);
         if kind == 'r' {
             batch.push_at(0, NOW, None, Some(b"value"), &[]);
         }
@@ -44,7 +44,7 @@ fn sent(batches: &str) -> Vec<i64> {
 }
 
 /// Copies in small parts, as a connection with TLS does when its block is nearly full.
-fn copy(slice: &Slice) -> Vec<u8> {
+fn copy(slice: &LogSlice) -> Vec<u8> {
     let (mut bytes, mut room) = (Vec::new(), [0; 50]);
     while let count @ 1.. = slice.copy(bytes.len(), &mut room).unwrap() {
         bytes.extend_from_slice(&room[..count]);

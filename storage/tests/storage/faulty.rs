@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use storage::disk::{Disk, Entry, File, Lock, Mode, Space};
+use storage::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
 /// Small, seeded, and good enough to choose what breaks.
 #[derive(Debug, Clone)]
@@ -343,12 +343,12 @@ impl State {
 }
 
 impl Disk for FaultyDisk {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let mut state = self.state();
         state.alive()?;
         let inode = match state.find(path) {
             Ok(inode) => inode,
-            Err(err) if mode == Mode::Open => return Err(err),
+            Err(err) if mode == OpenMode::Open => return Err(err),
             Err(_) => {
                 if !path.parent().is_some_and(|dir| state.now.dirs.contains(dir)) {
                     return Err(io::ErrorKind::NotFound.into());
@@ -361,20 +361,20 @@ impl Disk for FaultyDisk {
         };
         drop(state);
         let file = FaultyFile { inode, state: Arc::clone(&self.state) };
-        if mode == Mode::Replace && file.size()? > 0 {
+        if mode == OpenMode::Replace && file.size()? > 0 {
             file.set_size(0)?;
         }
         Ok(Box::new(file))
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.state();
         state.alive()?;
         if !state.now.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let within = |path: &&PathBuf| path.parent() == Some(dir);
-        let entry = |path: &PathBuf, is_dir| Entry {
+        let entry = |path: &PathBuf, is_dir| DirEntry {
             name: path.file_name().unwrap().to_str().unwrap().to_owned(),
             is_dir,
         };
@@ -442,14 +442,14 @@ impl Disk for FaultyDisk {
         Ok(())
     }
 
-    fn lock(&self, _path: &Path) -> io::Result<Box<dyn Lock>> {
+    fn lock(&self, _path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
         let state = Arc::clone(&self.state);
         Ok(Box::new(FaultyLock { state }))
     }
 
-    fn space(&self, _path: &Path) -> io::Result<Space> {
+    fn space(&self, _path: &Path) -> io::Result<DiskSpace> {
         let total = self.state().size;
-        Ok(Space { total, usable: total / 2 })
+        Ok(DiskSpace { total, usable: total / 2 })
     }
 
     fn boot_id(&self) -> Option<String> {
@@ -462,7 +462,7 @@ struct FaultyLock {
     state: Arc<Mutex<State>>,
 }
 
-impl Lock for FaultyLock {
+impl DirectoryLock for FaultyLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         let mut state = self.state.lock().unwrap();
         Ok(std::mem::replace(&mut state.note, note.to_owned()))

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
-use storage::directory::{Directory, State};
+use storage::directory::{Directory, FolderState};
 
 use crate::common::{NOW, batch, directory, small};
 
@@ -41,17 +41,17 @@ fn only_the_full_name_of_a_renamed_log_counts() {
     let directory = directory(root.path());
     assert_eq!(directory.logs().unwrap(), []);
     for name in ["t-0".to_owned(), format!("{}-0", "t".repeat(249))] {
-        fs::create_dir(root.path().join(State::Deleted.name_of(&name))).unwrap();
+        fs::create_dir(root.path().join(FolderState::Deleted.name_of(&name))).unwrap();
     }
     let states = directory.logs().unwrap().into_iter().map(|it| it.state);
-    assert_eq!(Vec::from_iter(states), [State::Deleted; 2]);
+    assert_eq!(Vec::from_iter(states), [FolderState::Deleted; 2]);
 }
 
 /// Writes to the log `t-0`, and deletes it.
 fn delete(directory: &Directory) {
     let log = directory.open_log("t-0", small(), NOW).unwrap();
     log.append(&batch(1, NOW), 0, NOW).unwrap();
-    let renamed = directory.rename(&log, "t-0", State::Deleted).unwrap();
+    let renamed = directory.rename(&log, "t-0", FolderState::Deleted).unwrap();
     directory.remove(&renamed).unwrap();
     assert!(!directory.is_offline());
     assert_eq!(directory.logs().unwrap(), []);

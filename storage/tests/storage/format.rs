@@ -6,11 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::{config::Config, log::Log, producers::Origin};
+use storage::{config::Config, log::Log, producers::AppendOrigin};
 
 use crate::common::{NOW, batch, directory, idempotent, marker, transactional};
 
-const COORDINATOR: Origin = Origin::Coordinator { transaction_version: 0 };
+const COORDINATOR: AppendOrigin = AppendOrigin::Coordinator { transaction_version: 0 };
 
 /// A log with two segments, an index entry for each batch but the first, one producer, a
 /// transaction committed and one aborted, and two leader epochs; closed.

@@ -2,13 +2,13 @@
 
 use std::{path::Path, sync::Arc};
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use storage::{
-    compaction::{Flow, Settings},
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
-    directory::{Directory, Registration, State},
-    disk::{Disk, Mode},
-    log::{Log, Shutdown},
+    directory::{Directory, FolderState, StoredRegistration},
+    disk::{Disk, OpenMode},
+    log::{Log, ShutdownKind},
 };
 
 use crate::{
@@ -34,7 +34,7 @@ fn open(disk: &FaultyDisk) -> Directory {
 }
 
 fn append(log: &Log, value: &str) {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(b"key"), Some(value.as_bytes()), &[]);
     log.append(&builder.build().unwrap(), 0, NOW).unwrap();
 }
@@ -124,7 +124,7 @@ fn a_replay_undoes_no_truncation() {
 fn a_replay_gives_a_new_log_nothing_of_a_deleted_or_moved_one_which_keeps_its_records() {
     for seed in SEEDS {
         let (disk, directory, log) = committed(seed, config());
-        let renamed = directory.rename(&log, NAME, State::Deleted).unwrap();
+        let renamed = directory.rename(&log, NAME, FolderState::Deleted).unwrap();
         let new = directory.open_log(NAME, config(), NOW).unwrap();
         commit(&directory, &new, "old");
         drop((log, new, directory));
@@ -143,17 +143,17 @@ fn a_replay_undoes_no_compaction() {
         min_cleanable_dirty_ratio: 0.0,
         ..config()
     };
-    let settings = Settings {
+    let settings = CompactionSettings {
         map_bytes: 1 << 20,
         map_load_factor: 0.9,
         buffer_bytes: 700,
         decompressed_max: 1 << 20,
     };
     let (disk, directory, log) = committed(1, config);
-    directory.note_registration(&Registration::default()).unwrap();
+    directory.note_registration(&StoredRegistration::default()).unwrap();
     commit(&directory, &log, "in the next segment");
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
-    log.compact(&dirty, &settings, NOW, &mut |_| Flow::Continue).unwrap();
+    log.compact(&dirty, &settings, NOW, &mut |_| PaceDecision::Continue).unwrap();
     drop((log, directory));
     let (directory, log) = after_power_cut(&disk, NAME);
     assert_eq!((offsets(&log, 0), directory.registration().is_some()), (vec![4, 5], true));
@@ -163,16 +163,16 @@ fn a_replay_undoes_no_compaction() {
 #[test]
 fn a_replay_overwrites_no_records_of_another_program_and_then_claims_nothing() {
     let (disk, directory, log) = committed(1, config());
-    directory.note_registration(&Registration::default()).unwrap();
+    directory.note_registration(&StoredRegistration::default()).unwrap();
     drop((log, directory));
-    let start = storage::log::Start::clean();
+    let start = storage::log::RecoveryInput::clean();
     let foreign =
         Log::open(disk.disk(), Path::new(SEGMENT).parent().unwrap(), Config::default(), start, NOW)
             .unwrap();
     foreign.truncate(1, NOW).unwrap();
     append(&foreign, "new");
     foreign.close().unwrap();
-    let size = disk.open(Path::new(SEGMENT), Mode::Open).unwrap().size().unwrap();
+    let size = disk.open(Path::new(SEGMENT), OpenMode::Open).unwrap().size().unwrap();
     let (directory, log) = after_power_cut(&disk, NAME);
     assert_eq!((log.end_offset(), log.size(), directory.registration()), (2, size, None));
     assert!(is_journal_kept(&disk));
@@ -185,14 +185,14 @@ fn is_journal_kept(disk: &FaultyDisk) -> bool {
 
 /// Leaves the segment with the first of its five records.
 fn shorten_segment(disk: &FaultyDisk) {
-    let segment = disk.open(Path::new(SEGMENT), Mode::Open).unwrap();
+    let segment = disk.open(Path::new(SEGMENT), OpenMode::Open).unwrap();
     segment.set_size(segment.size().unwrap() / 5).unwrap();
 }
 
 /// Not every system tells that a file system was mounted again.
 #[test]
 fn a_journal_is_replayed_under_the_same_boot_and_shows_that_the_page_cache_is_lost() {
-    for (is_short, shutdown) in [(false, Shutdown::Killed), (true, Shutdown::PowerLost)] {
+    for (is_short, shutdown) in [(false, ShutdownKind::Killed), (true, ShutdownKind::PowerLost)] {
         let (disk, directory, log) = committed(1, config());
         drop((log, directory));
         if is_short {
@@ -212,7 +212,7 @@ fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
         let (disk, directory, log) = committed(1, config());
         drop((log, directory));
         shorten_segment(&disk);
-        let create = |name| drop(disk.open(&Path::new(ROOT).join(name), Mode::Create).unwrap());
+        let create = |name| drop(disk.open(&Path::new(ROOT).join(name), OpenMode::Create).unwrap());
         create(".kafka_cleanshutdown");
         if has_rolled {
             create("t-0/00000000000000000001.log");
@@ -227,7 +227,7 @@ fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
 fn a_damaged_journal_is_kept() {
     let (disk, directory, log) = committed(1, config());
     drop((log, directory));
-    let journal = disk.open(&Path::new(ROOT).join(".sordini_journal_1"), Mode::Open);
+    let journal = disk.open(&Path::new(ROOT).join(".sordini_journal_1"), OpenMode::Open);
     let junk = std::io::IoSlice::new(b"junk");
     journal.unwrap().write_at(&[junk], 50).unwrap();
     drop(open(&disk));

@@ -5,7 +5,7 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use storage::{compaction::Flow, config::Config, log::Log};
+use storage::{compaction::PaceDecision, config::Config, log::Log};
 use tempfile::TempDir;
 
 use crate::common::{NOW, directory, whole_batches};
@@ -17,7 +17,7 @@ fn the_scrub_finds_nothing() {
         with_log(&root, name, |log| {
             let mut offset = 0;
             while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
-                let findings = log.check(base_offset, NOW, &mut |_| Flow::Continue);
+                let findings = log.scrub_segment(base_offset, NOW, &mut |_| PaceDecision::Continue);
                 let findings = findings.unwrap().unwrap();
                 assert_eq!((findings.damaged_file, findings.rebuilt_files), (None, Vec::new()));
                 offset = base_offset + 1;

@@ -9,16 +9,16 @@ use std::{
     },
 };
 
-use protocol::batch::{Batch, Builder};
+use protocol::batch::{Batch, BatchBuilder};
 use storage::{
-    aborted::Aborted,
+    aborted::AbortedTxn,
     config::Config,
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     disk,
     error::Error,
-    log::{Log, Shutdown},
-    producers::{Origin, VerificationGuard},
-    properties::Identity,
+    log::{Log, ShutdownKind},
+    producers::{AppendOrigin, VerificationGuard},
+    properties::NodeIdentity,
 };
 
 use crate::{
@@ -34,7 +34,7 @@ fn what_was_appended_is_read_before_and_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     {
         let directory = directory(dir.path());
-        assert_eq!(directory.shutdown(), Shutdown::PowerLost, "the last shutdown is unknown");
+        assert_eq!(directory.shutdown(), ShutdownKind::PowerLost, "the last shutdown is unknown");
         let log = directory.open_log("orders-0", small(), NOW).unwrap();
         for at in 0..100 {
             let appended = log.append(&batch(3, NOW + at), 5, NOW).unwrap();
@@ -47,7 +47,7 @@ fn what_was_appended_is_read_before_and_after_reopening() {
         directory.close(7).unwrap();
     }
     let directory = directory(dir.path());
-    assert_eq!(directory.shutdown(), Shutdown::Clean);
+    assert_eq!(directory.shutdown(), ShutdownKind::Clean);
     assert_eq!(directory.previous_broker_epoch(), Some(7));
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (0, 300));
@@ -67,7 +67,7 @@ fn the_epoch_of_a_clean_stop_is_kept_until_a_start_has_opened_all_logs() {
     drop(directory(dir.path()));
     let again = directory(dir.path());
     assert_eq!(again.previous_broker_epoch(), Some(7));
-    assert_ne!(again.shutdown(), Shutdown::Clean, "the metadata log may have changed");
+    assert_ne!(again.shutdown(), ShutdownKind::Clean, "the metadata log may have changed");
     again.recovered().unwrap();
     drop(again);
     assert_eq!(directory(dir.path()).previous_broker_epoch(), None);
@@ -131,7 +131,7 @@ fn a_killed_broker_finds_all_it_wrote_but_a_torn_end() {
     let file = std::fs::File::options().write(true).open(&newest).unwrap();
     file.set_len(size - 5).unwrap();
     let directory = directory(dir.path());
-    assert_eq!(directory.shutdown(), Shutdown::Killed);
+    assert_eq!(directory.shutdown(), ShutdownKind::Killed);
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     assert_eq!(log.end_offset(), 597);
     assert_eq!(offsets(&log, 0), (0..597).collect::<Vec<_>>());
@@ -162,7 +162,7 @@ fn zeros_at_the_end_of_kafkas_indexes_are_no_entries() {
         file.set_len(10 << 20).unwrap();
     }
     let directory = directory(dir.path());
-    assert_eq!(directory.shutdown(), Shutdown::Clean);
+    assert_eq!(directory.shutdown(), ShutdownKind::Clean);
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     log.append(&batch(1, NOW + 20), 0, NOW).unwrap();
     assert_eq!(log.segment_count(), 1, "the indexes are not full");
@@ -208,7 +208,7 @@ fn an_open_transaction_holds_back_the_last_stable_offset() {
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let append = |batch: &Batch| log.append(batch, 0, NOW).unwrap();
     let end = |producer, commit| {
-        let origin = Origin::Coordinator { transaction_version: 0 };
+        let origin = AppendOrigin::Coordinator { transaction_version: 0 };
         let marker = marker(producer, 0, 0, commit);
         log.append_from(&marker, 0, origin, NOW).unwrap()
     };
@@ -260,7 +260,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
         for batch in whole_batches(slice.read().unwrap()) {
             next = batch.header().next_offset();
         }
-        let matters = |it: &&Aborted| it.first_offset < next && from <= it.last_offset;
+        let matters = |it: &&AbortedTxn| it.first_offset < next && from <= it.last_offset;
         for missing in all.iter().filter(matters) {
             assert!(aborted.contains(missing), "{missing:?} of {from}..{next}");
         }
@@ -427,7 +427,7 @@ fn whatever_is_deleted_is_said() {
     file.unwrap().set_len(100).unwrap();
     std::fs::write(dir.path().join(".lock"), "another start of the machine").unwrap();
     let directory = directory(dir.path());
-    assert_eq!(directory.shutdown(), Shutdown::PowerLost);
+    assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
     directory.open_log("orders-0", small(), NOW).unwrap();
     said(&["WARN", "cut the log", damaged.to_str().unwrap()]);
     said(&["WARN", "removed a segment", lost.to_str().unwrap()]);
@@ -449,7 +449,7 @@ fn an_abort_does_not_read_those_before_it() {
     let dir = tempfile::tempdir().unwrap();
     let abort = |log: &Log, at: i32| {
         log.append(&transactional(1, at, 1), 0, NOW).unwrap();
-        let origin = Origin::Coordinator { transaction_version: 0 };
+        let origin = AppendOrigin::Coordinator { transaction_version: 0 };
         log.append_from(&marker(1, 0, 0, false), 0, origin, NOW).unwrap();
     };
     let open = || Directory::open(Arc::clone(&disk), dir.path(), &identity(), 64, NOW).unwrap();
@@ -486,7 +486,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
     };
     let dir = tempfile::tempdir().unwrap();
     let open = || Directory::open(Arc::clone(&disk), dir.path(), &identity(), 64, NOW).unwrap();
-    let mut large = Builder::new();
+    let mut large = BatchBuilder::new();
     large.push(NOW, None, Some(&[b'v'; 100 << 10]), &[]);
     let large = large.build().unwrap();
     let batches = 300;
@@ -514,7 +514,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
 fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
     const DAY: i64 = 24 * 3_600_000;
     let dir = tempfile::tempdir().unwrap();
-    let mut builder = Builder::new().producer(1, 0, 0);
+    let mut builder = BatchBuilder::new().producer(1, 0, 0);
     builder.push(NOW - 2 * DAY, None, Some(b"v"), &[]);
     let old = builder.build().unwrap();
     let config = || Config { retention_ms: -1, ..small() };
@@ -543,7 +543,7 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let standing = |bumps| log.verification_guard(1, 0, bumps, NOW);
     let append = |standing, bumps, sequence| {
-        let origin = Origin::Transaction { standing, bumps };
+        let origin = AppendOrigin::Transaction { standing, bumps };
         log.append_from(&transactional(1, sequence, 2), 0, origin, NOW)
     };
     let refused = |outcome| matches!(outcome, Err(Error::InvalidTxnState { .. }));
@@ -553,7 +553,7 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     append(late, false, 0).unwrap();
     assert_eq!(standing(false).unwrap(), VerificationGuard::Open);
     append(VerificationGuard::Open, false, 2).unwrap();
-    let end = Origin::Coordinator { transaction_version: 0 };
+    let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     assert!(refused(append(late, false, 4)));
     assert!(refused(append(VerificationGuard::Open, false, 4)));
@@ -564,11 +564,11 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     assert_eq!(log.last_stable_offset(7, NOW).unwrap(), 5);
 
     // Where each transaction has an epoch of its own that alone tells who comes late, and all begin at 0.
-    let end = Origin::Coordinator { transaction_version: 2 };
+    let end = AppendOrigin::Coordinator { transaction_version: 2 };
     log.append_from(&marker(1, 1, 0, true), 0, end, NOW).unwrap();
     let fenced = |outcome| matches!(outcome, Err(Error::InvalidProducerEpoch { .. }));
     assert!(fenced(standing(true).map(|_| ())));
-    let unknown = Origin::Transaction {
+    let unknown = AppendOrigin::Transaction {
         standing: VerificationGuard::Verified { marker_count: 0 },
         bumps: true,
     };
@@ -583,7 +583,7 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let late = log.verification_guard(1, 0, false, NOW).unwrap();
-    let end = Origin::Coordinator { transaction_version: 0 };
+    let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     let timely = log.verification_guard(1, 0, false, NOW).unwrap();
     // The next segment begins with a snapshot, so the marker is not read again.
@@ -592,7 +592,7 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
     }
     log.truncate(log.end_offset() - 3, NOW).unwrap();
     let append = |standing| {
-        let origin = Origin::Transaction { standing, bumps: false };
+        let origin = AppendOrigin::Transaction { standing, bumps: false };
         log.append_from(&transactional(1, 0, 2), 0, origin, NOW)
     };
     assert!(matches!(append(late), Err(Error::InvalidTxnState { .. })));
@@ -614,10 +614,10 @@ fn a_verification_outlasts_the_expiry_of_its_producer() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    let end = Origin::Coordinator { transaction_version: 0 };
+    let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     let later = NOW + log.config().producer_id_expiration_ms;
-    let origin = Origin::Transaction {
+    let origin = AppendOrigin::Transaction {
         standing: log.verification_guard(1, 0, false, later).unwrap(),
         bumps: false,
     };
@@ -631,9 +631,9 @@ fn offsets_in_a_transaction_have_no_sequence() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    let origin = Origin::Offsets { standing: VerificationGuard::Unverified };
+    let origin = AppendOrigin::Offsets { standing: VerificationGuard::Unverified };
     for at in 0..3 {
-        let mut batch = Builder::new().producer(1, 0, -1).transactional();
+        let mut batch = BatchBuilder::new().producer(1, 0, -1).transactional();
         batch.push(NOW, Some(b"group"), Some(b"offset"), &[]);
         let appended = log.append_from(&batch.build().unwrap(), 0, origin, NOW);
         assert_eq!(appended.unwrap().base_offset, at);
@@ -702,7 +702,7 @@ fn a_follower_takes_batches_from_a_time_of_larger_segments() {
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let size = small().segment_bytes as usize;
-    let mut large = Builder::new().leader_epoch(1);
+    let mut large = BatchBuilder::new().leader_epoch(1);
     large.push(NOW, None, Some(&vec![7; size]), &[]);
     let large = large.build().unwrap();
     let refused = log.append(&large, 1, NOW).unwrap_err();
@@ -755,7 +755,7 @@ fn a_follower_truncates_and_goes_on() {
     assert_eq!(offsets(&log, 0), (0..147).collect::<Vec<_>>());
     let newest = log.offset_of_max_timestamp().unwrap().unwrap();
     assert_eq!(newest.offset, 146);
-    let mut copied = Builder::new().base_offset(147).leader_epoch(3);
+    let mut copied = BatchBuilder::new().base_offset(147).leader_epoch(3);
     copied.push(NOW, None, Some(b"x"), &[]);
     let copied = copied.build().unwrap();
     log.append_assigned(std::slice::from_ref(&copied), NOW).unwrap();
@@ -802,19 +802,19 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
     assert_eq!(held.topic_id("a-b-0").unwrap(), Some(id));
     log.append(&batch(1, NOW), 0, NOW).unwrap();
     let slice = log.read(0, 1000, true, 1).unwrap();
-    let name = held.rename(&log, "a-b-0", State::Deleted).unwrap();
+    let name = held.rename(&log, "a-b-0", FolderState::Deleted).unwrap();
     assert!(name.starts_with("a-b-0.") && name.ends_with("-delete"), "{name}");
     assert!(!slice.read().unwrap().is_empty(), "readers finish");
     let found = held.logs().unwrap();
     assert_eq!(found.len(), 1);
-    assert_eq!((&found[0].name, found[0].state), (&name, State::Deleted));
+    assert_eq!((&found[0].name, found[0].state), (&name, FolderState::Deleted));
     held.remove(&name).unwrap();
     assert!(held.logs().unwrap().is_empty());
     // The same name begins anew.
     let log = held.open_log("a-b-0", small(), NOW).unwrap();
     assert_eq!(log.end_offset(), 0);
     drop((log, slice, held));
-    let stranger = Identity { node_id: 2, ..identity() };
+    let stranger = NodeIdentity { node_id: 2, ..identity() };
     let refused = Directory::open(disk::real(), dir.path(), &stranger, 64, NOW).unwrap_err();
     assert!(matches!(refused, Error::NotOurs { key: "node.id", .. }));
 }

@@ -11,18 +11,18 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Batch, Builder, Header},
+    batch::{Batch, BatchBuilder, BatchHeader},
     compression::Compression,
 };
 use storage::{
-    aborted::Aborted,
-    compaction::{Flow, Settings},
+    aborted::AbortedTxn,
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
     directory::Directory,
-    disk::Mode,
+    disk::OpenMode,
     error::Error,
-    log::{Log, Shutdown},
-    producers::Origin,
+    log::{Log, ShutdownKind},
+    producers::AppendOrigin,
 };
 
 use crate::{
@@ -57,7 +57,7 @@ const DELETE_RETENTION_MS: i64 = 40;
 const RETENTION_MS: i64 = 150;
 const RETENTION_BYTES: i64 = 6000;
 
-const SETTINGS: Settings = Settings {
+const SETTINGS: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 700,
@@ -75,7 +75,7 @@ struct Rec {
 /// A batch as it must be read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
-    header: Header,
+    header: BatchHeader,
     bytes: Bytes,
     records: Vec<Rec>,
 }
@@ -110,7 +110,7 @@ impl Entry {
 /// A batch of a producer, or a marker that ended its transaction. Remembered when the batch is gone.
 #[derive(Debug, Clone)]
 struct Written {
-    header: Header,
+    header: BatchHeader,
     batch: Batch,
     commit: Option<bool>,
 }
@@ -230,7 +230,7 @@ impl Life {
     }
 
     fn live(mut self) {
-        let mut opened = self.open(Shutdown::PowerLost);
+        let mut opened = self.open(ShutdownKind::PowerLost);
         for _ in 0..60 + self.random.below(120) {
             self.clock += i64::try_from(self.random.below(4)).unwrap();
             let (directory, log) = &opened;
@@ -261,7 +261,7 @@ impl Life {
         self.scan(&opened.1);
     }
 
-    fn open(&mut self, expected: Shutdown) -> Opened {
+    fn open(&mut self, expected: ShutdownKind) -> Opened {
         let root = Path::new(ROOT);
         let directory =
             Directory::open(self.disk.disk(), root, &identity(), 8, self.clock).unwrap();
@@ -275,16 +275,16 @@ impl Life {
         directory.close(1).unwrap();
         drop((directory, log));
         self.checkpointed_start = self.start;
-        self.after_restart(Shutdown::Clean)
+        self.after_restart(ShutdownKind::Clean)
     }
 
     fn kill(&mut self, opened: Opened) -> Opened {
         drop(opened);
         self.disk.restart();
-        self.after_restart(Shutdown::Killed)
+        self.after_restart(ShutdownKind::Killed)
     }
 
-    fn after_restart(&mut self, shutdown: Shutdown) -> Opened {
+    fn after_restart(&mut self, shutdown: ShutdownKind) -> Opened {
         // A log that was cut off inside of a hole has forgotten the hole, as Kafka's has.
         let last = self.entries.last().map_or(0, |it| it.header.next_offset());
         let newest = self.segments().last().map_or(0, |(base, _)| *base);
@@ -324,7 +324,7 @@ impl Life {
 
     // What is done to both.
 
-    fn batch(&mut self, mut builder: Builder) -> Batch {
+    fn batch(&mut self, mut builder: BatchBuilder) -> Batch {
         let codec = Compression::ALL[usize::try_from(self.seed % 5).unwrap()];
         builder = builder.compression(codec, None);
         for _ in 0..=self.random.below(3) {
@@ -342,7 +342,7 @@ impl Life {
     fn append(&mut self, log: &Log) {
         let producer = i64::try_from(self.random.below(5)).unwrap() - 1;
         let (batch, commit) = if producer < 0 {
-            (self.batch(Builder::new()), None)
+            (self.batch(BatchBuilder::new()), None)
         } else {
             let last = self.last_of(producer);
             let open = self.is_open(producer);
@@ -357,7 +357,7 @@ impl Life {
                 let commit = self.random.chance(50);
                 (marker(producer, epoch, 0, commit), Some(commit))
             } else {
-                let mut builder = Builder::new().producer(producer, epoch, next);
+                let mut builder = BatchBuilder::new().producer(producer, epoch, next);
                 if open || self.random.chance(50) {
                     builder = builder.transactional();
                 }
@@ -365,8 +365,8 @@ impl Life {
             }
         };
         let origin = match commit {
-            Some(_) => Origin::Coordinator { transaction_version: 0 },
-            None => Origin::Client,
+            Some(_) => AppendOrigin::Coordinator { transaction_version: 0 },
+            None => AppendOrigin::Client,
         };
         let appended = log.append_from(&batch, self.leader_epoch, origin, self.clock).unwrap();
         assert_eq!(appended.duplicate, None);
@@ -406,7 +406,7 @@ impl Life {
         );
         let (epoch, next) = (header.producer_epoch, header.last_sequence() + 1);
         let of = |epoch, sequence| {
-            let mut builder = Builder::new().producer(producer, epoch, sequence);
+            let mut builder = BatchBuilder::new().producer(producer, epoch, sequence);
             builder.push(self.clock, None, None, &[]);
             builder
         };
@@ -430,7 +430,7 @@ impl Life {
         let mut next = self.end + i64::try_from(self.random.below(4)).unwrap();
         let mut batches = Vec::new();
         for _ in 0..=self.random.below(4) {
-            let batch = self.batch(Builder::new());
+            let batch = self.batch(BatchBuilder::new());
             let entry = Entry::stored(&batch, next, self.leader_epoch);
             batches.push(Batch::parse(entry.bytes).unwrap());
             next = entry.header.next_offset() + i64::try_from(self.random.below(3)).unwrap();
@@ -585,7 +585,8 @@ impl Life {
         if !dirty.is_due(0.0) {
             return;
         }
-        let done = log.compact(&dirty, &SETTINGS, self.clock, &mut |_| Flow::Continue).unwrap();
+        let done =
+            log.compact(&dirty, &SETTINGS, self.clock, &mut |_| PaceDecision::Continue).unwrap();
         // Nothing that was below the start comes back from now on.
         self.checkpointed_start = self.start;
         let Some(cleaned) = done.cleaned else {
@@ -673,7 +674,7 @@ impl Life {
         for (base, size) in self.segments() {
             let path = Path::new(ROOT).join(NAME).join(format!("{base:020}.log"));
             let mut bytes = vec![0; usize::try_from(size).unwrap()];
-            let file = disk.open(&path, Mode::Open).unwrap();
+            let file = disk.open(&path, OpenMode::Open).unwrap();
             assert_eq!(file.read_at(&mut bytes, 0).unwrap(), bytes.len());
             found.extend(whole_batches(bytes.into()).iter().map(Entry::of));
         }
@@ -811,7 +812,7 @@ impl Life {
                     && !it.records.is_empty()
             };
             if self.entries.iter().any(|it| of(&it)) {
-                let is_it = |it: &Aborted| (it.producer_id, it.last_offset) == (producer, last);
+                let is_it = |it: &AbortedTxn| (it.producer_id, it.last_offset) == (producer, last);
                 assert!(
                     found.iter().any(is_it),
                     "{producer} aborted {first}..{last}, not in {found:?} of {from}..{to}"

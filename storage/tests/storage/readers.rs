@@ -6,9 +6,9 @@ use std::{
     sync::atomic::{AtomicBool, AtomicI64, Ordering},
 };
 
-use protocol::batch::{Batch, Builder};
+use protocol::batch::{Batch, BatchBuilder};
 use storage::{
-    compaction::{Flow, Settings},
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
     directory::Directory,
     disk,
@@ -21,7 +21,7 @@ use crate::common::{NOW, identity, whole_batches};
 const NAME: &str = "orders-0";
 const KEYS: i64 = 7;
 
-const SETTINGS: Settings = Settings {
+const SETTINGS: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 1 << 12,
@@ -126,7 +126,7 @@ impl Changing<'_> {
 
 /// Records that tell of themselves where they belong.
 fn batch(first: i64, count: i64) -> Batch {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     for offset in first..first + count {
         let key = (offset % KEYS).to_be_bytes();
         builder.push(NOW + offset, Some(&key), Some(&offset.to_be_bytes()), &[]);
@@ -233,5 +233,5 @@ fn compact(directory: &Directory, changing: &Changing<'_>, at: i64) {
     let cleaned = directory.cleaned_offset(NAME);
     let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
     changing.holes_below.fetch_max(dirty.end, Ordering::AcqRel);
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap();
 }

@@ -16,12 +16,12 @@ use std::{
 
 use storage::{
     checkpoint,
-    compaction::{Flow, Settings},
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     disk::{self, Disk},
     error::Error,
-    log::{Log, Shutdown},
+    log::{Log, ShutdownKind},
 };
 
 use crate::{
@@ -66,7 +66,7 @@ fn checkpointed_and_deleted(directory: &Directory, name: &str) {
     directory.set_cleaned_offset(name, 30).unwrap();
     directory.checkpoint().unwrap();
     assert_eq!(naming(directory.path(), name), CHECKPOINTS);
-    directory.rename(&log, name, State::Deleted).unwrap();
+    directory.rename(&log, name, FolderState::Deleted).unwrap();
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_log_made_anew_has_nothing_of_its_namesake_after_a_kill() {
     drop((log, old));
 
     let directory = directory(root.path());
-    assert_eq!(directory.shutdown(), Shutdown::Killed);
+    assert_eq!(directory.shutdown(), ShutdownKind::Killed);
     assert_eq!(directory.cleaned_offset(NAME), None);
     let log = directory.open_log(NAME, small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (0, 10));
@@ -92,10 +92,10 @@ fn a_log_that_is_moved_to_where_its_namesake_was_has_nothing_of_it() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     checkpointed_and_deleted(&directory, NAME);
-    let copy = State::Future.name_of(NAME);
+    let copy = FolderState::Future.name_of(NAME);
     let copy = directory.open_log(&copy, small(), NOW).unwrap();
     fill(&copy, 1);
-    directory.rename(&copy, NAME, State::Live).unwrap();
+    directory.rename(&copy, NAME, FolderState::Live).unwrap();
     assert_eq!(naming(root.path(), NAME), [CHECKPOINTS[0]]);
     let recovery_points =
         checkpoint::read_offsets(&*disk::real(), &root.path().join(CHECKPOINTS[0]));
@@ -116,11 +116,11 @@ fn a_compacted_log_made_anew_is_not_taken_for_compacted_after_a_clean_stop() {
 fn records_deleted_from_a_log_that_is_moved_stay_deleted_after_a_kill() {
     let root = tempfile::tempdir().unwrap();
     let old = directory(root.path());
-    let copy = State::Future.name_of(NAME);
+    let copy = FolderState::Future.name_of(NAME);
     let copy = old.open_log(&copy, small(), NOW).unwrap();
     fill(&copy, 3);
     copy.delete_records(25).unwrap();
-    old.rename(&copy, NAME, State::Live).unwrap();
+    old.rename(&copy, NAME, FolderState::Live).unwrap();
     drop((copy, old));
     let log = directory(root.path()).open_log(NAME, small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (25, 30));
@@ -133,12 +133,12 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
     for calls in 1.. {
         let disk = FaultyDisk::new(calls, root);
         let old = open(disk.disk(), root);
-        let copy = old.open_log(&State::Future.name_of(NAME), small(), NOW).unwrap();
+        let copy = old.open_log(&FolderState::Future.name_of(NAME), small(), NOW).unwrap();
         fill(&copy, 3);
         copy.delete_records(25).unwrap();
         copy.flush().unwrap();
         disk.fail_in(calls, Fault::Die);
-        let is_done = old.rename(&copy, NAME, State::Live).is_ok();
+        let is_done = old.rename(&copy, NAME, FolderState::Live).is_ok();
         drop((copy, old));
         disk.lose_power();
         let new = open(disk.disk(), root);
@@ -245,7 +245,7 @@ fn a_log_may_be_deleted_while_a_flush_writes_its_leader_epochs() {
     thread::scope(|scope| {
         let flush = scope.spawn(|| log.flush());
         at_the_sync.recv().unwrap();
-        directory.rename(&log, NAME, State::Deleted).unwrap();
+        directory.rename(&log, NAME, FolderState::Deleted).unwrap();
         let _ = renamed.send(());
         let _ = flush.join().unwrap();
     });
@@ -288,7 +288,7 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
     let directory = directory(root.path());
     let log = directory.open_log(NAME, small(), NOW).unwrap();
     let slice = log.read(0, 1000, true, 400).unwrap();
-    let name = directory.rename(&log, NAME, State::Deleted).unwrap();
+    let name = directory.rename(&log, NAME, FolderState::Deleted).unwrap();
     directory.remove(&name).unwrap();
     let read = slice.read();
     assert!(matches!(read, Err(Error::Gone { .. })), "{read:?}");
@@ -344,7 +344,7 @@ fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
         log.flush().unwrap();
         let slice = log.read(0, 1000, true, 400).unwrap();
         slice.read().unwrap();
-        let name = directory.rename(&log, NAME, State::Deleted).unwrap();
+        let name = directory.rename(&log, NAME, FolderState::Deleted).unwrap();
         let slice = (kept == "a slice").then_some(slice);
         let log = (kept == "the log").then_some(log);
         directory.remove(&name).unwrap();
@@ -402,7 +402,7 @@ fn a_dropped_log_has_no_open_files() {
     let directory = directory(root.path());
     let log = directory.open_log(NAME, small(), NOW).unwrap();
     fill(&log, 40);
-    let name = directory.rename(&log, NAME, State::Stray).unwrap();
+    let name = directory.rename(&log, NAME, FolderState::Stray).unwrap();
     drop(log);
     // A caller has inspected the log, and removes it because it is not needed.
     std::fs::remove_dir_all(root.path().join(name)).unwrap();
@@ -422,7 +422,7 @@ fn a_compaction_stops_when_retention_has_removed_what_it_was_about_to_read() {
     let directory = directory(root.path());
     let log = directory.open_log(NAME, config, NOW).unwrap();
     let dirty = log.dirty(None, 400, NOW).unwrap();
-    let settings = Settings {
+    let settings = CompactionSettings {
         map_bytes: 1 << 16,
         map_load_factor: 0.9,
         buffer_bytes: 1 << 12,
@@ -434,7 +434,7 @@ fn a_compaction_stops_when_retention_has_removed_what_it_was_about_to_read() {
             assert!(log.retain(400, NOW + 5000).unwrap() > 2);
             log.retain(400, NOW + 5000).unwrap();
         }
-        Flow::Continue
+        PaceDecision::Continue
     })
     .unwrap();
     assert!(removed.into_inner());

@@ -10,15 +10,15 @@ use std::{
     },
 };
 
-use protocol::batch::{Batch, Builder, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchBuilder, BatchHeader, HEADER_SIZE};
 use storage::{
-    compaction::{Flow, Settings},
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
     directory::Directory,
-    disk::{Mode, write_all},
+    disk::{OpenMode, write_all},
     error::Error,
-    log::{Log, Purges, Replica, Unrepaired},
-    producers::Producers,
+    log::{Log, PurgeState, RepairError, RepairSource},
+    producers::ProducerTable,
 };
 
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
 const ROOT: &str = "/data";
 const NAME: &str = "t-0";
 
-const SETTINGS: Settings = Settings {
+const SETTINGS: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 1 << 12,
@@ -140,10 +140,10 @@ fn a_segment_that_has_lost_its_end_is_repaired_and_shortens_no_other_replica() {
     let headers = headers(&good.bytes(path));
     for (size, _) in [headers[0], headers[20]] {
         let short = good.restarted(|disk| {
-            disk.disk().open(path, Mode::Open).unwrap().set_size(size as u64).unwrap()
+            disk.disk().open(path, OpenMode::Open).unwrap().set_size(size as u64).unwrap()
         });
         let other = good.with_flip(path, headers[30].0 + 30, 0);
-        assert!(matches!(scrub(&other.log, &[&short]), Err(Unrepaired::NoCopy)));
+        assert!(matches!(scrub(&other.log, &[&short]), Err(RepairError::NoCopy)));
         scrub(&short.log, &[&good]).unwrap();
         short.check_equals(&good, "");
     }
@@ -228,16 +228,16 @@ fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() 
 #[test]
 fn damage_below_the_start_offset_loses_no_sequence_and_no_marker() {
     let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
-    let append = |mut batch: Builder| {
+    let append = |mut batch: BatchBuilder| {
         batch.push(NOW, None, Some(b"v"), &[]);
         good.log.append(&batch.build().unwrap(), 0, NOW).unwrap();
     };
-    append(Builder::new().producer(1, 0, 0));
-    append(Builder::new().producer(1, 0, 1));
-    append(Builder::new().producer(2, 0, 0).transactional());
+    append(BatchBuilder::new().producer(1, 0, 0));
+    append(BatchBuilder::new().producer(1, 0, 1));
+    append(BatchBuilder::new().producer(2, 0, 0).transactional());
     good.log.append(&marker(2, 0, 0, true), 0, NOW).unwrap();
-    append(Builder::new().producer(3, 0, 0).transactional());
-    append(Builder::new().producer(4, 0, 0));
+    append(BatchBuilder::new().producer(3, 0, 0).transactional());
+    append(BatchBuilder::new().producer(4, 0, 0));
     good.log.delete_records(5).unwrap();
     good.directory.checkpoint_start_offsets().unwrap();
 
@@ -271,7 +271,7 @@ fn batches_of_another_history_repair_nothing() {
         (Node::filled(small()), Node::open(FaultyDisk::new(0, ROOT.as_ref()), small()));
     fill(&other.log, 7);
     let node = good.with_flip(&good.files("log")[1], 70, 0);
-    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::NoCopy)));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(RepairError::NoCopy)));
 }
 
 #[test]
@@ -326,9 +326,10 @@ fn a_copy_in_place_goes_on_after_a_crash_at_any_step() {
     let old = Node::filled(compacted()).truncated(purges.cleaned_end);
     let mut wanted = read(&leader.log);
     wanted.split_off(&purges.cleaned_end);
-    let copy =
-        |node: &Node| (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
-    assert!(old.log.would_miss(purges, 0).unwrap());
+    let copy = |node: &Node| {
+        (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue)
+    };
+    assert!(old.log.would_miss_purge(purges, 0).unwrap());
     for step in 0.. {
         let node = old.restarted(|_| ());
         node.disk.fail_in(step / 2, Fault::Die);
@@ -338,7 +339,7 @@ fn a_copy_in_place_goes_on_after_a_crash_at_any_step() {
         [FaultyDisk::restart, FaultyDisk::lose_power][usize::from(step % 2 == 1)](&disk);
         let node = Node::open(disk, compacted());
         assert_eq!(scrub(&node.log, &[]).unwrap(), 0, "step {step}");
-        if node.log.would_miss(purges, 0).unwrap() {
+        if node.log.would_miss_purge(purges, 0).unwrap() {
             assert!(!has_ended);
             copy(&node).unwrap();
         }
@@ -355,11 +356,11 @@ fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history()
     let leader = Node::filled(compacted()).compact(4);
     let purges = leader.log.purges().unwrap();
     let node = Node::filled(compacted()).truncated(purges.cleaned_end);
-    let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
+    let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
     copied.unwrap();
     let would_miss = |end_offset, end_epoch| {
-        let later = Purges { end_offset, end_epoch, ..purges };
-        node.log.would_miss(later, 0).unwrap()
+        let later = PurgeState { end_offset, end_epoch, ..purges };
+        node.log.would_miss_purge(later, 0).unwrap()
     };
     assert!(!would_miss(purges.cleaned_end, purges.latest_epoch));
     assert!(would_miss(purges.cleaned_end + 1, purges.latest_epoch));
@@ -373,7 +374,8 @@ fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key(
     for step in 0.. {
         let node = old.restarted(|_| ());
         node.disk.fail_in(step, Fault::Die);
-        let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
+        let copied =
+            (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
         node.disk.kill();
         let node = node.restarted(|_| ());
         assert_eq!(content(&node.log), content(&old.log), "step {step}");
@@ -413,7 +415,7 @@ fn no_crash_makes_deleted_segments_look_lost() {
 fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
     let good = Node::filled(Config { retention_ms: 1000, ..small() });
     let node = good.restarted(|disk| {
-        let file = disk.disk().open(&good.files("log")[0], Mode::Open).unwrap();
+        let file = disk.disk().open(&good.files("log")[0], OpenMode::Open).unwrap();
         file.set_size(0).unwrap();
     });
     let end = node.log.end_offset();
@@ -427,9 +429,9 @@ fn a_gap_that_a_replica_in_sync_serves_too_is_no_damage() {
     let without_segment =
         || good.restarted(|disk| disk.disk().remove_file(&good.files("log")[1]).unwrap());
     let (node, other) = (without_segment(), without_segment());
-    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::NoCopy)));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(RepairError::NoCopy)));
     other.log.accept_lost_segments().unwrap();
-    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::Stale)));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(RepairError::Stale)));
     assert_eq!(scrub(&node.log, &[]).unwrap(), 0);
     assert_eq!(read(&node.log), read(&other.log));
 }
@@ -457,13 +459,14 @@ fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches
         for (size, header) in headers(&good.bytes(path)) {
             let case = format!("{rounds} compactions, offset {}", header.base_offset);
             let node = good.restarted(|disk| {
-                let file = disk.disk().open(path, Mode::Open).unwrap();
+                let file = disk.disk().open(path, OpenMode::Open).unwrap();
                 file.set_size(size as u64).unwrap();
             });
             let error = node.log.read(header.base_offset, 1000, true, i64::MAX).err();
             assert!(matches!(error, Some(Error::Corrupt { .. })), "{case}");
             let dirty = node.log.dirty(None, node.log.end_offset(), NOW).unwrap();
-            let compaction = node.log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue);
+            let compaction =
+                node.log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue);
             assert!(compaction.is_err() && scrub(&node.log, &[]).is_err(), "{case}");
             assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
             assert_eq!(read(&node.log), read(&good.log), "{case}");
@@ -513,7 +516,7 @@ impl Node {
                 .log
                 .dirty(self.directory.cleaned_offset(NAME), self.log.end_offset(), now)
                 .unwrap();
-            self.log.compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue).unwrap();
+            self.log.compact(&dirty, &SETTINGS, now, &mut |_| PaceDecision::Continue).unwrap();
         }
         assert_eq!(scrub(&self.log, &[]).unwrap(), 0);
         self.directory.close(0).unwrap();
@@ -550,7 +553,7 @@ impl Node {
     }
 
     fn bytes(&self, path: &Path) -> Vec<u8> {
-        let file = self.disk.disk().open(path, Mode::Open).unwrap();
+        let file = self.disk.disk().open(path, OpenMode::Open).unwrap();
         let mut bytes = vec![0; file.size().unwrap().try_into().unwrap()];
         file.read_at(&mut bytes, 0).unwrap();
         bytes
@@ -567,13 +570,13 @@ impl Node {
     }
 }
 
-impl Replica for Node {
-    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
+impl RepairSource for Node {
+    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, RepairError> {
         let bytes = self.log.read(offset, 500, true, i64::MAX).and_then(|it| it.read());
-        bytes.map(whole_batches).or(Err(Unrepaired::NoCopy))
+        bytes.map(whole_batches).or(Err(RepairError::NoCopy))
     }
 
-    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired> {
+    fn producer_state(&self) -> Result<Option<ProducerTable>, RepairError> {
         Ok(Some(self.log.producer_state(NOW)?))
     }
 
@@ -591,7 +594,7 @@ fn fill(log: &Log, first_epoch: i32) {
     for at in 0..52 {
         let append = |batch: Batch| log.append(&batch, first_epoch + 2 * (at / 9), NOW).unwrap();
         let (mut plain, mut transactional) =
-            (Builder::new(), Builder::new().producer(1, 0, at).transactional());
+            (BatchBuilder::new(), BatchBuilder::new().producer(1, 0, at).transactional());
         for key in [at / 2, at % 5 + 100].into_iter().take(1 + usize::from(at % 3 == 0)) {
             plain.push(
                 NOW + i64::from(at),
@@ -611,24 +614,25 @@ fn fill(log: &Log, first_epoch: i32) {
 }
 
 fn flip(disk: &FaultyDisk, path: &Path, position: usize, bit: usize) {
-    let (file, mut byte) = (disk.disk().open(path, Mode::Open).unwrap(), [0]);
+    let (file, mut byte) = (disk.disk().open(path, OpenMode::Open).unwrap(), [0]);
     assert_eq!(file.read_at(&mut byte, position as u64).unwrap(), 1);
     write_all(&*file, &mut [IoSlice::new(&[byte[0] ^ 1 << bit])], position as u64).unwrap();
     file.sync().unwrap();
 }
 
-fn headers(bytes: &[u8]) -> Vec<(usize, Header)> {
-    let at = |position| Some((position, Header::parse(&bytes[position..]).ok()?));
+fn headers(bytes: &[u8]) -> Vec<(usize, BatchHeader)> {
+    let at = |position| Some((position, BatchHeader::parse(&bytes[position..]).ok()?));
     std::iter::successors(at(0), |(position, it)| at(position + it.size)).collect()
 }
 
 /// Checks and repairs all segments. Returns how many needed a repair.
-fn scrub(log: &Log, replicas: &[&dyn Replica]) -> Result<usize, Unrepaired> {
+fn scrub(log: &Log, replicas: &[&dyn RepairSource]) -> Result<usize, RepairError> {
     let (mut offset, mut count) = (0, 0);
     while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
-        let findings = log.check(base_offset, NOW, &mut |_| Flow::Continue)?.unwrap();
+        let findings =
+            log.scrub_segment(base_offset, NOW, &mut |_| PaceDecision::Continue)?.unwrap();
         if findings.damaged_file.is_some() {
-            log.repair(&findings, replicas, NOW, &mut |_| Flow::Continue)?;
+            log.repair(&findings, replicas, NOW, &mut |_| PaceDecision::Continue)?;
             count += 1;
         }
         offset = base_offset + 1;
@@ -650,7 +654,7 @@ fn batches(log: &Log) -> Vec<(Batch, bool)> {
                 let mut bytes = vec![0; slice.size()];
                 assert_ne!(slice.copy(0, &mut bytes).unwrap(), 0, "nothing at {offset}");
                 for batch in whole_batches(bytes.into()) {
-                    let Header { producer_id, base_offset, .. } = *batch.header();
+                    let BatchHeader { producer_id, base_offset, .. } = *batch.header();
                     let is_aborted = aborted.iter().any(|it| {
                         it.producer_id == producer_id
                             && (it.first_offset..it.last_offset).contains(&base_offset)

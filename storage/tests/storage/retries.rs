@@ -2,13 +2,13 @@
 
 use std::{path::Path, sync::Arc};
 
-use protocol::batch::{Batch, Builder};
+use protocol::batch::{Batch, BatchBuilder};
 use storage::{
-    compaction::{Flow, Settings},
+    compaction::{CompactionSettings, PaceDecision},
     config::Config,
     directory::Directory,
     log::Log,
-    producers::{Origin, Producers},
+    producers::{AppendOrigin, ProducerTable},
 };
 
 use crate::{
@@ -86,7 +86,7 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
 fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
     let leader = Node::with_seven_batches(0);
     let batches = whole_batches(leader.log.read(0, 1000, true, 7).unwrap().read().unwrap());
-    let (known, forgotten) = (leader.log.producer_state(NOW).unwrap(), Producers::default());
+    let (known, forgotten) = (leader.log.producer_state(NOW).unwrap(), ProducerTable::default());
     for (state, is_kept) in [(Some(&known), true), (None, true), (Some(&forgotten), false)] {
         let Node { log, .. } = &Node::new(1);
         assert!(log.is_new_backlog(&batches, 4, NOW));
@@ -104,7 +104,7 @@ fn a_producer_goes_on_after_its_transaction_was_deleted_up_to_the_marker() {
     let node = Node::new(0);
     let (log, commit) = (&node.log, marker(PRODUCER, 0, 0, true));
     log.append(&transactional(PRODUCER, 0, 3), 0, NOW).unwrap();
-    let coordinator = Origin::Coordinator { transaction_version: 1 };
+    let coordinator = AppendOrigin::Coordinator { transaction_version: 1 };
     log.append_from(&commit, 0, coordinator, NOW).unwrap();
     log.delete_records(3).unwrap();
     node.directory.checkpoint_start_offsets().unwrap();
@@ -141,7 +141,7 @@ fn recognised(log: &Log) -> Vec<i32> {
 
 /// Its timestamp is older than `producer.id.expiration.ms`.
 fn old_batch(sequence: i32) -> Batch {
-    let mut builder = Builder::new().producer(PRODUCER, 0, sequence);
+    let mut builder = BatchBuilder::new().producer(PRODUCER, 0, sequence);
     let timestamp = NOW - 2 * DAY_MS + i64::from(sequence);
     builder.push(timestamp, Some(b"key"), Some(b"value"), &[]);
     builder.build().unwrap()
@@ -226,14 +226,14 @@ impl Node {
     }
 
     fn compact(self) -> Self {
-        let settings = Settings {
+        let settings = CompactionSettings {
             map_bytes: 1 << 12,
             map_load_factor: 0.9,
             buffer_bytes: 1 << 12,
             decompressed_max: 1 << 20,
         };
         let dirty = self.log.dirty(None, self.log.end_offset(), NOW).unwrap();
-        let done = (self.log).compact(&dirty, &settings, NOW, &mut |_| Flow::Continue);
+        let done = (self.log).compact(&dirty, &settings, NOW, &mut |_| PaceDecision::Continue);
         done.unwrap();
         self
     }

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use storage::disk::{self, Disk, Entry, File, Lock, Mode, Space};
+use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Call {
@@ -56,7 +56,7 @@ impl fmt::Debug for Watched {
 }
 
 impl Disk for Watched {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         (self.watch)(Call::Open, path)?;
         Ok(Box::new(WatchedFile {
             file: self.disk.open(path, mode)?,
@@ -65,7 +65,7 @@ impl Disk for Watched {
         }))
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.disk.list(dir)
     }
 
@@ -102,14 +102,14 @@ impl Disk for Watched {
         self.disk.sync_dir(path)
     }
 
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
         Ok(Box::new(WatchedLock {
             lock: self.disk.lock(path)?,
             reports_failed_writes: self.reports_failed_writes,
         }))
     }
 
-    fn space(&self, path: &Path) -> io::Result<Space> {
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.disk.space(path)
     }
 
@@ -120,11 +120,11 @@ impl Disk for Watched {
 
 #[derive(Debug)]
 struct WatchedLock {
-    lock: Box<dyn Lock>,
+    lock: Box<dyn DirectoryLock>,
     reports_failed_writes: bool,
 }
 
-impl Lock for WatchedLock {
+impl DirectoryLock for WatchedLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         self.lock.leave_note(note)
     }

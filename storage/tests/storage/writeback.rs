@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use storage::{config::Config, directory::Directory, log::Log};
 
 use crate::{
@@ -65,7 +65,7 @@ fn logs_that_grow_together_are_written_back_at_different_sizes() {
 }
 
 fn fill(log: &Log, value_size: usize, log_size: u64) {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(NOW, None, Some(&vec![0; value_size]), &[]);
     let batch = builder.build().unwrap();
     while log.size() < log_size {

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::DescribeTopicPartitionsRequest;
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use security::acl::Operation;
 
 use super::{login::log_in, until_shown};
@@ -89,7 +89,7 @@ fn a_nodes_page_says_why_retention_frees_nothing() {
     client.create_topic_with("audit", 1, &[("retention.ms", "-1")]);
     client.produce("audit", 0, batch(&["a"]));
     client.create_topic("sensors", 1);
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(clock::now() + 1_800_000, None, Some(b"a"), &[]);
     let early = builder.build().expect("it has a record");
     client.produce("sensors", 0, early.bytes().clone());

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     sync_group_request::SyncGroupRequestAssignment,
 };
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use security::{
     acl::{Operation, PatternType, Permission, ResourceType},
     sasl::oauthbearer::unsecured_token,
@@ -133,8 +133,9 @@ fn begin_transaction(
         producer = client.call(4, &init);
         producer.error_code == 0
     });
-    let mut batch =
-        Builder::new().producer(producer.producer_id.0, producer.producer_epoch, 0).transactional();
+    let mut batch = BatchBuilder::new()
+        .producer(producer.producer_id.0, producer.producer_epoch, 0)
+        .transactional();
     batch.push(clock::now(), None, Some(b"d"), &[]);
     let records = batch.build().expect("a batch").bytes().clone();
     let request = produce_request("orders", 0, records).with_transactional_id(id);
@@ -318,7 +319,7 @@ fn a_member_that_has_never_committed_in_a_partition_is_named_with_its_first_reco
     let quiet = until_shown(&root, "/group?id=billing", "never committed in orders-1");
     assert!(!quiet.contains("may be stuck"), "{quiet}");
 
-    let mut fresh = Builder::new();
+    let mut fresh = BatchBuilder::new();
     fresh.push(clock::now(), None, Some(b"e"), &[]);
     client.produce("orders", 1, fresh.build().expect("a batch").bytes().clone());
     let expected = "never committed in orders-1, which has 2 records. test at 127.0.0.1 may be stuck on record 0 of orders-1.";

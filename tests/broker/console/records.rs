@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     create_partitions_request::CreatePartitionsTopic,
 };
 use network::clock;
-use protocol::batch::{Batch, Builder};
+use protocol::batch::{Batch, BatchBuilder};
 use regex::Regex;
 use security::{
     acl::{Operation, PatternType, Permission, ResourceType},
@@ -42,7 +42,7 @@ fn order(schema_id: i32) -> Vec<u8> {
 }
 
 fn write(client: &mut Client, topic: &str, partition: i32, time: i64, value: &[u8]) {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     let headers: [(&[u8], _); 2] = [(b"trace", Some(&b"\xff"[..])), (b"none", None)];
     builder.push(time, Some(b"<k>"), Some(value), &headers);
     let batch = builder.build().expect("a record").bytes().clone();
@@ -265,7 +265,7 @@ fn escapes_and_numeric_keys_are_found_and_the_user_can_choose_the_decoder() {
         (b"plain", b"other"),
     ];
     for (key, value) in records {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(NOW, Some(key), Some(value), &[]);
         client.produce("orders", 0, builder.build().expect("a record").bytes().clone());
     }
@@ -389,7 +389,7 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
             .records
             .clone()
             .expect("records");
-        let size = protocol::batch::Header::parse(&bytes).expect("a batch").size;
+        let size = protocol::batch::BatchHeader::parse(&bytes).expect("a batch").size;
         let records = Batch::parse(bytes.slice(..size))
             .expect("a batch")
             .records(usize::MAX)
@@ -434,7 +434,7 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
     assert_eq!(stored(&mut client, 14).1, Some([&order(id)[..5], b"\x02\x02"].concat()));
 
     // The schema lacks this field, so the key's JSON does not have it.
-    let (mut builder, key) = (Builder::new(), [&key[..], b"\x78\x01"].concat());
+    let (mut builder, key) = (BatchBuilder::new(), [&key[..], b"\x78\x01"].concat());
     builder.push(NOW, Some(&key), Some(b"v"), &[]);
     client.produce("orders", 0, builder.build().expect("a record").bytes().clone());
     edit(15, |sent| sent);

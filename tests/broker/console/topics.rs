@@ -1,13 +1,13 @@
 //! The findings of a topic are on its page, in the list and on the overview.
 
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use super::until_shown;
 use crate::common::{Client, TestBroker, http::CONSOLE};
 
 fn produce(client: &mut Client, topic: &str, timestamp: i64, count: usize) {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     for _ in 0..count {
         builder.push(timestamp, Some(b"k"), Some(b"v"), &[]);
     }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     error::ErrorCode,
     records::metadata::{ConfigRecord, MetadataRecord},
 };
@@ -78,7 +78,7 @@ fn configure_as_kafka(controller: &mut TestBroker, configs: &[(&str, &str)]) {
     let batches = Batch::split(log.clone().into()).expect("whole batches");
     let last = batches.last().expect("a batch").header();
     let mut batch =
-        Builder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
+        BatchBuilder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
     for (name, value) in configs {
         let record = MetadataRecord::Config(ConfigRecord {
             resource_type: TOPIC,

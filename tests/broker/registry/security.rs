@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     alter_user_scram_credentials_request::ScramCredentialUpsertion,
     create_acls_request::AclCreation,
 };
-use network::stream::{Security, Stream};
+use network::stream::{ConnectionSecurity, Stream};
 use protocol::{
     ApiKey,
     between_brokers::{SchemaRegistryRequest, SchemaRegistryResponse, VERSION},
@@ -147,7 +147,8 @@ fn a_certificate_names_its_client() {
             _ => None,
         });
         let tls = settings.and_then(tls::Client::open).expect("stores");
-        let security = Security { tls: Some(Arc::new(tls)), ..Security::default() };
+        let security =
+            ConnectionSecurity { tls: Some(Arc::new(tls)), ..ConnectionSecurity::default() };
         let mut text = String::new();
         broker.runtime.block_on(async {
             let stream = Stream::connect(&registry.address.to_string(), &security).await;

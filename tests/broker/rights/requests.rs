@@ -19,7 +19,7 @@ use kafka_protocol::{
 };
 use protocol::{
     ApiKey,
-    batch::Builder,
+    batch::BatchBuilder,
     error::DecodeError,
     kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
     streams::{
@@ -60,7 +60,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add("by id", 13, by_id.clone());
     by_id.topic_data[0].topic_id = Uuid::from_u128(7);
     rows.add("by an unknown id", 13, by_id);
-    let mut builder = Builder::new().producer(5000, 0, 0).transactional();
+    let mut builder = BatchBuilder::new().producer(5000, 0, 0).transactional();
     builder.push(1_700_000_000_000, None, Some(b"a"), &[]);
     let records = builder.build().expect("a batch").bytes().clone();
     let in_transaction = produce_request(TOPIC, 0, records);

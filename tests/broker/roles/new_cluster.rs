@@ -8,7 +8,7 @@ use std::{
 };
 
 use protocol::{
-    batch::Builder,
+    batch::BatchBuilder,
     records::control::{ControlRecord, VoterNode, VotersRecord},
 };
 use socket2::{Domain, Socket, Type};
@@ -77,7 +77,7 @@ fn one_of_several_initial_controllers_does_not_start_alone() {
         ..VotersRecord::default()
     });
     let (key, value) = voters.encode();
-    let mut batch = Builder::new().control();
+    let mut batch = BatchBuilder::new().control();
     batch.push(0, Some(&key), Some(&value), &[]);
     let metadata = node.dir.path().join("data/__cluster_metadata-0");
     fs::create_dir(&metadata).expect("created");

@@ -15,7 +15,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 
 use super::{until, until_equal};
 use crate::common::{
@@ -185,7 +185,7 @@ impl Partition {
         until_equal(|| self.offset(LATEST), end);
     }
 
-    fn append(&mut self, mut batch: Builder, transaction: Option<TransactionalId>) -> Bytes {
+    fn append(&mut self, mut batch: BatchBuilder, transaction: Option<TransactionalId>) -> Bytes {
         for offset in [self.end, self.end + 1] {
             self.written_count += 1;
             let value = format!("{}-{} {}", self.topic, self.index, self.written_count);
@@ -298,9 +298,9 @@ impl Partition {
 }
 
 impl Producer {
-    fn next_batch(&mut self) -> Builder {
+    fn next_batch(&mut self) -> BatchBuilder {
         self.sequence += 2;
-        Builder::new().producer(self.id, self.epoch, self.sequence - 2)
+        BatchBuilder::new().producer(self.id, self.epoch, self.sequence - 2)
     }
 }
 

@@ -11,10 +11,10 @@ use std::{
 
 use bytes::Bytes;
 use hyper::Method;
-use protocol::{batch::Builder, error::ErrorCode, records::remote_log::RemoteLogRecord};
+use protocol::{batch::BatchBuilder, error::ErrorCode, records::remote_log::RemoteLogRecord};
 use serde_json::{Value, json};
 use storage::{
-    producers::Producers,
+    producers::ProducerTable,
     properties::{decode_uuid, encode_uuid},
 };
 use tempfile::NamedTempFile;
@@ -608,7 +608,7 @@ impl Cluster {
 
     /// Writes one batch to the metadata partition of this segment.
     fn append_metadata(&self, segment: &Segment, values: &[Bytes]) {
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         for value in values {
             batch.push(0, None, Some(value), &[]);
         }
@@ -745,7 +745,7 @@ fn old_segment(epoch: i32, offsets: Range<i64>) -> Segment {
 }
 
 fn batch(epoch: i32, offset: i64) -> Bytes {
-    let mut batch = Builder::new().base_offset(offset).leader_epoch(epoch);
+    let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(epoch);
     batch.push(0, None, Some(format!("epoch {epoch}").as_bytes()), &[]);
     batch.build().unwrap().bytes().clone()
 }
@@ -755,7 +755,8 @@ fn plant(root: &Path, segment: &Segment) -> String {
     let (epoch, start) = segment.epochs[0];
     let log: Vec<u8> =
         (start..segment.next_offset()).flat_map(|offset| batch(epoch, offset)).collect();
-    let (snapshot, epochs) = (Producers::default().encode(), format!("0\n1\n{epoch} {start}\n"));
+    let (snapshot, epochs) =
+        (ProducerTable::default().encode(), format!("0\n1\n{epoch} {start}\n"));
     let extent = |position: usize, size: usize| json!({"position": position, "size": size});
     let manifest = json!({
         "version": "1",

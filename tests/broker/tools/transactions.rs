@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId,
     TransactionalId, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
 };
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use super::{Asked, PATIENCE, check_with, run};
 use crate::common::{
@@ -102,7 +102,7 @@ fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
 
 /// Writes an old transactional record to a partition of `orders`.
 pub(crate) fn write(client: &mut Client, name: &'static str, (id, epoch): (i64, i16), index: i32) {
-    let mut records = Builder::new().producer(id, epoch, 0).transactional();
+    let mut records = BatchBuilder::new().producer(id, epoch, 0).transactional();
     records.push(LONG_AGO_MS, None, Some(b"open"), &[]);
     let records = records.build().expect("a batch").bytes().clone();
     let request = produce_request("orders", index, records)

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use super::{assert_refused, delete, entries, listed, read, strings, topics, undelete, write};
 use crate::{
@@ -222,7 +222,7 @@ fn a_compacted_log_that_lacks_a_segment_comes_back_only_as_a_partial_one() {
         &[("cleanup.policy", "compact"), ("internal.segment.bytes", "100")],
     );
     for key in ["a", "b", "c"] {
-        let mut batch = Builder::new();
+        let mut batch = BatchBuilder::new();
         batch.push(1_700_000_000_000, Some(key.as_bytes()), Some(key.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
         until(|| {

@@ -60,7 +60,7 @@ fn the_operator_decides_an_outcome_that_no_coordinator_knows() {
     let (mut client, address) = (cluster.nodes.client(1), cluster.address(1));
     for (producer_id, value) in [(7, b"seven"), (8, b"eight")] {
         let mut builder =
-            protocol::batch::Builder::new().producer(producer_id, 0, 0).transactional();
+            protocol::batch::BatchBuilder::new().producer(producer_id, 0, 0).transactional();
         builder.push(1_700_000_000_000, None, Some(value), &[]);
         let request = produce_request("t", 0, builder.build().expect("a batch").bytes().clone());
         let request = request

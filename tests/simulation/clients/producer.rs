@@ -16,9 +16,9 @@ use kafka_protocol::messages::{
 };
 use network::{
     clock,
-    peer::pipeline::{Options, Pipeline},
+    peer::pipeline::{Pipeline, PipelineOptions},
 };
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 use simulator::random;
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
@@ -113,7 +113,7 @@ pub(crate) async fn write_padded(
     paddings: &[usize],
 ) -> Option<i64> {
     let records = client.judge.send(partition, None, None, count);
-    let batch = build(Builder::new(), records.clone(), clock::now(), paddings);
+    let batch = build(BatchBuilder::new(), records.clone(), clock::now(), paddings);
     let offset = produce(client, partition, batch).await;
     offset.inspect(|_| client.judge.acknowledge(records, offset))
 }
@@ -165,7 +165,7 @@ impl Producer {
         }
         let count: u8 = random::within(1..4);
         let records = client.judge.send(partition, Some(self.id), transaction, count.into());
-        let mut builder = Builder::new().producer(self.id, self.epoch, queue.next_sequence);
+        let mut builder = BatchBuilder::new().producer(self.id, self.epoch, queue.next_sequence);
         if transaction.is_some() {
             builder = builder.transactional();
         }
@@ -337,7 +337,7 @@ impl Connection {
         timeout: Duration,
         events: UnboundedSender<Event>,
     ) -> Self {
-        let options = Options {
+        let options = PipelineOptions {
             newest_version,
             has_responses: true,
             timeout,
@@ -355,7 +355,7 @@ impl Connection {
 
     async fn serve(
         broker: i32,
-        options: Options,
+        options: PipelineOptions,
         mut requests: UnboundedReceiver<ProduceRequest>,
         events: &UnboundedSender<Event>,
     ) -> Option<()> {
@@ -371,7 +371,7 @@ impl Connection {
 
 /// A value is the record's id, padded with spaces.
 fn build(
-    mut builder: Builder,
+    mut builder: BatchBuilder,
     records: Range<RecordId>,
     timestamp: i64,
     paddings: &[usize],

@@ -10,7 +10,7 @@ use std::{
 
 use nix::errno::Errno;
 use simulator::{pause, random};
-use storage::disk::{Disk, Entry, File, Lock, Mode, Space};
+use storage::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
 use super::{
     Call, Disks, SIZE_BYTES, State, Volume,
@@ -48,15 +48,15 @@ impl Disks {
         Ok(field(state.content.data(inode)))
     }
 
-    fn open_file(&self, path: &Path, mode: Mode) -> io::Result<OpenFile> {
+    fn open_file(&self, path: &Path, mode: OpenMode) -> io::Result<OpenFile> {
         let volume = self.volume(path).clone();
-        let call = if mode == Mode::Open { Call::Read } else { Call::Step };
+        let call = if mode == OpenMode::Open { Call::Read } else { Call::Step };
         let mut state = volume.enter(call, path)?;
         let inode = match state.content.find(path) {
-            Err(_) if mode != Mode::Open => state.create(path, false)?,
+            Err(_) if mode != OpenMode::Open => state.create(path, false)?,
             found => found?,
         };
-        if mode == Mode::Replace {
+        if mode == OpenMode::Replace {
             state.resize(inode, 0);
         }
         drop(state);
@@ -97,14 +97,14 @@ impl State {
 }
 
 impl Disk for Disks {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         Ok(Box::new(self.open_file(path, mode)?))
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let (state, dir) = self.find(Call::Read, dir)?;
         let entries = state.content.data(dir).entries.iter();
-        Ok(random::shuffled(entries.map(|(name, inode)| Entry {
+        Ok(random::shuffled(entries.map(|(name, inode)| DirEntry {
             name: name.clone(),
             is_dir: state.content.data(*inode).is_dir,
         })))
@@ -148,21 +148,21 @@ impl Disk for Disks {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.open_file(path, Mode::Open)?.sync()
+        self.open_file(path, OpenMode::Open)?.sync()
     }
 
     /// A node has one process at a time, so the lock is always free.
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        Ok(Box::new(self.open_file(path, Mode::Create)?))
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
+        Ok(Box::new(self.open_file(path, OpenMode::Create)?))
     }
 
-    fn space(&self, path: &Path) -> io::Result<Space> {
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         let mut usable = self.find(Call::Read, path)?.0.free_bytes;
         let tight_folder = self.volume(path).state().tight_folder;
         if let Some((folder, limit)) = tight_folder {
             usable = usable.min(limit.saturating_sub(self.volume(path).folder_size(folder)));
         }
-        Ok(Space { total: SIZE_BYTES, usable })
+        Ok(DiskSpace { total: SIZE_BYTES, usable })
     }
 
     /// A boot mounts the disks again, which [`Self::incarnation`] shows.
@@ -259,7 +259,7 @@ impl File for OpenFile {
     }
 }
 
-impl Lock for OpenFile {
+impl DirectoryLock for OpenFile {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         let content = &mut self.enter(Call::Step)?.content;
         let last = String::from_utf8_lossy(&content.data(self.inode).bytes).into_owned();

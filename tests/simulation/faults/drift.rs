@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use protocol::batch::{HEADER_SIZE, Header};
+use protocol::batch::{BatchHeader, HEADER_SIZE};
 use simulator::{now, random};
 use tracing::info;
 
@@ -118,7 +118,7 @@ fn cut_a_file(volume: &Volume, partition: Partition) {
     };
     let bytes = volume.bytes(&path).unwrap();
     let next = |at: &usize| {
-        Some(at + Header::parse(&bytes[*at..]).ok()?.size).filter(|it| *it < bytes.len())
+        Some(at + BatchHeader::parse(&bytes[*at..]).ok()?.size).filter(|it| *it < bytes.len())
     };
     let starts = Vec::from_iter(std::iter::successors(Some(0), next));
     match random::within(0..4) {
@@ -157,7 +157,7 @@ fn choose(volume: &Volume, folder: &str) -> Option<(PathBuf, Vec<u8>, usize)> {
     let bytes = volume.bytes(&path).filter(|it| !it.is_empty())?;
     let mut range = 0..bytes.len();
     if suffix == "log" {
-        let batch = |at: usize| Some(at..at + Header::parse(bytes.get(at..)?).ok()?.size);
+        let batch = |at: usize| Some(at..at + BatchHeader::parse(bytes.get(at..)?).ok()?.size);
         let mut batches = Vec::from_iter(std::iter::successors(batch(0), |it| batch(it.end)));
         // After a kill, damage in the last batch passes for a torn write.
         batches.pop();

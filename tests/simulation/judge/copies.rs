@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 use storage::aborted;
 use tracing::info;
 
@@ -302,7 +302,7 @@ pub(super) fn batches_in(bytes: &Bytes) -> Vec<Batch> {
     let (mut found, mut at) = (Vec::new(), 0);
     while at + HEADER_SIZE <= bytes.len() {
         if bytes[at + MAGIC.0] == MAGIC.1
-            && let Ok(header) = Header::parse(&bytes[at..])
+            && let Ok(header) = BatchHeader::parse(&bytes[at..])
             && at + header.size <= bytes.len()
             && let Ok(batch) = Batch::parse(bytes.slice(at..at + header.size))
         {
@@ -350,7 +350,7 @@ pub(super) fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap
         for (_, bytes) in segments {
             let (mut rest, mut floor) = (Bytes::from(bytes), 0);
             // The CRC does not cover the base offset, whose first bytes can be in a sector that was never written.
-            while let Ok(header) = Header::parse(&rest)
+            while let Ok(header) = BatchHeader::parse(&rest)
                 && header.size <= rest.len()
                 && floor <= header.base_offset
                 && (header.base_offset <= next_offset

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use cluster::ClusterImage;
 use protocol::{
-    batch::{Batch, Header},
+    batch::{Batch, BatchHeader},
     records::metadata::MetadataRecord,
 };
 
@@ -82,7 +82,7 @@ impl Members {
         }
         let (position, mut events) = (self.positions.entry(node.id).or_default(), Vec::new());
         let mut rest = Bytes::from(node.disks.0[0].metadata_from(*position));
-        while let Ok(header) = Header::parse(&rest)
+        while let Ok(header) = BatchHeader::parse(&rest)
             && header.size <= rest.len()
             && let Ok(batch) = Batch::parse(rest.split_to(header.size))
         {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use network::clock;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use simulator::{now, pause};
 
 use super::{
@@ -198,7 +198,7 @@ fn write_for_a_while(cluster: &Cluster, partitions: i32, value: Option<&str>) {
 }
 
 fn write_to_all(cluster: &Cluster, partitions: Range<i32>, key: &str, value: Option<&str>) {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     batch.push(clock::now(), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
     let batch = batch.build().unwrap();
     for index in partitions {

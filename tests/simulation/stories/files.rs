@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use protocol::batch::{HEADER_SIZE, Header};
+use protocol::batch::{BatchHeader, HEADER_SIZE};
 use simulator::pause;
 
 use super::{
@@ -49,7 +49,7 @@ fn a_segment_without_its_last_batch_is_repaired() {
             check_repair(configs, 1, |volume, path| {
                 let bytes = volume.bytes(path).unwrap();
                 let next = |at: &usize| {
-                    Some(at + Header::parse(&bytes[*at..]).unwrap().size)
+                    Some(at + BatchHeader::parse(&bytes[*at..]).unwrap().size)
                         .filter(|it| *it < bytes.len())
                 };
                 volume.cut(path, std::iter::successors(Some(0), next).last());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::FindCoordinatorRequest;
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::{batch::BatchBuilder, error::ErrorCode};
 use simulator::{Link, now, pause, set_link};
 
 use super::{
@@ -68,7 +68,7 @@ fn a_leader_that_is_cut_off_does_not_judge_sequences() {
         let cluster = Cluster::start(THREE);
         create_topic(&cluster, &[1, 2, 3], &[MIN_ISR]);
         let write = |id, sequence| {
-            let mut batch = Builder::new().producer(7, 0, sequence);
+            let mut batch = BatchBuilder::new().producer(7, 0, sequence);
             batch.push(0, None, None, &[]);
             let response = connect(id).produce("t", 0, batch.build().unwrap().bytes().clone());
             ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)

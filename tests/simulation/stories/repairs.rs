@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use network::clock;
 use protocol::{
-    batch::{Builder, HEADER_SIZE, Header},
+    batch::{BatchBuilder, BatchHeader, HEADER_SIZE},
     error::ErrorCode,
 };
 use simulator::pause;
@@ -106,7 +106,7 @@ fn a_producer_goes_on_although_its_last_batch_is_deleted_and_damaged() {
         let mut cluster = Cluster::start(THREE);
         connect(1).create_topic_replicated("t", &[1, 2], &[]);
         let produce = |id, sequence| {
-            let mut batch = Builder::new().producer(7, 0, sequence);
+            let mut batch = BatchBuilder::new().producer(7, 0, sequence);
             batch.push(clock::now(), None, Some(b"v"), &[]);
             let response = connect(id).produce("t", 0, batch.build().unwrap().bytes().clone());
             response.responses[0].partition_responses[0].error_code
@@ -267,7 +267,7 @@ fn count_through(roles: Roles, victims: &[usize]) {
                 };
                 if suffix == "log" {
                     position += (0..2 * victim)
-                        .fold(0, |at, _| at + Header::parse(&bytes[at..]).unwrap().size);
+                        .fold(0, |at, _| at + BatchHeader::parse(&bytes[at..]).unwrap().size);
                 }
                 volume.flip(&path, position, 0);
                 if 1 < replicas.len() || suffix != "log" || position == FIELDS[2] {
@@ -322,7 +322,7 @@ pub(super) fn restart(cluster: &mut Cluster, id: i32, meanwhile: impl FnOnce(&Cl
 }
 
 pub(super) fn write(cluster: &Cluster, topic: &'static str, key: &str, value: Option<&str>) {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     batch.push(clock::now(), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
     let request = produce_request(topic, 0, batch.build().unwrap().bytes().clone());
     Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0))

@@ -7,7 +7,7 @@ use std::{
 
 use balancer::{
     Actions, Balancer, Input, Key, Mode, Move, Reason, Round, Settings,
-    load::{Disk, FEATURE, Replica, Report, Reports, WriteRate},
+    load::{Disk, FEATURE, LoadReport, Replica, Reports, WriteRate},
     status::{Call, Status},
     tasks::{self, OwnMove, Update},
 };
@@ -213,7 +213,7 @@ impl Cluster {
                     .and_modify(|it| it.replicas.push(Replica { key, size_bytes, write_rate }));
             }
         }
-        disks.into_iter().map(|(id, disk)| (id, Arc::new(Report::new(vec![disk])))).collect()
+        disks.into_iter().map(|(id, disk)| (id, Arc::new(LoadReport::new(vec![disk])))).collect()
     }
 
     pub(crate) fn with<T>(

@@ -2,7 +2,7 @@
 
 use balancer::{
     Balancer, Mode, Move, Reason, TopicPattern, check_leader_racks, directories,
-    load::{Disk, FEATURE, Replica, Report, WriteRate},
+    load::{Disk, FEATURE, LoadReport, Replica, WriteRate},
     status::{Call, Status},
     tasks::{Tasks, Update},
 };
@@ -343,7 +343,7 @@ fn a_broker_relieves_a_disk_by_the_smallest_replica_that_suffices_and_fits() {
     };
     let relieve = |full: &[u64], other: &[u64]| {
         let chosen = directories::relieve(
-            &Report::new(vec![disk(full), disk(other)]),
+            &LoadReport::new(vec![disk(full), disk(other)]),
             &Cluster::new(&[]).settings,
             |_| true,
         );
@@ -385,7 +385,7 @@ fn the_room_on_a_cordoned_disk_does_not_count() {
     cluster.stripe("t", 6, 1, 1, 100 * GIB);
     let disk = |takes_replicas| Disk { total_bytes: 500 * GIB, takes_replicas, ..Disk::default() };
     let mut reports = cluster.reports();
-    reports.insert(2, Report::new(vec![disk(true), disk(false)]).into());
+    reports.insert(2, LoadReport::new(vec![disk(true), disk(false)]).into());
     let refused = cluster.with(&reports, |balancer, input| balancer.call(input, &decommission(1)));
     assert!(refused.unwrap_err().contains("room"));
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Display};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{
-    batch::{Batch, BatchError, HEADER_SIZE, Header},
+    batch::{Batch, BatchError, BatchHeader, HEADER_SIZE},
     error::ErrorCode,
     record::Records,
     records::control::ControlRecord,
@@ -55,7 +55,7 @@ impl Chunk {
         let mut aborting: BTreeSet<i64> = BTreeSet::new();
         let mut bytes = data.records.unwrap_or_default();
         while HEADER_SIZE <= bytes.len() {
-            let header = Header::parse(&bytes).map_err(|err| chunk.corrupt(&err))?;
+            let header = BatchHeader::parse(&bytes).map_err(|err| chunk.corrupt(&err))?;
             if bytes.len() < header.size {
                 break;
             }
@@ -79,7 +79,7 @@ impl Chunk {
     }
 
     /// The header and the records of each batch. A batch is decompressed when the iterator reaches it.
-    pub fn batches(&self) -> impl Iterator<Item = Result<(&Header, Records), Error>> {
+    pub fn batches(&self) -> impl Iterator<Item = Result<(&BatchHeader, Records), Error>> {
         self.batches.iter().map(|batch| {
             let records = batch.records(DECOMPRESSED_MAX);
             Ok((batch.header(), records.map_err(|err| self.corrupt(&err))?))
@@ -93,7 +93,7 @@ impl Chunk {
         Refusal::new(ErrorCode::CorruptMessage, message).into()
     }
 
-    pub(super) fn headers(&self) -> impl Iterator<Item = &Header> {
+    pub(super) fn headers(&self) -> impl Iterator<Item = &BatchHeader> {
         self.batches.iter().map(Batch::header)
     }
 }

@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Batch, Builder, HEADER_SIZE, sequence_after},
+    batch::{Batch, BatchBuilder, HEADER_SIZE, sequence_after},
     compression::Compression,
     error::ErrorCode,
     partitioner,
@@ -109,8 +109,8 @@ pub(super) struct OpenBatch<N> {
 }
 
 enum Content {
-    Open(Builder),
-    Full(Builder),
+    Open(BatchBuilder),
+    Full(BatchBuilder),
     Sealed(Batch),
 }
 
@@ -236,7 +236,8 @@ impl<N: Default> Accumulator<N> {
 
     fn open_batch(&mut self, index: usize, record: &Record<'_>, now: Duration) -> Option<()> {
         let config = &self.config;
-        let mut builder = Builder::new().compression(config.compression, config.compression_level);
+        let mut builder =
+            BatchBuilder::new().compression(config.compression, config.compression_level);
         let memory = (HEADER_SIZE + size_in(&builder, record)).max(config.batch_size);
         // A single batch always gets its memory, or it would wait for ever.
         self.is_exhausted = 0 < self.memory && config.buffer_memory < self.memory + memory;
@@ -554,7 +555,7 @@ impl<N> OpenBatch<N> {
 }
 
 /// The bytes that a record adds to a batch.
-fn size_in(builder: &Builder, record: &Record<'_>) -> usize {
+fn size_in(builder: &BatchBuilder, record: &Record<'_>) -> usize {
     builder.size_of_next(record.timestamp, record.key, record.value, record.headers)
 }
 
@@ -568,9 +569,9 @@ fn estimate(size: usize, config: &Config, ratio: f64) -> usize {
 }
 
 /// A builder with the records of a batch that this producer has built.
-fn reopen(batch: &Batch, level: Option<i32>) -> Option<Builder> {
+fn reopen(batch: &Batch, level: Option<i32>) -> Option<BatchBuilder> {
     let header = batch.header();
-    let mut builder = Builder::like(header).compression(header.compression(), level);
+    let mut builder = BatchBuilder::like(header).compression(header.compression(), level);
     let records = batch.records(usize::MAX).ok()?;
     for record in records.views() {
         let record = record.ok()?;

@@ -9,7 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use network::{clock, http::Url};
 use percent_encoding::percent_decode_str;
 use security::{
-    sasl::{Secret, client::Login, oauthbearer},
+    sasl::{Secret, client::SaslCredentials, oauthbearer},
     tls,
 };
 
@@ -35,7 +35,7 @@ enum Credentials {
     /// The value of `Authorization`.
     Fixed(Secret),
     /// An OAUTHBEARER account, whose token changes.
-    Token(Login),
+    Token(SaslCredentials),
 }
 
 /// The servers of [`super::Registry::new`]. `kafka` has been read from the same `properties`.
@@ -137,12 +137,18 @@ fn configured(properties: &[(String, String)]) -> Result<Option<Secret>, Error> 
 /// The Kafka account, if HTTP has a form of it.
 fn inherited(kafka: &Settings, url: &Url) -> Result<Credentials, Error> {
     Ok(match kafka.account()? {
-        None | Some(Login::Kerberos(_) | Login::Scram { by_token: true, .. }) => Credentials::None,
-        Some(_) if kafka.is_encrypted() && !url.is_https() => Credentials::Withheld,
-        Some(Login::Plain { user, password } | Login::Scram { user, password, .. }) => {
-            Credentials::Fixed(basic(format!("{user}:{}", password.reveal())))
+        None
+        | Some(SaslCredentials::Kerberos(_) | SaslCredentials::Scram { by_token: true, .. }) => {
+            Credentials::None
         }
-        Some(sasl @ (Login::Unsecured { .. } | Login::Issued { .. })) => Credentials::Token(sasl),
+        Some(_) if kafka.is_encrypted() && !url.is_https() => Credentials::Withheld,
+        Some(
+            SaslCredentials::Plain { user, password }
+            | SaslCredentials::Scram { user, password, .. },
+        ) => Credentials::Fixed(basic(format!("{user}:{}", password.reveal()))),
+        Some(sasl @ (SaslCredentials::Unsecured { .. } | SaslCredentials::Issued { .. })) => {
+            Credentials::Token(sasl)
+        }
     })
 }
 

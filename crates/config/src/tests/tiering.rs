@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use storage::config::Tiering;
 
 use super::load;
-use crate::{Config, Refused, RemoteQuota, tiering::Build};
+use crate::{Config, ConfigRefusal, RemoteQuota, tiering::Build};
 
 const ON: &str = "remote.log.storage.system.enable=true\nrsm.config.storage.root=/tier\n";
 const CONTROLLER: &str = "process.roles=controller\ncontroller.quorum.voters=1@a:1\nlisteners=C://a:1\n\
@@ -343,10 +343,10 @@ fn values(settings: &str) -> BTreeMap<String, String> {
 }
 
 /// Empty if the change is accepted.
-fn message(checked: Result<(), Refused>) -> String {
+fn message(checked: Result<(), ConfigRefusal>) -> String {
     match checked {
         Ok(()) => String::new(),
-        Err(Refused::InvalidConfig(message)) => message,
+        Err(ConfigRefusal::InvalidConfig(message)) => message,
         Err(other) => panic!("the wrong error: {other:?}"),
     }
 }

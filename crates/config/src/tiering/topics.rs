@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use storage::config::Tiering;
 
 use crate::{
-    Config, Refused, TopicChange,
+    Config, ConfigRefusal, TopicChange,
     settings::{Reader, Settings},
     table,
     topic::ResolvedValues,
@@ -30,13 +30,13 @@ impl Config {
         name: &str,
         proposed: &Values,
         existing: &Values,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ConfigRefusal> {
         self.check_topic(proposed)?;
         let [new, old] = [proposed, existing].map(|values| self.resolve(table::TOPIC, values));
         let is_tiered = new.boolean(ENABLE);
         let was_tiered = old.boolean(ENABLE);
         if was_tiered && !is_tiered && !new.boolean("remote.log.delete.on.disable") {
-            return Err(Refused::InvalidConfig(
+            return Err(ConfigRefusal::InvalidConfig(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
                  turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
                  remote storage and delete all remote data, please set \
@@ -45,7 +45,7 @@ impl Config {
             ));
         }
         if is_tiered && !was_tiered && !self.topic_allows(name, TopicChange::Tier) {
-            return Err(Refused::InvalidConfig(format!(
+            return Err(ConfigRefusal::InvalidConfig(format!(
                 "The internal topic {name} cannot be tiered."
             )));
         }

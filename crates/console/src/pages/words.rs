@@ -3,7 +3,7 @@
 use maud::{Markup, Render, html};
 
 use crate::{
-    reports::status::Affected,
+    reports::status::AffectedPartitions,
     ui::{self, Finding, Level, fmt, link},
 };
 
@@ -36,7 +36,7 @@ pub(super) fn nodes(ids: &[i32]) -> Markup {
 }
 
 /// The end of a sentence: `: a-0, a-1 and 12 more.`
-pub(super) fn naming(affected: &Affected) -> Markup {
+pub(super) fn naming(affected: &AffectedPartitions) -> Markup {
     let named = affected.named.iter();
     let more = affected.count.saturating_sub(affected.named.len());
     html! {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use protocol::record::View;
+use protocol::record::RecordView;
 use registry::{
     framing::{FramedPayload, Part, SchemaId},
     json::Json,
@@ -71,7 +71,7 @@ impl<'a> Schemas<'a> {
 
     /// Whether a page may show other text than the record's bytes have. It allocates nothing, so it can run on every record.
     #[inline]
-    pub(super) fn may_decode(&self, record: &View<'_>) -> bool {
+    pub(super) fn may_decode(&self, record: &RecordView<'_>) -> bool {
         let may_be_decoded = |data: Option<&[u8]>| {
             data.is_some_and(|it| matches!(it, [0 | 1, ..]) || is_integer(it))
         };
@@ -111,7 +111,11 @@ impl<'a> Schemas<'a> {
 
 impl<'a> Content<'a> {
     /// `None` if that part of the record is null.
-    pub(super) fn of(part: Part, record: &View<'a>, schemas: &'a Schemas<'a>) -> Option<Self> {
+    pub(super) fn of(
+        part: Part,
+        record: &RecordView<'a>,
+        schemas: &'a Schemas<'a>,
+    ) -> Option<Self> {
         let (bytes, decoder) = match part {
             Part::Key => (record.key?, schemas.decoders.key),
             Part::Value => (record.value?, schemas.decoders.value),

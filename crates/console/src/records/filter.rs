@@ -17,7 +17,7 @@ mod parser;
 use std::{fmt, ops::Range};
 
 use memchr::memmem::Finder;
-use protocol::{partitioner, record::View};
+use protocol::{partitioner, record::RecordView};
 use registry::framing::Part;
 
 use super::{
@@ -70,7 +70,7 @@ enum Term {
 
 /// A record under examination.
 pub(super) struct Candidate<'a> {
-    pub(super) record: View<'a>,
+    pub(super) record: RecordView<'a>,
     pub(super) key: Option<Content<'a>>,
     pub(super) value: Option<Content<'a>>,
     pub(super) schemas: &'a Schemas<'a>,
@@ -168,7 +168,7 @@ impl Term {
 }
 
 impl<'a> Candidate<'a> {
-    pub(super) fn new(record: View<'a>, schemas: &'a Schemas<'a>) -> Self {
+    pub(super) fn new(record: RecordView<'a>, schemas: &'a Schemas<'a>) -> Self {
         Self {
             key: Content::of(Part::Key, &record, schemas),
             value: Content::of(Part::Value, &record, schemas),

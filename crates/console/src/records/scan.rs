@@ -6,15 +6,16 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Batch, BatchError, Header},
+    batch::{Batch, BatchError, BatchHeader},
     compression::Compression,
-    record::{View, Views},
+    record::{RecordView, RecordViews},
 };
 
 use super::{
     decoding::{Content, Schemas},
     filter::{Candidate, Filter},
 };
+pub use crate::released::records_scan::*;
 use crate::reports::records::{
     Counts, Detail, HITS_SIZE_MAX, Hit, Order, Outcome, Scan, Span, Surplus,
 };
@@ -41,8 +42,7 @@ pub struct Scanner<'a> {
 }
 
 #[derive(Debug)]
-// RENAME: ScanResult released
-pub struct Found {
+pub struct ScanResult {
     /// The rest of the span.
     pub span: Span,
     /// Those of transactions are all [`Outcome::Committed`]. Only the log knows better.
@@ -64,13 +64,13 @@ pub fn next_read(span: &Span, order: Order) -> i64 {
 impl Scanner<'_> {
     /// Searches `bytes`, which the log has returned for [`next_read`]. Without a batch in them, the log has no record from there to
     /// `high_watermark`.
-    pub fn scan(&self, span: Span, bytes: Bytes, high_watermark: i64) -> Found {
+    pub fn scan(&self, span: Span, bytes: Bytes, high_watermark: i64) -> ScanResult {
         let order = self.query.order;
         let from = next_read(&span, self.query.order);
         let mut batches = split(bytes);
         let read_end = (batches.last()).map_or(high_watermark, |(it, _)| it.next_offset());
         batches.retain(|(header, _)| header.base_offset < span.end);
-        let mut found = Found::new(span);
+        let mut found = ScanResult::new(span);
         if order == Order::NewestFirst {
             if read_end < span.end && !batches.is_empty() {
                 // The window holds more than one read, or spans two segments.
@@ -96,7 +96,12 @@ impl Scanner<'_> {
         found
     }
 
-    fn scan_batch(&self, header: &Header, bytes: Bytes, found: &mut Found) -> ControlFlow<()> {
+    fn scan_batch(
+        &self,
+        header: &BatchHeader,
+        bytes: Bytes,
+        found: &mut ScanResult,
+    ) -> ControlFlow<()> {
         if header.is_control() {
             return Continue(());
         }
@@ -116,10 +121,10 @@ impl Scanner<'_> {
 
     fn scan_blocks(
         &self,
-        header: &Header,
-        mut blocks: Vec<Views<'_>>,
+        header: &BatchHeader,
+        mut blocks: Vec<RecordViews<'_>>,
         may_match: bool,
-        found: &mut Found,
+        found: &mut ScanResult,
     ) -> ControlFlow<()> {
         let is_backward = self.query.order == Order::NewestFirst;
         if is_backward {
@@ -149,7 +154,7 @@ impl Scanner<'_> {
         Continue(())
     }
 
-    fn scan_record(&self, header: &Header, record: View<'_>, found: &mut Found) {
+    fn scan_record(&self, header: &BatchHeader, record: RecordView<'_>, found: &mut ScanResult) {
         let candidate = Candidate::new(record, self.schemas);
         if !self.filter.matches(&candidate) {
             found.counts.undecoded += u64::from(candidate.is_undecided());
@@ -162,12 +167,12 @@ impl Scanner<'_> {
         }
     }
 
-    fn is_full(&self, found: &Found) -> bool {
+    fn is_full(&self, found: &ScanResult) -> bool {
         self.query.hits_max <= found.hits.len() || HITS_SIZE_MAX <= found.hits_size
     }
 }
 
-impl Found {
+impl ScanResult {
     fn new(span: Span) -> Self {
         Self { span, hits: Vec::new(), counts: Counts::default(), damage: None, hits_size: 0 }
     }
@@ -188,9 +193,9 @@ impl Found {
 }
 
 /// The whole batches with which `bytes` begin.
-fn split(mut bytes: Bytes) -> Vec<(Header, Bytes)> {
+fn split(mut bytes: Bytes) -> Vec<(BatchHeader, Bytes)> {
     let mut batches = Vec::new();
-    while let Ok(header) = Header::parse(&bytes)
+    while let Ok(header) = BatchHeader::parse(&bytes)
         && header.size <= bytes.len()
     {
         batches.push((header, bytes.split_to(header.size)));
@@ -200,9 +205,9 @@ fn split(mut bytes: Bytes) -> Vec<(Header, Bytes)> {
 
 /// The beginning of each block in which a record may match. It checks all records.
 fn blocks<'a>(
-    mut records: Views<'a>,
-    may_match: impl Fn(&View<'a>) -> bool,
-) -> Result<Vec<Views<'a>>, BatchError> {
+    mut records: RecordViews<'a>,
+    may_match: impl Fn(&RecordView<'a>) -> bool,
+) -> Result<Vec<RecordViews<'a>>, BatchError> {
     let mut blocks = Vec::new();
     loop {
         let start = records.clone();
@@ -220,7 +225,7 @@ fn blocks<'a>(
     }
 }
 
-fn hit(partition: i32, header: &Header, candidate: &Candidate<'_>, detail: Detail) -> Hit {
+fn hit(partition: i32, header: &BatchHeader, candidate: &Candidate<'_>, detail: Detail) -> Hit {
     let record = &candidate.record;
     let show = |bytes| Content::plain(bytes, candidate.schemas).show(detail);
     let headers = record.headers().take(match detail {

@@ -21,12 +21,11 @@ pub struct Connections {
 
 impl Query for Connections {
     const NAME: &'static str = "connections";
-    type Report = Report;
+    type Report = ConnectionReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-// RENAME: ConnectionReport released
-pub struct Report {
+pub struct ConnectionReport {
     /// The throttled ones first, then the busiest. At most [`LISTED_MAX`].
     pub connections: Vec<Connection>,
     /// How many more there are.

@@ -56,8 +56,7 @@ pub struct Sampling;
 /// Times are in milliseconds since the epoch.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-// RENAME: SamplingReport
-pub struct Sampled {
+pub struct SamplingReport {
     /// `None` before the first sample.
     pub since_ms: Option<i64>,
     /// When the brokers were fenced that still are.
@@ -93,7 +92,7 @@ impl Query for History {
 
 impl Query for Sampling {
     const NAME: &'static str = "sampling";
-    type Report = Sampled;
+    type Report = SamplingReport;
 }
 
 impl Line {

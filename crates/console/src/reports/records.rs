@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
+pub use crate::released::reports_records::*;
 
 /// The hits of one step have at most this many bytes of text, unless the first alone has more.
 pub const HITS_SIZE_MAX: usize = 2 << 20;
@@ -21,8 +22,7 @@ pub struct Bounds {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-// RENAME: BoundsReport released
-pub struct Bounded {
+pub struct BoundsReport {
     pub spans: Vec<Span>,
     /// The other partitions, with the reasons.
     pub failed: Vec<(i32, String)>,
@@ -75,8 +75,7 @@ pub enum Decoder {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-// RENAME: ScanReport released
-pub struct Scanned {
+pub struct ScanReport {
     pub hits: Vec<Hit>,
     /// The rest of each span of the query.
     pub spans: Vec<Span>,
@@ -105,8 +104,7 @@ pub struct Encode {
 
 #[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
-// RENAME: EncodedPayload
-pub struct Encoded {
+pub struct EncodedPayload {
     /// The schema's id or GUID with its magic byte, and the indexes of a Protobuf message.
     pub framing: Vec<u8>,
     pub payload: Vec<u8>,
@@ -224,27 +222,27 @@ pub enum Format {
 
 impl Query for Bounds {
     const NAME: &'static str = "record-bounds";
-    type Report = Bounded;
+    type Report = BoundsReport;
 }
 
 impl Query for Scan {
     const NAME: &'static str = "record-scan";
-    type Report = Scanned;
+    type Report = ScanReport;
 }
 
 impl Query for ScanAs {
     const NAME: &'static str = "record-scan-as";
-    type Report = Scanned;
+    type Report = ScanReport;
 }
 
 impl Query for ScanNested {
     const NAME: &'static str = "record-scan-nested";
-    type Report = Scanned;
+    type Report = ScanReport;
 }
 
 impl Query for Encode {
     const NAME: &'static str = "record-encode";
-    type Report = Encoded;
+    type Report = EncodedPayload;
 }
 
 impl Query for Sample {
@@ -265,7 +263,7 @@ impl From<ScanNested> for ScanAs {
     }
 }
 
-impl Scanned {
+impl ScanReport {
     /// Merges the hits of all partitions by time, and removes those beyond `hits_max` or [`HITS_SIZE_MAX`]. Returns the partitions
     /// whose spans got hits back.
     pub fn trim(&mut self, order: Order, hits_max: usize, surplus: Surplus) -> Vec<i32> {

@@ -17,15 +17,14 @@ pub struct Refusals {
 
 impl Query for Refusals {
     const NAME: &'static str = "refusals";
-    type Report = Report;
+    type Report = RefusalReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-// RENAME: RefusalReport
-pub struct Report {
+pub struct RefusalReport {
     /// Newest first.
-    pub refusals: Vec<Series<Refused>>,
+    pub refusals: Vec<Series<RefusedRequest>>,
     /// When the newest [`Severity::Lasting`] refusal happened that the broker has dropped for lack of room. 0 if there is none.
     pub dropped_ms: i64,
 }
@@ -41,8 +40,7 @@ pub struct Series<T> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: RefusedRequest
-pub struct Refused {
+pub struct RefusedRequest {
     /// A client of the schema registry has no id.
     pub client: Client,
     pub error: Error,
@@ -91,7 +89,7 @@ pub enum Resource {
 }
 
 impl Refusals {
-    pub fn selects(&self, refused: &Refused) -> bool {
+    pub fn selects(&self, refused: &RefusedRequest) -> bool {
         let names = |group| matches!(&refused.resource, Resource::Group(id) if id == group);
         self.group.as_ref().is_none_or(names)
     }

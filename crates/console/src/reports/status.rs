@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
+pub use crate::released::reports_status::*;
 
-/// So many partitions of an [`Affected`] are named.
+/// So many partitions of an [`AffectedPartitions`] are named.
 const NAMED_MAX: usize = 3;
 
 /// The [`NodeStatus::version`] of a broker that runs Apache Kafka. Its status has only its directories.
@@ -30,12 +31,12 @@ pub struct NodeStatus {
     pub is_cut_off: bool,
     /// Replicas whose log is missing or cannot be used.
     pub offline_replicas: usize,
-    pub failed_fetchers: Affected,
-    pub uncleanable: Affected,
+    pub failed_fetchers: AffectedPartitions,
+    pub uncleanable: AffectedPartitions,
     /// With a transaction that has outlived `transaction.max.timeout.ms`.
-    pub late_transactions: Affected,
+    pub late_transactions: AffectedPartitions,
     /// With a segment that has long waited for its copy to remote storage.
-    pub late_copies: Affected,
+    pub late_copies: AffectedPartitions,
     /// The milliseconds since the schema registry last had all records of its topic. `None` if it has never read them.
     pub registry_age_ms: Option<i64>,
     /// The registry is served here and has a topic, which it has not read yet.
@@ -63,8 +64,7 @@ pub struct Space {
 
 /// The partitions that have one problem.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-// RENAME: AffectedPartitions released
-pub struct Affected {
+pub struct AffectedPartitions {
     pub count: usize,
     /// The first few of those that the user may see.
     pub named: Vec<(String, i32)>,
@@ -115,7 +115,7 @@ impl Query for Status {
     type Report = NodeStatus;
 }
 
-impl Affected {
+impl AffectedPartitions {
     /// Counts a partition. `is_visible` tells whether the user may see a topic.
     pub fn add(&mut self, topic: &str, index: i32, is_visible: impl FnOnce(&str) -> bool) {
         self.count += 1;

@@ -36,7 +36,7 @@ impl Query for Summaries {
 #[serde(default)]
 pub struct ByClient {
     /// By client id and principal.
-    pub clients: Vec<((String, String), Report)>,
+    pub clients: Vec<((String, String), TelemetryReport)>,
     /// The instances beyond [`SUMMARIZED_MAX`].
     pub unlisted: usize,
 }
@@ -50,13 +50,12 @@ pub struct Telemetry {
 
 impl Query for Telemetry {
     const NAME: &'static str = "telemetry";
-    type Report = Report;
+    type Report = TelemetryReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-// RENAME: TelemetryReport
-pub struct Report {
+pub struct TelemetryReport {
     /// Those that have pushed to this broker.
     pub instances: Vec<Instance>,
     /// By the client's host: the mean milliseconds from a request's arrival to the end of its response, on the slowest connection, over

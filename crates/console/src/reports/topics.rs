@@ -10,6 +10,7 @@ use super::{
     Query,
     history::{Line, Trend},
 };
+pub use crate::released::reports_topics::*;
 
 /// The sizes and rates of all topics.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -59,12 +60,11 @@ pub struct Log {
     /// On the disk.
     pub size_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub tiered: Option<Tiered>,
+    pub tiered: Option<TieringStatus>,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-// RENAME: TieringStatus released
-pub struct Tiered {
+pub struct TieringStatus {
     pub local_start_offset: i64,
     /// Both are of the leader's last round, and `None` before its first.
     pub remote_bytes: Option<u64>,
@@ -128,8 +128,7 @@ pub struct Check {
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-// RENAME: TopicCheckReport
-pub struct Checked {
+pub struct TopicCheckReport {
     /// Only those with something to report.
     pub topics: Vec<TopicCheck>,
     /// The broker has run out of time.
@@ -204,7 +203,7 @@ impl Query for DiskUsage {
 
 impl Query for Check {
     const NAME: &'static str = "check-topics";
-    type Report = Checked;
+    type Report = TopicCheckReport;
 }
 
 impl Query for RemoteSegments {

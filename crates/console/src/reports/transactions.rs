@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Query;
+pub use crate::released::reports_transactions::*;
 
 /// A broker's open transactions.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -13,12 +14,11 @@ pub struct Transactions {
 
 impl Query for Transactions {
     const NAME: &'static str = "transactions";
-    type Report = Report;
+    type Report = TransactionReport;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-// RENAME: TransactionReport released
-pub struct Report {
+pub struct TransactionReport {
     /// Those that the broker coordinates, oldest first. Each needs DESCRIBE on its id.
     pub transactions: Vec<Transaction>,
     /// No open transaction of this coordinator is missing from the list.

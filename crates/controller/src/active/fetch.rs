@@ -9,8 +9,7 @@ use crate::{error::Error, metadata::snapshot::SnapshotId};
 
 /// The result of a broker's Fetch of the metadata log.
 #[derive(Debug)]
-// RENAME: MetadataFetchResult released
-pub enum Fetched {
+pub enum MetadataFetchResult {
     /// Batches with valid CRCs. Empty at the end of the log, and at a damaged part until a snapshot covers it.
     Records(Bytes),
     /// The log cannot be read from this offset. The broker must load this snapshot, and fetch the records after it.
@@ -24,14 +23,19 @@ impl Controller {
     /// # Errors
     ///
     /// If `offset` is past the end of the log, or the disk fails.
-    pub fn fetch(&self, offset: i64, size_max: usize, end: i64) -> Result<Fetched, Error> {
+    pub fn fetch(
+        &self,
+        offset: i64,
+        size_max: usize,
+        end: i64,
+    ) -> Result<MetadataFetchResult, Error> {
         let log = &self.shared.log;
         let slice = log.log().read(offset, size_max, true, end);
         let why = match slice.and_then(|slice| slice.read()) {
             Ok(bytes) => match Batch::whole(bytes.clone()) {
                 Ok(batches) => {
                     let size: usize = batches.iter().map(|it| it.bytes().len()).sum();
-                    return Ok(Fetched::Records(bytes.slice(..size)));
+                    return Ok(MetadataFetchResult::Records(bytes.slice(..size)));
                 }
                 Err(err) => format!("{} from offset {offset} on: {err}", log.dir().display()),
             },
@@ -42,10 +46,10 @@ impl Controller {
             Err(err) => return Err(err.into()),
         };
         match log.newest_snapshot()? {
-            Some(newest) if offset < newest.end_offset => Ok(Fetched::Snapshot(newest)),
+            Some(newest) if offset < newest.end_offset => Ok(MetadataFetchResult::Snapshot(newest)),
             _ => {
                 log.damage().report(&why);
-                Ok(Fetched::Records(Bytes::new()))
+                Ok(MetadataFetchResult::Records(Bytes::new()))
             }
         }
     }

@@ -16,7 +16,7 @@ use openraft::{
     raft::ClientWriteResponse,
 };
 use protocol::{batch::Batch, records::metadata::MetadataRecord};
-use storage::directory::space::{Class, Purpose};
+use storage::directory::space::{LogClass, WritePurpose};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::Instant,
@@ -392,7 +392,7 @@ impl Proposer {
         self.snapshots.taken();
         // Postpone the snapshot if the disk is full, because a failed one stops the node.
         let file_system = self.log.disk().file_system(self.log.dir());
-        if file_system.is_some_and(|it| !it.fits(Purpose::Compact(Class::Metadata), 0)) {
+        if file_system.is_some_and(|it| !it.fits(WritePurpose::Compact(LogClass::Metadata), 0)) {
             return self.snapshots.grown();
         }
         self.log.begin_snapshot();

@@ -7,7 +7,7 @@ use cluster::{ClusterImage, Resource};
 use network::{clock, mutex::lock};
 use protocol::records::metadata::{DelegationTokenRecord, RegisterControllerRecord};
 use security::acl::{Acl, filter::Filter};
-use storage::directory::space::{Class, Purpose};
+use storage::directory::space::{LogClass, WritePurpose};
 
 use super::Controller;
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         features::{self, KRAFT_VERSION, Update},
         isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
-        leaders::{self, Elected, Election, Targets},
+        leaders::{self, Election, Targets, TopicElectionResult},
         preferred_leaders,
         producer_ids::{self, Block},
         quotas,
@@ -29,7 +29,7 @@ use crate::{
         recovery::{self, BrokerReport, Intact, Reports},
         scram,
         tokens::{self, Lifetimes, NewToken},
-        topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
+        topics::{self, CreatedTopic, DeletedTopic, MorePartitions, NewTopic, TopicRef},
         undelete::{self, plan::Plan},
     },
     error::{Error, Reason, Refusal},
@@ -42,7 +42,7 @@ impl Controller {
         &self,
         topics: Vec<NewTopic>,
         validate_only: bool,
-    ) -> Result<Vec<Result<Created, Refusal>>, Error> {
+    ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.name)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
@@ -53,7 +53,7 @@ impl Controller {
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicRef>,
-    ) -> Result<Vec<Result<Deleted, Refusal>>, Error> {
+    ) -> Result<Vec<Result<DeletedTopic, Refusal>>, Error> {
         self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
@@ -69,13 +69,13 @@ impl Controller {
         &self,
         id: i32,
         epoch: i64,
-        report: disks::Report,
+        report: disks::DiskHealthReport,
     ) -> Result<Result<usize, Refusal>, Error> {
         let has_unhealthy = report.has_unhealthy();
         let reports = {
             let (mut reports, image) = (lock(&self.shared.disks), self.image());
             reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
-            reports.extend((report != disks::Report::default()).then_some((id, report)));
+            reports.extend((report != disks::DiskHealthReport::default()).then_some((id, report)));
             if !has_unhealthy {
                 return Ok(Ok(0));
             }
@@ -99,10 +99,10 @@ impl Controller {
     /// are exempt.
     fn refuse_if_full<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
         let disk = self.shared.log.disk();
-        topics.find(|name| disk.class_of(&format!("{name}-0")) == Class::Records)?;
+        topics.find(|name| disk.class_of(&format!("{name}-0")) == LogClass::Records)?;
         let file_system = disk.file_system(self.shared.log.dir())?;
         let message = "The disk of the active controller is full. No partition can be created until space is freed.";
-        (!file_system.fits(Purpose::Create, 0))
+        (!file_system.fits(WritePurpose::Create, 0))
             .then(|| Refusal::new(Reason::PolicyViolation, message))
     }
 
@@ -362,7 +362,7 @@ impl Controller {
     pub async fn alter_scram_credentials(
         &self,
         changes: Vec<scram::Change>,
-    ) -> Result<scram::Altered, Error> {
+    ) -> Result<scram::AlterationResults, Error> {
         self.propose(move |ctx| scram::alter(ctx.image, &changes)).await
     }
 
@@ -413,7 +413,7 @@ impl Controller {
         election: Election,
         targets: Targets,
         replica: Option<i32>,
-    ) -> Result<Vec<Elected>, Error> {
+    ) -> Result<Vec<TopicElectionResult>, Error> {
         let reports = Arc::clone(&self.shared.reports);
         self.propose_with_handovers(move |ctx| {
             leaders::elect(ctx, election, &targets, replica, &lock(&reports))

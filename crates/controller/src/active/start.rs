@@ -22,7 +22,7 @@ use crate::{
     quorum::{
         handle::{self, RaftHandle},
         opening::{self, StartMode},
-        raft::{self, Failed},
+        raft::{self, QuorumFailure},
     },
 };
 
@@ -36,7 +36,7 @@ struct PendingController {
     images: Arc<Images>,
     queue: mpsc::Receiver<Message>,
     active: watch::Sender<Option<i32>>,
-    failed: watch::Sender<Option<Failed>>,
+    failed: watch::Sender<Option<QuorumFailure>>,
 }
 
 impl Controller {
@@ -96,7 +96,7 @@ impl Controller {
         };
         match failed {
             None => Ok(controller),
-            Some(Failed::Storage(why) | Failed::Raft(why)) => {
+            Some(QuorumFailure::Storage(why) | QuorumFailure::Raft(why)) => {
                 controller.shutdown().await;
                 Err(Error::Setup(why))
             }
@@ -141,7 +141,7 @@ impl PendingController {
                 }
             };
             tokio::select! {
-                err = work => fail(&failed, Failed::Raft(format!("the controllers' metadata cannot be followed: {err}"))),
+                err = work => fail(&failed, QuorumFailure::Raft(format!("the controllers' metadata cannot be followed: {err}"))),
                 () = voters.left() => (),
             }
         }
@@ -185,7 +185,7 @@ impl PendingController {
         tokio::select! {
             stopped = refusing => Err(stopped),
             handle = joining => handle.map_err(|err| {
-                fail(&self.failed, Failed::Storage(format!("this controller cannot join the quorum: {err}")));
+                fail(&self.failed, QuorumFailure::Storage(format!("this controller cannot join the quorum: {err}")));
                 None
             }),
         }
@@ -199,7 +199,7 @@ impl PendingController {
             // Both complete when the Raft log fails, and `failure` has the better message. It is closed after a clean shutdown of Raft.
             let why = tokio::select! {
                 biased;
-                Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(Failed::Storage),
+                Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(QuorumFailure::Storage),
                 why = raft::failed(metrics) => Some(why),
                 () = failed.closed() => None,
             };
@@ -217,7 +217,7 @@ impl PendingController {
     }
 }
 
-fn fail(failed: &watch::Sender<Option<Failed>>, why: Failed) {
+fn fail(failed: &watch::Sender<Option<QuorumFailure>>, why: QuorumFailure) {
     failed.send_modify(|failed| {
         failed.get_or_insert(why);
     });

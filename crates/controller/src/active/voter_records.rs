@@ -5,7 +5,7 @@
 
 use cluster::{ClusterImage, Endpoint};
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::control::{
         ControlRecord, KRaftVersionFeature, KRaftVersionRecord, VoterEndpoint, VoterNode,
         VotersRecord,
@@ -86,7 +86,7 @@ pub(crate) fn batch(
         listed.push(voter);
         records.push(record(&listed));
     }
-    let mut batch = Builder::new().control();
+    let mut batch = BatchBuilder::new().control();
     for (key, value) in records.iter().map(ControlRecord::encode) {
         batch.push(now, Some(&key), Some(&value), &[]);
     }

@@ -40,17 +40,16 @@ pub enum State {
 
 /// The health of a broker's disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME: DiskHealthReport
-pub struct Report {
+pub struct DiskHealthReport {
     /// The states of all log directories, by their ids. Empty if all are healthy.
     states: BTreeMap<Uuid, State>,
     damaged: BTreeSet<Key>,
 }
 
 /// The latest report of each broker, by broker id.
-pub type Reports = BTreeMap<i32, Report>;
+pub type Reports = BTreeMap<i32, DiskHealthReport>;
 
-impl Report {
+impl DiskHealthReport {
     pub fn new(states: impl IntoIterator<Item = (Uuid, State)>) -> Self {
         let report = Self { states: states.into_iter().collect(), damaged: BTreeSet::new() };
         match report.worst() {
@@ -204,8 +203,8 @@ pub(super) mod tests {
     use crate::decisions::script::check;
 
     /// Parses the `DIR=STATE` arguments of a script line.
-    pub(crate) fn parse(words: &[&str]) -> Report {
-        Report::new(words.iter().map(|word| {
+    pub(crate) fn parse(words: &[&str]) -> DiskHealthReport {
+        DiskHealthReport::new(words.iter().map(|word| {
             let (id, name) = word.split_once('=').unwrap();
             let (state, _) = STATES.into_iter().find(|(_, it)| *it == name).unwrap();
             (Uuid::from_u128(id.parse().unwrap()), state)
@@ -307,9 +306,9 @@ pub(super) mod tests {
     #[test]
     fn a_report_round_trips_and_junk_is_harmless() {
         let states = STATES.map(|(state, _)| state);
-        let report = Report::new((100..).map(Uuid::from_u128).zip(states));
-        assert_eq!(Report::decode(&report.encode()), report);
-        assert_eq!(Report::decode(&[9; 16]), Report::default());
-        assert_eq!(Report::decode(&[9; 20]).worst(), State::Slow);
+        let report = DiskHealthReport::new((100..).map(Uuid::from_u128).zip(states));
+        assert_eq!(DiskHealthReport::decode(&report.encode()), report);
+        assert_eq!(DiskHealthReport::decode(&[9; 16]), DiskHealthReport::default());
+        assert_eq!(DiskHealthReport::decode(&[9; 20]).worst(), State::Slow);
     }
 }

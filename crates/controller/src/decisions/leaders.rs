@@ -22,13 +22,13 @@ use super::{
     recovery::{Intact, Loss, Reports, compares_logs, is_in_isr_or_elr, last_resort},
 };
 use crate::error::{Reason, Refusal};
+pub use crate::released::decisions_leaders::*;
 
 /// Which partitions to elect leaders for; `None` for all of them.
 pub type Targets = Option<Vec<(String, Vec<i32>)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: TopicElectionResult released
-pub struct Elected {
+pub struct TopicElectionResult {
     pub topic: String,
     pub partitions: Vec<(i32, Result<(), Refusal>)>,
 }
@@ -42,7 +42,7 @@ pub fn elect(
     targets: &Targets,
     replica: Option<i32>,
     reports: &Reports,
-) -> Decision<Vec<Elected>> {
+) -> Decision<Vec<TopicElectionResult>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
         let change = elect_one(ctx, election, targets, replica, reports, (topic, index))?;
@@ -52,7 +52,7 @@ pub fn elect(
     let response = match targets {
         Some(targets) => targets
             .iter()
-            .map(|(topic, indexes)| Elected {
+            .map(|(topic, indexes)| TopicElectionResult {
                 topic: topic.clone(),
                 partitions: indexes.iter().map(|i| (*i, elect(topic, *i))).collect(),
             })
@@ -60,7 +60,7 @@ pub fn elect(
         None => ctx
             .image
             .topics()
-            .map(|topic| Elected {
+            .map(|topic| TopicElectionResult {
                 topic: topic.name.to_string(),
                 partitions: topic
                     .partitions

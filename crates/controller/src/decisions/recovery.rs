@@ -23,12 +23,12 @@ use std::collections::BTreeSet;
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{ClusterImage, PartitionInfo, RECOVERING};
 use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
-use storage::{directory::Directory, log::Shutdown};
+use storage::{directory::Directory, log::ShutdownKind};
 use uuid::Uuid;
 
 pub use self::{
     log_end::LogEnd,
-    reports::{BrokerReport, Key, Report, Reports},
+    reports::{BrokerReport, Key, ReplicaLogReport, Reports},
 };
 use super::{
     Context, Decision,
@@ -160,7 +160,7 @@ impl Intact {
     pub fn of<'a>(directories: impl IntoIterator<Item = &'a Directory>) -> Option<Intact> {
         let claims = directories.into_iter().map(|directory| {
             let note = directory.registration()?;
-            let has_lost_power = directory.shutdown() == Shutdown::PowerLost;
+            let has_lost_power = directory.shutdown() == ShutdownKind::PowerLost;
             Some(Intact {
                 broker_epoch: note.broker_epoch,
                 incarnation_ids: BTreeSet::from_iter(note.incarnation_ids),

@@ -14,6 +14,7 @@ use security::sasl::scram::{Credential, Hash, ITERATIONS};
 
 use super::Decision;
 use crate::error::{Reason, Refusal};
+pub use crate::released::decisions_scram::*;
 
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
@@ -41,10 +42,9 @@ impl std::fmt::Debug for NewCredential {
 }
 
 /// The result for each user.
-// RENAME: AlterationResults released
-pub type Altered = Vec<(String, Result<(), Refusal>)>;
+pub type AlterationResults = Vec<(String, Result<(), Refusal>)>;
 
-pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altered> {
+pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<AlterationResults> {
     let mut decided: Vec<(&str, Result<MetadataRecord, Refusal>)> = Vec::new();
     let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
@@ -161,7 +161,7 @@ mod tests {
         Change { new: None, ..set(user, mechanism, 0) }
     }
 
-    fn reasons(altered: &Altered) -> Vec<(&str, Option<Reason>)> {
+    fn reasons(altered: &AlterationResults) -> Vec<(&str, Option<Reason>)> {
         let reason = |result: &Result<(), Refusal>| result.as_ref().err().map(|err| err.reason);
         altered.iter().map(|(user, result)| (user.as_str(), reason(result))).collect()
     }

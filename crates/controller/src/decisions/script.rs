@@ -59,7 +59,7 @@ use super::{
     preferred_leaders, producer_ids,
     reassignments::{self, Reassignment},
     recovery::{
-        self, BrokerReport, Intact, LogEnd, Report, Reports,
+        self, BrokerReport, Intact, LogEnd, ReplicaLogReport, Reports,
         description::{self, Description},
         unclean_elections,
     },
@@ -433,7 +433,7 @@ impl Cluster {
         });
         let ((key, info), mut report) = (self.find(target), BrokerReport::default());
         let leader_epoch = info.leader_epoch;
-        report.logs.insert(key, Report { leader_epoch, log });
+        report.logs.insert(key, ReplicaLogReport { leader_epoch, log });
         self.heartbeat(id, report)
     }
 

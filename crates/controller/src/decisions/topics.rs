@@ -19,6 +19,7 @@ use super::{
     rng::Rng,
 };
 use crate::error::{Reason, Refusal};
+pub use crate::released::decisions_topics::*;
 
 /// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;
@@ -30,8 +31,7 @@ pub const IGNORES_CASE: &str = "sordini.ignores.case";
 pub const PARTITIONS_MAX: i64 = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: CreatedTopic released
-pub struct Created {
+pub struct CreatedTopic {
     pub name: String,
     pub id: Uuid,
     pub partition_count: i32,
@@ -54,8 +54,7 @@ pub enum TopicRef {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: DeletedTopic released
-pub struct Deleted {
+pub struct DeletedTopic {
     pub name: String,
     pub id: Uuid,
 }
@@ -75,7 +74,7 @@ pub fn create(
     defaults: Defaults,
     topics: &[NewTopic],
     validate_only: bool,
-) -> Decision<Vec<Result<Created, Refusal>>> {
+) -> Decision<Vec<Result<CreatedTopic, Refusal>>> {
     let requested = topics.iter().map(|topic| match topic.partition_count {
         _ if !topic.assignments.is_empty() => size(topic.assignments.len()),
         -1 => i64::from(defaults.partition_count),
@@ -107,7 +106,7 @@ fn create_one(
     ctx: &mut Context<'_>,
     defaults: Defaults,
     topic: &NewTopic,
-) -> Result<(Created, Vec<MetadataRecord>), Refusal> {
+) -> Result<(CreatedTopic, Vec<MetadataRecord>), Refusal> {
     let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
         automatic_placements(ctx, defaults, topic)?
@@ -115,7 +114,7 @@ fn create_one(
         manual_placements(ctx.image, topic)?
     };
     let id = ctx.dice.topic_id();
-    let created = Created {
+    let created = CreatedTopic {
         name: topic.name.clone(),
         id,
         partition_count: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
@@ -367,7 +366,7 @@ fn replication_factor(placement: Option<&Placement>) -> i16 {
 pub fn delete(
     image: &ClusterImage,
     topics: &[TopicRef],
-) -> Decision<Vec<Result<Deleted, Refusal>>> {
+) -> Decision<Vec<Result<DeletedTopic, Refusal>>> {
     let mut records = Vec::new();
     let mut removed = BTreeSet::new();
     let response = topics
@@ -381,7 +380,7 @@ pub fn delete(
                 .filter(|topic| removed.insert(topic.id))
                 .ok_or_else(|| Refusal::bare(reason))?;
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
-            Ok(Deleted { name: topic.name.to_string(), id: topic.id })
+            Ok(DeletedTopic { name: topic.name.to_string(), id: topic.id })
         })
         .collect();
     Decision::new(records, response)

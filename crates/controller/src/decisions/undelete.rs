@@ -6,7 +6,7 @@
 pub mod plan;
 
 use balancer::tasks::is_decommissioned;
-use cluster::{Broker, ClusterImage, EndedTransaction, ResourceKind, Undeleted};
+use cluster::{Broker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete};
 use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
 use self::plan::{Deletion, Holder, LastState, Plan};
@@ -72,7 +72,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         ));
     }
     let Deletion { topic, topic_id, .. } = &plan.deletion;
-    let mark = Undeleted {
+    let mark = TopicUndelete {
         offset: plan.deletion.offset,
         partition_count: i32::try_from(plan.deletion.partitions.len()).unwrap_or(i32::MAX),
     };
@@ -84,7 +84,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         };
         ended.record(*topic_id, it.index)
     });
-    let partial = plan.partial.iter().map(|it| Undeleted::partial_record(*topic_id, *it));
+    let partial = plan.partial.iter().map(|it| TopicUndelete::partial_record(*topic_id, *it));
     let marks = image.partition_mark_removals(*topic_id).chain(endings).chain(partial);
     let mut records =
         Vec::from_iter(marks.chain([mark.record(*topic_id)]).map(MetadataRecord::Config));

@@ -1,7 +1,7 @@
 //! Witnesses: the evidence on which a silent broker is fenced before its session expires (pure).
 //!
 //! Brokers that register [`FEATURE`] form a ring. Each one probes its two neighbours, and is their witness. While a probe is overdue,
-//! the witness sends a [`Report`] in frequent heartbeats. The active controller fences a broker if all of this holds:
+//! the witness sends a [`WitnessReport`] in frequent heartbeats. The active controller fences a broker if all of this holds:
 //!
 //! - Both witnesses have waited for [`SILENCE_MS`]. One is enough if the broker has no second witness, or if a third broker finds the
 //!   second one silent too.
@@ -30,6 +30,8 @@ use cluster::{Broker, ClusterImage};
 
 pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
 
+pub use crate::released::decisions_witnesses::*;
+
 /// A broker that registers this feature has witnesses, and is a witness. No controller finalizes it.
 pub const FEATURE: &str = "sordini.witness";
 
@@ -57,8 +59,7 @@ const CONFIRM_AFTER_FAILOVER_MS: i64 = 40;
 
 /// A witness's claim that a broker does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: WitnessReport released
-pub struct Report {
+pub struct WitnessReport {
     pub broker_id: i32,
     pub broker_epoch: i64,
     /// How long the witness has waited.
@@ -76,7 +77,7 @@ pub struct Evidence {
 /// A report that has been repeated without a gap.
 #[derive(Debug, Clone, Copy)]
 struct RepeatedReport {
-    report: Report,
+    report: WitnessReport,
     first_at: i64,
     last_at: i64,
 }
@@ -117,9 +118,9 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
     neighbours
 }
 
-impl Report {
+impl WitnessReport {
     /// The value of `tag::WITNESS_REPORTS` in a request: for each report its fields in their order, big-endian.
-    pub fn encode(reports: impl IntoIterator<Item = Report>) -> Bytes {
+    pub fn encode(reports: impl IntoIterator<Item = WitnessReport>) -> Bytes {
         let mut field = Vec::new();
         for report in reports {
             field.put_i32(report.broker_id);
@@ -130,9 +131,9 @@ impl Report {
     }
 
     /// Decodes at most two complete reports. Further bytes are ignored.
-    pub fn decode(mut field: &[u8]) -> Vec<Report> {
+    pub fn decode(mut field: &[u8]) -> Vec<WitnessReport> {
         let next = || {
-            Some(Report {
+            Some(WitnessReport {
                 broker_id: field.try_get_i32().ok()?,
                 broker_epoch: field.try_get_i64().ok()?,
                 silent_ms: field.try_get_i64().ok()?,
@@ -155,7 +156,7 @@ impl Evidence {
         &mut self,
         image: &'a ClusterImage,
         witness: i32,
-        reports: &[Report],
+        reports: &[WitnessReport],
         now: i64,
     ) -> Vec<&'a Broker> {
         self.note_heartbeat(witness, now);

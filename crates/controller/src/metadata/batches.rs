@@ -2,7 +2,7 @@
 
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::{
         control::{ControlRecord, LeaderChangeMessage, Voter},
         metadata::{AbortTransactionRecord, MetadataRecord},
@@ -78,9 +78,9 @@ pub(crate) fn abort_transaction(image: &ClusterImage, now: i64) -> Result<Option
     record_batch(&[abort], image.feature(METADATA_VERSION), now)
 }
 
-pub(crate) fn control_batch(record: &ControlRecord, now: i64) -> Builder {
+pub(crate) fn control_batch(record: &ControlRecord, now: i64) -> BatchBuilder {
     let (key, value) = record.encode();
-    let mut batch = Builder::new().control();
+    let mut batch = BatchBuilder::new().control();
     batch.push(now, Some(&key), Some(&value), &[]);
     batch
 }
@@ -91,7 +91,7 @@ pub(crate) fn record_batch(
     metadata_version: i16,
     now: i64,
 ) -> Result<Option<Batch>, Error> {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     for record in records {
         let value =
             record.encode_for(metadata_version).map_err(|err| Error::TooLarge(err.to_string()))?;

@@ -20,7 +20,7 @@ use kafka_protocol::{
 };
 use network::{
     peer::{self, Peer},
-    stream::{Caller, Security},
+    stream::{Caller, ConnectionSecurity},
     task,
 };
 use protocol::{error::ErrorCode, program::Program, versions};
@@ -79,7 +79,7 @@ pub struct Setup {
     /// The name of the controllers' listener. If `None`, each controller's first listener is used.
     pub listener: Option<String>,
     /// How connections to controllers are secured.
-    pub security: Security,
+    pub security: ConnectionSecurity,
 }
 
 impl Setup {
@@ -194,7 +194,7 @@ fn explain(code: i16) -> String {
 
 /// Starts to follow the metadata log, and returns when the image has caught up with the high watermark. Network failures are retried.
 /// Fails if the controllers belong to another cluster, if one of them has this node's id, or if their log cannot be replayed.
-pub async fn follow(setup: Setup) -> Result<Followed, Error> {
+pub async fn follow(setup: Setup) -> Result<FollowedMetadata, Error> {
     let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&setup.cluster_id))));
     let monitor = Monitor::default();
     let mut following = MetadataFetcher::new(setup, images.clone(), monitor.clone());
@@ -214,12 +214,15 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
         }
         None
     });
-    Ok(Followed { images, active: ActiveController::new(is_active), task: Task(task, monitor) })
+    Ok(FollowedMetadata {
+        images,
+        active: ActiveController::new(is_active),
+        task: Task(task, monitor),
+    })
 }
 
 /// The followed metadata. The task stops when `active` and all its clones are dropped.
-// RENAME: FollowedMetadata released
-pub struct Followed {
+pub struct FollowedMetadata {
     pub images: Arc<Images>,
     pub active: ActiveController,
     pub task: Task,

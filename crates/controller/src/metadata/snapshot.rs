@@ -19,13 +19,13 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::{
         control::{ControlRecord, SnapshotFooterRecord, SnapshotHeaderRecord, VoterNode},
         metadata::MetadataRecord,
     },
 };
-use storage::disk::{Disk, File, Mode};
+use storage::disk::{Disk, File, OpenMode};
 
 use super::{
     batches::{control_batch, replay},
@@ -99,7 +99,7 @@ impl SnapshotFile {
 
     /// Creates the file, empty.
     pub(crate) fn create(&self, disk: &dyn Disk) -> Result<Arc<dyn File>, Error> {
-        let file = disk.open(&self.path, Mode::Replace);
+        let file = disk.open(&self.path, OpenMode::Replace);
         Ok(file.map_err(|err| self.failed("create", err))?.into())
     }
 
@@ -306,7 +306,7 @@ pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
     let now = image.timestamp;
     let mut out = BytesMut::new();
     let mut next_offset = 0;
-    let mut add = |batch: Builder| {
+    let mut add = |batch: BatchBuilder| {
         let batch = batch
             .base_offset(next_offset)
             .leader_epoch(image.epoch.max(0))
@@ -331,7 +331,7 @@ pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
         }
     }
 
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     for record in image.records() {
         let value = record
             .encode_for(image.feature(METADATA_VERSION))

@@ -5,7 +5,7 @@
 use std::{fmt, path::PathBuf, sync::Arc};
 
 use cluster::ClusterImage;
-use storage::directory::{Directory, State};
+use storage::directory::{Directory, FolderState};
 
 use crate::{error::Error, metadata::log::TOPIC};
 
@@ -17,7 +17,8 @@ impl ExistingLogs {
         let mut logs = Vec::new();
         for directory in directories {
             let found = directory.logs()?.into_iter();
-            let live = found.filter(|it| it.state == State::Live && topic_of(&it.name) != TOPIC);
+            let live =
+                found.filter(|it| it.state == FolderState::Live && topic_of(&it.name) != TOPIC);
             logs.extend(live.map(|it| (Arc::clone(directory), it.name)));
         }
         Ok((!logs.is_empty()).then_some(Self(logs)))

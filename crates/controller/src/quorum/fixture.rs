@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster::ClusterImage;
-use network::{clock::now, stream::Security};
-use storage::{directory::Directory, disk, properties::Identity};
+use network::{clock::now, stream::ConnectionSecurity};
+use storage::{directory::Directory, disk, properties::NodeIdentity};
 use tempfile::TempDir;
 
 use super::{
@@ -36,12 +36,17 @@ impl Fixture {
         const LOG: &str = "__cluster_metadata-0";
         let dir = tempfile::tempdir().unwrap();
         let disk = disk::real();
-        let identity = Identity { cluster_id: CLUSTER.to_owned(), node_id: 1 };
+        let identity = NodeIdentity { cluster_id: CLUSTER.to_owned(), node_id: 1 };
         let directory = Directory::open(disk.clone(), dir.path(), &identity, 100, now()).unwrap();
         let addresses = [1, 2].map(|id| (id, "127.0.0.1:0".to_owned()));
-        let voters =
-            Voters::new(1, None, addresses.into(), Timeouts::default(), &Security::default())
-                .unwrap();
+        let voters = Voters::new(
+            1,
+            None,
+            addresses.into(),
+            Timeouts::default(),
+            &ConnectionSecurity::default(),
+        )
+        .unwrap();
         let setup = Setup {
             node_id: 1,
             voters,

@@ -40,7 +40,7 @@ use openraft::{
     StorageError, StorageIOError,
     storage::{LogFlushed, RaftLogStorage},
 };
-use storage::{disk::Disk, journal::Appended};
+use storage::{disk::Disk, journal::PendingSync};
 use tokio::{
     sync::{oneshot, watch},
     time::Instant,
@@ -422,7 +422,7 @@ impl RaftLog {
         self.sync(&appended)
     }
 
-    fn sync(&self, appended: &Appended) -> Result<(), Error> {
+    fn sync(&self, appended: &PendingSync) -> Result<(), Error> {
         let began = Instant::now();
         lock(&self.shared.syncing).push(began);
         let synced = appended.sync();

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use network::{mutex::lock, stream::Security};
+use network::{mutex::lock, stream::ConnectionSecurity};
 use protocol::records::control::VoterNode;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -69,7 +69,7 @@ pub(crate) struct LocalNode {
     pub(crate) id: NodeId,
     pub(crate) settings: Settings,
     /// The TLS and SASL settings for connections to other controllers.
-    pub(crate) security: Security,
+    pub(crate) security: ConnectionSecurity,
     pub(crate) monitor: Monitor,
     cluster_id: OnceLock<String>,
     directory_id: OnceLock<Uuid>,
@@ -115,7 +115,7 @@ pub(crate) struct Member {
 }
 
 impl LocalNode {
-    pub(super) fn new(settings: Settings, security: Security) -> Self {
+    pub(super) fn new(settings: Settings, security: ConnectionSecurity) -> Self {
         Self {
             id: settings.node_id,
             cluster_id: (settings.cluster_id.clone()).map_or_else(OnceLock::new, OnceLock::from),

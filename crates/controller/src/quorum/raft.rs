@@ -15,6 +15,7 @@ use super::{
     voters::Voters,
 };
 use crate::error::Error;
+pub use crate::released::quorum_raft::*;
 
 const LOG: &str = "sordini_replication::controller::raft";
 
@@ -23,8 +24,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Why the controller can no longer commit anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: QuorumFailure released
-pub enum Failed {
+pub enum QuorumFailure {
     /// The Raft log cannot be written or read, or a snapshot cannot be written.
     Storage(String),
     /// openraft has panicked.
@@ -89,7 +89,7 @@ fn config(voters: &Voters) -> Config {
 pub(crate) type Metrics = watch::Receiver<RaftMetrics<NodeId, BasicNode>>;
 
 /// Completes when Raft has stopped without a shutdown, and returns the cause.
-pub(crate) async fn failed(mut metrics: Metrics) -> Failed {
+pub(crate) async fn failed(mut metrics: Metrics) -> QuorumFailure {
     let end = metrics.wait_for(|it| it.running_state.is_err()).await;
     let fatal = end.ok().and_then(|it| it.running_state.clone().err());
     // openraft reports why it stops, unless it panics.
@@ -97,8 +97,8 @@ pub(crate) async fn failed(mut metrics: Metrics) -> Failed {
     let why = format!("the controller has failed: {fatal}");
     match fatal {
         Fatal::Stopped => std::future::pending().await,
-        Fatal::StorageError(_) => Failed::Storage(why),
-        Fatal::Panicked => Failed::Raft(why),
+        Fatal::StorageError(_) => QuorumFailure::Storage(why),
+        Fatal::Panicked => QuorumFailure::Raft(why),
     }
 }
 
@@ -116,6 +116,6 @@ mod tests {
     async fn raft_has_failed_if_it_stops_without_an_error() {
         let (_, metrics) = watch::channel(RaftMetrics::new_initial(1));
         let failed = tokio::time::timeout(Duration::from_secs(1), failed(metrics));
-        assert!(matches!(failed.await, Ok(Failed::Raft(_))));
+        assert!(matches!(failed.await, Ok(QuorumFailure::Raft(_))));
     }
 }

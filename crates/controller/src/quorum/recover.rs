@@ -21,9 +21,9 @@ use protocol::{
     },
 };
 use storage::{
-    directory::{Directory, State},
+    directory::{Directory, FolderState},
     disk::Disk,
-    properties::Identity,
+    properties::NodeIdentity,
 };
 
 pub use self::source::Source;
@@ -149,7 +149,7 @@ impl Plan {
         &self,
         disk: &Arc<dyn Disk>,
         log_dir: &Path,
-        identity: &Identity,
+        identity: &NodeIdentity,
     ) -> Result<PathBuf, Error> {
         let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
         let installed = self.install_in(&directory, disk, identity);
@@ -164,7 +164,7 @@ impl Plan {
         &self,
         directory: &Directory,
         disk: &Arc<dyn Disk>,
-        identity: &Identity,
+        identity: &NodeIdentity,
     ) -> Result<PathBuf, Error> {
         let log_dir = directory.path();
         let dir = log_dir.join(LOG_NAME);
@@ -172,7 +172,7 @@ impl Plan {
         let kept = match kept_folder(&**disk, log_dir)? {
             Some(kept) => kept,
             None => {
-                let name = State::Stray.name_of(LOG_NAME);
+                let name = FolderState::Stray.name_of(LOG_NAME);
                 storage::directory::create(&**disk, &dir)?;
                 let marked = storage::checkpoint::replace(&**disk, &marker, name.as_bytes());
                 let kept = log_dir.join(name);

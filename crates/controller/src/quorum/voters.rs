@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use network::{stream::Security, task};
+use network::{stream::ConnectionSecurity, task};
 use protocol::program::Part;
 use tokio::sync::watch;
 
@@ -48,7 +48,7 @@ impl Voters {
         cluster_id: Option<String>,
         addresses: BTreeMap<i32, String>,
         timeouts: Timeouts,
-        security: &Security,
+        security: &ConnectionSecurity,
     ) -> Result<Self, Error> {
         let settings =
             Settings { node_id, cluster_id, voters: addresses, timeouts, ..Settings::default() };
@@ -56,7 +56,7 @@ impl Voters {
     }
 
     /// A static or dynamic quorum. Fails if the settings name voters without this node, or more than 99.
-    pub fn with(settings: Settings, security: &Security) -> Result<Self, Error> {
+    pub fn with(settings: Settings, security: &ConnectionSecurity) -> Result<Self, Error> {
         let node = Arc::new(LocalNode::new(settings, security.clone()));
         let peers = Arc::new(Peers::new(&node));
         let membership = Arc::new(MembershipState::new(&node, &peers)?);

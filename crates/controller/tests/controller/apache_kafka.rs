@@ -7,7 +7,9 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cluster::ClusterImage;
-use controller::metadata::{self, ActiveController, Address, Followed, Images, Location, Setup};
+use controller::metadata::{
+    self, ActiveController, Address, FollowedMetadata, Images, Location, Setup,
+};
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse,
@@ -22,7 +24,7 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable, Request},
 };
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use protocol::{ApiKey, batch::Batch, error::ErrorCode};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -59,7 +61,8 @@ async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_me
     quorum.until_fetched(SNAPSHOT_END).await;
     assert!(!follow.is_finished(), "the high watermark is still unknown");
     quorum.commit(BEFORE_TOPIC);
-    let Followed { images, active, .. } = follow.await.expect("no panic").expect("the metadata");
+    let FollowedMetadata { images, active, .. } =
+        follow.await.expect("no panic").expect("the metadata");
 
     let image = images.current();
     assert_eq!(image.offset, BEFORE_TOPIC - 1);
@@ -81,7 +84,7 @@ async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_me
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_controller_is_found_by_what_the_others_say() {
     let quorum = Quorum::start(2).await;
-    let Followed { images, active, .. } = quorum.follow(&[1]).await;
+    let FollowedMetadata { images, active, .. } = quorum.follow(&[1]).await;
     quorum.elect(3, EPOCH + 1);
     left(&active, quorum.location(2)).await;
     assert_eq!(active.location().await, quorum.location(3));
@@ -202,11 +205,11 @@ impl Quorum {
             directory: Uuid::from_u128(7),
             controllers: known.iter().map(address).collect(),
             listener: Some("CONTROLLER".to_owned()),
-            security: Security::default(),
+            security: ConnectionSecurity::default(),
         }
     }
 
-    async fn follow(&self, known: &[i32]) -> Followed {
+    async fn follow(&self, known: &[i32]) -> FollowedMetadata {
         let follow = metadata::follow(self.setup(known));
         let followed = tokio::time::timeout(TIMEOUT, follow).await;
         followed.expect("in time").expect("the metadata")

@@ -34,9 +34,9 @@ use controller::{
         voters::Voters,
     },
 };
-use network::stream::Security;
-use protocol::{frame::Inbox, records::control::VoterEndpoint};
-use storage::{directory::Directory, disk::Disk, properties::Identity};
+use network::stream::ConnectionSecurity;
+use protocol::{frame::FrameBuffer, records::control::VoterEndpoint};
+use storage::{directory::Directory, disk::Disk, properties::NodeIdentity};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -185,7 +185,7 @@ impl Cluster {
                 settings.initial = initial.map(|id| self.voter(*id).into()).collect();
             }
         }
-        let voters = Voters::with(settings, &Security::default());
+        let voters = Voters::with(settings, &ConnectionSecurity::default());
         let leaders = self.leaders.clone();
         let dir = self.dir(id).to_owned();
         let network = Network {
@@ -494,7 +494,7 @@ impl Cluster {
         request.extend(body);
         let mut socket = TcpStream::connect(self.addresses[&id]).await.unwrap();
         socket.write_all(&request).await.unwrap();
-        let response = next_frame(&mut socket, &mut Inbox::default()).await.unwrap();
+        let response = next_frame(&mut socket, &mut FrameBuffer::default()).await.unwrap();
         String::from_utf8_lossy(&response[4..]).into_owned()
     }
 }
@@ -564,7 +564,7 @@ async fn serve(listener: TcpListener, id: i32, voters: Voters, network: Network)
 
 async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Network) {
     let mut cut = network.cut.clone();
-    let mut inbox = Inbox::default();
+    let mut inbox = FrameBuffer::default();
     while let Some(request) = next_frame(&mut socket, &mut inbox).await {
         // These nodes serve none of Apache Kafka's requests, so that an observer finds no metadata to fetch.
         if !KEYS.contains(&i16::from_be_bytes([request[0], request[1]])) {
@@ -591,7 +591,7 @@ async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Net
     }
 }
 
-async fn next_frame(socket: &mut TcpStream, inbox: &mut Inbox) -> Option<Bytes> {
+async fn next_frame(socket: &mut TcpStream, inbox: &mut FrameBuffer) -> Option<Bytes> {
     loop {
         if let Some(frame) = inbox.next(100 << 20).expect("a frame") {
             return Some(frame);
@@ -611,8 +611,8 @@ fn sender(request: &[u8]) -> i32 {
     id.unwrap_or(-1)
 }
 
-pub(crate) fn identity(node_id: i32) -> Identity {
-    Identity { cluster_id: CLUSTER.to_owned(), node_id }
+pub(crate) fn identity(node_id: i32) -> NodeIdentity {
+    NodeIdentity { cluster_id: CLUSTER.to_owned(), node_id }
 }
 
 pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, id: i32) -> Directory {

@@ -20,19 +20,19 @@ use controller::{
     quorum::{
         node::Timeouts,
         opening::{Opening, opening},
-        raft::Failed,
+        raft::QuorumFailure,
         voters::Voters,
     },
 };
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     records::{
         control::{ControlRecord, LeaderChangeMessage},
         metadata::{BeginTransactionRecord, FeatureLevelRecord, MetadataRecord, TopicRecord},
     },
 };
-use storage::{directory::Directory, disk, log::Log, properties::Identity};
+use storage::{directory::Directory, disk, log::Log, properties::NodeIdentity};
 use uuid::Uuid;
 
 const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
@@ -239,7 +239,7 @@ async fn a_checkpoint_that_cannot_be_written_ends_the_controller() {
         assert!(at < 1000, "it goes on");
     }
     let why = tokio::time::timeout(Duration::from_secs(60), failed).await;
-    let Failed::Storage(why) = why.unwrap() else {
+    let QuorumFailure::Storage(why) = why.unwrap() else {
         panic!("Raft is sound");
     };
     assert!(why.contains(".checkpoint"), "{why}");
@@ -555,13 +555,13 @@ fn write_as_kafka(dir: &Path, write: impl FnOnce(&Log)) {
 
 pub(crate) fn leader_change() -> Batch {
     let (key, value) = ControlRecord::LeaderChange(LeaderChangeMessage::default()).encode();
-    let mut batch = Builder::new().control();
+    let mut batch = BatchBuilder::new().control();
     batch.push(0, Some(&key), Some(&value), &[]);
     batch.build().unwrap()
 }
 
 pub(crate) fn records(records: &[MetadataRecord]) -> Batch {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     for record in records {
         batch.push(0, None, Some(&record.encode()), &[]);
     }
@@ -604,7 +604,7 @@ impl Node {
                 None,
                 BTreeMap::from([(NODE, "localhost:9093".to_owned())]),
                 Timeouts::default(),
-                &Security::default(),
+                &ConnectionSecurity::default(),
             )?,
             cluster_id: CLUSTER.to_owned(),
             directory: directory.clone(),
@@ -677,8 +677,8 @@ fn assert_same(found: &ClusterImage, want: &ClusterImage) {
     assert_eq!((found.offset, found.epoch), (want.offset, want.epoch));
 }
 
-fn identity() -> Identity {
-    Identity { cluster_id: CLUSTER.to_owned(), node_id: NODE }
+fn identity() -> NodeIdentity {
+    NodeIdentity { cluster_id: CLUSTER.to_owned(), node_id: NODE }
 }
 
 fn features() -> BTreeMap<String, i16> {

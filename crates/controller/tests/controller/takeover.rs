@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, fs, ops::Range, path::Path};
 
 use controller::{
-    active::Fetched,
+    active::MetadataFetchResult,
     error::Error,
     quorum::{
-        migration::revert::{Reverted, revert},
+        migration::revert::{RevertOutcome, revert},
         opening::{Opening, opening},
     },
 };
@@ -164,11 +164,11 @@ async fn the_way_back_keeps_what_only_the_journal_had() {
     assert!(too_old.contains("metadata.version 33"), "{too_old}");
     let reverted = back(&cluster, follower, 33).unwrap();
     assert!(
-        matches!(reverted, Reverted::Written { end_offset, .. } if end_offset == end),
+        matches!(reverted, RevertOutcome::Written { end_offset, .. } if end_offset == end),
         "{reverted:?}"
     );
     assert_eq!(opening(&*disk::real(), cluster.dir(follower)).unwrap(), Opening::Kafkas);
-    assert_eq!(back(&cluster, follower, 33).unwrap(), Reverted::Unchanged);
+    assert_eq!(back(&cluster, follower, 33).unwrap(), RevertOutcome::Unchanged);
     back(&cluster, behind, 33).unwrap();
 
     // A take-over reads what Apache Kafka would.
@@ -237,7 +237,7 @@ fn assert_serves_epoch_3(cluster: &Cluster, offsets: Range<i64>) {
     for id in cluster.running() {
         let controller = cluster.controller(id);
         let fetched = controller.fetch(offsets.start, usize::MAX, offsets.end);
-        let Fetched::Records(records) = fetched.unwrap() else {
+        let MetadataFetchResult::Records(records) = fetched.unwrap() else {
             panic!("node {id} sends a snapshot");
         };
         let first = *Batch::split(records).unwrap()[0].header();
@@ -247,7 +247,7 @@ fn assert_serves_epoch_3(cluster: &Cluster, offsets: Range<i64>) {
     }
 }
 
-fn back(cluster: &Cluster, id: i32, metadata_version: i16) -> Result<Reverted, Error> {
+fn back(cluster: &Cluster, id: i32, metadata_version: i16) -> Result<RevertOutcome, Error> {
     revert(disk::real(), cluster.dir(id), &identity(id), metadata_version)
 }
 

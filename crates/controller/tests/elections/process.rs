@@ -14,9 +14,9 @@ use controller::{
     metadata::log::History,
     quorum::{node::Settings, voters::Voters},
 };
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use protocol::records::control::VoterEndpoint;
-use storage::{directory::Directory, properties::Identity};
+use storage::{directory::Directory, properties::NodeIdentity};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -41,7 +41,7 @@ impl Process {
     pub(crate) fn new(settings: Settings, disk: FaultyDisk) -> Process {
         Process {
             id: settings.node_id,
-            voters: Voters::with(settings, &Security::default()).unwrap(),
+            voters: Voters::with(settings, &ConnectionSecurity::default()).unwrap(),
             disk,
             controller: OnceLock::new(),
             has_ended: watch::Sender::new(false),
@@ -123,7 +123,7 @@ impl Process {
 
 /// Opens the log directory, and formats it if it is empty.
 pub(crate) fn open(disk: &FaultyDisk, node_id: i32) -> Result<Directory, Error> {
-    let identity = Identity { cluster_id: CLUSTER.to_owned(), node_id };
+    let identity = NodeIdentity { cluster_id: CLUSTER.to_owned(), node_id };
     Ok(Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0)?)
 }
 

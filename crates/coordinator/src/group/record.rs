@@ -1,13 +1,13 @@
 //! Records of `__consumer_offsets` as bytes, in the versions that Apache Kafka 4.4 writes.
 
 use protocol::{
-    records::{Encoded, group::GroupRecord},
+    records::{EncodedRecord, group::GroupRecord},
     schema::EncodeError,
 };
 
 /// # Errors
 /// If it has a string that is longer than 32,767 bytes.
-pub(super) fn encode(record: &GroupRecord, out: &mut Encoded) -> Result<(), EncodeError> {
+pub(super) fn encode(record: &GroupRecord, out: &mut EncodedRecord) -> Result<(), EncodeError> {
     record.encode(version(record), out)
 }
 

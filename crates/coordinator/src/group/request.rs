@@ -29,11 +29,11 @@ use super::{
     streams::Heartbeat,
 };
 use crate::Machine;
+pub use crate::released::group_request::*;
 
 /// A request's body and its sender.
 #[derive(Debug, Clone)]
-// RENAME: ClientRequest released
-pub struct Sent<T> {
+pub struct ClientRequest<T> {
     pub client: Client,
     pub body: T,
 }
@@ -59,14 +59,14 @@ impl Client {
 /// A member of the consumer protocol speaks.
 #[derive(Debug, Clone)]
 pub struct ConsumerHeartbeat {
-    pub sent: Sent<ConsumerGroupHeartbeatRequest>,
+    pub sent: ClientRequest<ConsumerGroupHeartbeatRequest>,
     /// The result of checking the request's regular expression. The check runs before the request reaches the group,
     /// because it may take milliseconds, during which all groups of a partition would wait.
     pub regex: Result<(), String>,
 }
 
 impl ConsumerHeartbeat {
-    pub fn new(sent: Sent<ConsumerGroupHeartbeatRequest>) -> Self {
+    pub fn new(sent: ClientRequest<ConsumerGroupHeartbeatRequest>) -> Self {
         let regex = sent.body.subscribed_topic_regex.as_deref();
         let regex = regex.map_or(Ok(()), check_regex);
         Self { sent, regex }
@@ -142,12 +142,12 @@ pub trait TypedRequest {
 }
 
 requests! {
-    Join(Sent<JoinGroupRequest>) -> JoinGroupResponse,
-    Sync(Sent<SyncGroupRequest>) -> SyncGroupResponse,
-    Heartbeat(Sent<HeartbeatRequest>) -> HeartbeatResponse,
-    Leave(Sent<LeaveGroupRequest>) -> LeaveGroupResponse,
-    Commit(Sent<OffsetCommitRequest>) -> OffsetCommitResponse,
-    CommitInTransaction(Sent<TxnOffsetCommitRequest>) -> TxnOffsetCommitResponse,
+    Join(ClientRequest<JoinGroupRequest>) -> JoinGroupResponse,
+    Sync(ClientRequest<SyncGroupRequest>) -> SyncGroupResponse,
+    Heartbeat(ClientRequest<HeartbeatRequest>) -> HeartbeatResponse,
+    Leave(ClientRequest<LeaveGroupRequest>) -> LeaveGroupResponse,
+    Commit(ClientRequest<OffsetCommitRequest>) -> OffsetCommitResponse,
+    CommitInTransaction(ClientRequest<TxnOffsetCommitRequest>) -> TxnOffsetCommitResponse,
     FetchOffsets(FetchOffsets) -> OffsetFetchResponseGroup,
     DeleteOffsets(OffsetDeleteRequest) -> OffsetDeleteResponse,
     /// Groups to delete, with their offsets.
@@ -160,10 +160,10 @@ requests! {
     Resolved(Resolution) -> (),
     /// Describes groups as ConsumerGroupDescribe shows them.
     ConsumerDescribe(DescribeConsumerGroups) -> Vec<consumer_group_describe_response::DescribedGroup>,
-    ShareHeartbeat(Sent<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
+    ShareHeartbeat(ClientRequest<ShareGroupHeartbeatRequest>) -> ShareGroupHeartbeatResponse,
     /// Describes groups as ShareGroupDescribe shows them.
     ShareDescribe(DescribeShareGroups) -> Vec<share_group_describe_response::DescribedGroup>,
-    StreamsHeartbeat(Sent<StreamsGroupHeartbeatRequest>) -> Heartbeat,
+    StreamsHeartbeat(ClientRequest<StreamsGroupHeartbeatRequest>) -> Heartbeat,
     /// Describes groups as StreamsGroupDescribe shows them.
     StreamsDescribe(DescribeStreamsGroups) -> Vec<streams::DescribedGroup>,
     /// The share coordinator has begun states of a group.

@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cluster::ClusterImage;
 use config::Config;
-use protocol::batch::{Batch, Builder};
-use replication::partition::marker::Marker;
+use protocol::batch::{Batch, BatchBuilder};
+use replication::partition::marker::TxnMarker;
 use storage::{
     error::Error as StorageError,
-    producers::{self, Producers, Verdict, VerificationGuard},
+    producers::{self, AppendVerdict, ProducerTable, VerificationGuard},
 };
 use uuid::Uuid;
 
@@ -119,7 +119,7 @@ type Label = (usize, usize);
 /// One partition's log, as far as readers of transactions are concerned.
 #[derive(Default)]
 struct Log {
-    producers: Producers,
+    producers: ProducerTable,
     end_offset: i64,
     /// Written in transactions that are not over, by producer id.
     open: BTreeMap<i64, Vec<Label>>,
@@ -657,7 +657,7 @@ impl World<'_> {
             }
             return;
         }
-        let marker = Marker {
+        let marker = TxnMarker {
             producer_id: task.producer.id,
             producer_epoch: task.producer.epoch,
             commit: task.commit,
@@ -787,7 +787,7 @@ impl World<'_> {
         }
         for log in &mut self.logs {
             let snapshot = log.producers.encode();
-            log.producers = Producers::decode(&snapshot).expect("a snapshot");
+            log.producers = ProducerTable::decode(&snapshot).expect("a snapshot");
         }
         if self.is(InjectedFault::ARetriedMarkerAborts) {
             for telling in &mut self.telling {
@@ -898,13 +898,13 @@ impl Log {
         label: Label,
     ) -> Result<(), ErrorCode> {
         let mut batch =
-            Builder::new().producer(producer.id, producer.epoch, sequence).transactional();
+            BatchBuilder::new().producer(producer.id, producer.epoch, sequence).transactional();
         batch.push(0, None, Some(b"record"), &[]);
         let batch = batch.build().expect("a batch");
-        let origin = producers::Origin::Transaction { standing, bumps };
+        let origin = producers::AppendOrigin::Transaction { standing, bumps };
         match self.producers.check(batch.header(), None, origin) {
-            Ok(Verdict::Append) => (),
-            Ok(Verdict::Duplicate(_)) => return Ok(()),
+            Ok(AppendVerdict::Append) => (),
+            Ok(AppendVerdict::Duplicate(_)) => return Ok(()),
             Err(StorageError::InvalidProducerEpoch { .. }) => {
                 return Err(ErrorCode::InvalidProducerEpoch);
             }
@@ -919,9 +919,9 @@ impl Log {
         Ok(())
     }
 
-    fn mark(&mut self, marker: &Marker, now: i64) -> Result<(), StorageError> {
+    fn mark(&mut self, marker: &TxnMarker, now: i64) -> Result<(), StorageError> {
         let (batch, origin) = marker.batch(now);
-        let parsed = producers::Marker::of(&batch)?;
+        let parsed = producers::TransactionMarker::of(&batch)?;
         self.producers.check(batch.header(), parsed.as_ref(), origin)?;
         self.apply(&batch, parsed.as_ref());
         let ended = self.open.remove(&marker.producer_id).unwrap_or_default();
@@ -931,7 +931,7 @@ impl Log {
         Ok(())
     }
 
-    fn apply(&mut self, batch: &Batch, marker: Option<&producers::Marker>) {
+    fn apply(&mut self, batch: &Batch, marker: Option<&producers::TransactionMarker>) {
         let now = batch.header().max_timestamp;
         self.producers.apply(batch.header(), self.end_offset, marker, now);
         self.end_offset += 1;

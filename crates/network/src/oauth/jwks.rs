@@ -15,7 +15,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use security::sasl::{
-    oauthbearer::{Claims, Invalid, Keys, NotAccepted, Signed},
+    oauthbearer::{Claims, Invalid, Keys, NotAccepted, SignedValidator},
     shown,
 };
 use tokio::{
@@ -51,7 +51,7 @@ pub struct Times {
 
 /// An issuer of tokens, as a listener knows it.
 pub struct Issuer {
-    rules: Signed,
+    rules: SignedValidator,
     source: Source,
     times: Times,
     /// `None` until the keys have been read once.
@@ -106,7 +106,7 @@ impl Readers {
 }
 
 impl Issuer {
-    pub fn new(rules: Signed, source: Source, times: Times) -> Self {
+    pub fn new(rules: SignedValidator, source: Source, times: Times) -> Self {
         Self {
             rules,
             source,

@@ -136,7 +136,7 @@ async fn due(cache: &watch::Sender<Cache>) {
 async fn call(source: &Source, grant: Option<&Grant>) -> Result<Token, String> {
     let text = source.read(grant).await?;
     match grant {
-        Some(_) => Token::of_answer(&text, clock::now()),
+        Some(_) => Token::from_response(&text, clock::now()),
         None => Token::parse(&text, clock::now()),
     }
 }

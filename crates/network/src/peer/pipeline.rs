@@ -17,12 +17,12 @@ use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use super::{Error, Peer, Transport, key, timed_out};
+pub use crate::released::peer_pipeline::*;
 use crate::stream::Stream;
 
 /// The settings for all requests of a [`Pipeline`].
-// RENAME: PipelineOptions released
 #[derive(Debug, Clone, Copy)]
-pub struct Options {
+pub struct PipelineOptions {
     /// The newest version of the request that the caller can build.
     pub newest_version: i16,
     /// `false` for Produce with `acks=0`.
@@ -40,7 +40,7 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Pipeline<R> {
     peer: Peer,
-    options: Options,
+    options: PipelineOptions,
     version: i16,
     /// The frames that the socket has not accepted yet.
     outbox: BytesMut,
@@ -52,7 +52,7 @@ pub struct Pipeline<R> {
 impl<R: Request> Pipeline<R> {
     /// # Errors
     /// If the peer serves no known version of `R`, or the socket refuses a buffer size.
-    pub fn new(mut peer: Peer, options: Options) -> Result<Self, Error> {
+    pub fn new(mut peer: Peer, options: PipelineOptions) -> Result<Self, Error> {
         let sized = peer.transport.stream().and_then(|stream| {
             if let Some(size) = &options.send_buffer_size {
                 setsockopt(stream.socket(), sockopt::SndBuf, size)?;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use protocol::frame::Inbox;
+use protocol::frame::FrameBuffer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadBuf};
 
 use super::IDLE_MAX;
@@ -72,7 +72,7 @@ impl Wire {
             Link::Stream(stream) => stream.send(&frame).await?,
             Link::Simulated(pipe) => pipe.write_all(&frame).await?,
         }
-        let mut inbox = Inbox::default();
+        let mut inbox = FrameBuffer::default();
         let mut response = loop {
             let next = inbox.next(RESPONSE_SIZE_MAX).map_err(|err| invalid(&err))?;
             if let Some(frame) = next {

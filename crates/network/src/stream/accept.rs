@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::{Failure, Stream, TLS_WRITE_MAX, read_ahead::ReadAheadSocket};
+use super::{ConnectError, Stream, TLS_WRITE_MAX, read_ahead::ReadAheadSocket};
 
 /// The time that a client may take for its handshake. After a restart, thousands of clients connect at once, and the last ones wait for the
 /// others.
@@ -42,17 +42,17 @@ static HANDSHAKE_THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Stream, Failure> {
+pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Stream, ConnectError> {
     let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
     let first = timeout_at(deadline, first_bytes(&socket))
         .await
         .map_err(timed_out)?
-        .map_err(Failure::Io)?;
+        .map_err(ConnectError::Io)?;
     if first[0] != HANDSHAKE_RECORD {
         // No alert is sent, because a client without TLS would take it for the size of a response. The Java client allocates those 350 MB,
         // and fails with an OutOfMemoryError.
         let _ = timeout(CLOSE_TIMEOUT, close_gracefully(socket)).await;
-        return Err(Failure::Handshake(match &first {
+        return Err(ConnectError::Handshake(match &first {
             b"PROX" | b"\r\n\r\n" => format!("{}, but {PROXY_PROTOCOL}", tls::NO_TLS),
             _ => tls::NO_TLS.to_owned(),
         }));
@@ -63,21 +63,21 @@ pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Strea
         });
     let accepting = on_handshake_threads(accepting.into_fallible());
     let accepted = timeout_at(deadline, accepting).await.map_err(timed_out)?;
-    match accepted.map_err(Failure::Io)? {
+    match accepted.map_err(ConnectError::Io)? {
         Ok(stream) => Ok(Stream::Tls(Box::new(TlsStream::Server(stream)))),
         Err((err, socket)) => {
             let Some(reason) = tls::reason(&err) else {
-                return Err(Failure::Io(err));
+                return Err(ConnectError::Io(err));
             };
             let _ = timeout(CLOSE_TIMEOUT, close_gracefully(socket.into_socket())).await;
-            Err(Failure::Handshake(reason))
+            Err(ConnectError::Handshake(reason))
         }
     }
 }
 
-fn timed_out(_: Elapsed) -> Failure {
+fn timed_out(_: Elapsed) -> ConnectError {
     let seconds = HANDSHAKE_TIMEOUT.as_secs();
-    Failure::Handshake(format!("it was not done in {seconds} seconds"))
+    ConnectError::Handshake(format!("it was not done in {seconds} seconds"))
 }
 
 /// Waits for the client's first bytes, without consuming them. A client that disconnects without sending any is not reported as one without

@@ -10,11 +10,11 @@ use kafka_protocol::{
     messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
-use protocol::{codec, error::ErrorCode, frame::Inbox};
-use security::sasl::client::{Login, Step};
+use protocol::{codec, error::ErrorCode, frame::FrameBuffer};
+use security::sasl::client::{SaslCredentials, Step};
 use tokio::io::AsyncReadExt;
 
-use super::{Failure, Stream};
+use super::{ConnectError, Stream};
 
 /// The version of SaslHandshake that is sent. From this version on, the mechanism's messages go in SaslAuthenticate. Brokers have it since
 /// 1.0.
@@ -32,10 +32,10 @@ const LIFETIME_FRACTION: f64 = 0.85;
 /// Authenticates, and returns the time after which the connection should not be used any more.
 pub(super) async fn authenticate(
     stream: &mut Stream,
-    credentials: &Arc<Login>,
+    credentials: &Arc<SaslCredentials>,
     host: &str,
     client_id: &str,
-) -> Result<Option<Instant>, Failure> {
+) -> Result<Option<Instant>, ConnectError> {
     let mechanism = credentials.mechanism();
     let refused = |why: String| {
         failure(format!("{why} (user {}, mechanism {mechanism})", credentials.user()))
@@ -77,7 +77,7 @@ pub(super) async fn authenticate(
         lifetime_ms = response.session_lifetime_ms;
         // Deriving a key from a password takes milliseconds, so it needs a blocking thread.
         let next_step =
-            tokio::task::spawn_blocking(move || next.answer(&response.auth_bytes)).await;
+            tokio::task::spawn_blocking(move || next.handle_response(&response.auth_bytes)).await;
         let next_step = next_step.map_err(|err| failure(err.to_string()))?;
         let next_step = next_step.inspect_err(|err| credentials.note_failure(err));
         step = next_step.map_err(|err| refused(err.to_string()))?;
@@ -90,8 +90,8 @@ pub(super) async fn authenticate(
     })
 }
 
-fn failure(reason: String) -> Failure {
-    Failure::Login(reason) // A released name.
+fn failure(reason: String) -> ConnectError {
+    ConnectError::Login(reason) // A released name.
 }
 
 /// The connection while its SASL requests are sent.
@@ -106,7 +106,7 @@ impl SaslConnection<'_> {
         &mut self,
         version: i16,
         request: &R,
-    ) -> Result<R::Response, Failure> {
+    ) -> Result<R::Response, ConnectError> {
         let malformed = |err: &dyn std::fmt::Display| {
             failure(format!("the response is not in Kafka's protocol: {err}"))
         };
@@ -124,16 +124,16 @@ impl SaslConnection<'_> {
             .map_err(|err| malformed(&err))?;
         let size = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
         frame[..4].copy_from_slice(&size.to_be_bytes());
-        self.stream.send(&frame).await.map_err(Failure::Io)?;
+        self.stream.send(&frame).await.map_err(ConnectError::Io)?;
 
-        let mut inbox = Inbox::default();
+        let mut inbox = FrameBuffer::default();
         let mut response = loop {
             let next = inbox.next(RESPONSE_SIZE_MAX).map_err(|err| malformed(&err))?;
             if let Some(response) = next {
                 break response;
             }
             let read = self.stream.read_buf(&mut inbox.room()).await;
-            if read.map_err(Failure::Io)? == 0 {
+            if read.map_err(ConnectError::Io)? == 0 {
                 let why = "the other side closed the connection instead of responding";
                 return Err(failure(why.to_owned()));
             }

@@ -1,4 +1,4 @@
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use super::*;
 use crate::{framing::prefix, json::Quoted, state::ReplayOutcome};
@@ -54,7 +54,7 @@ fn verdict(
     value: Option<&[u8]>,
     headers: &[(&[u8], Option<&[u8]>)],
 ) -> &'static str {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(0, key, value, headers);
     let records = builder.build().unwrap().records(usize::MAX).unwrap();
     let record = records.views().next().unwrap().unwrap();

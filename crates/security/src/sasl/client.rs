@@ -3,14 +3,14 @@
 use std::{fmt, pin::Pin, sync::Arc};
 
 use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
+pub use crate::released::sasl_client::*;
 
 /// How long a token lives that this side makes for itself, if nothing else is said.
 const UNSECURED_LIFETIME_SECONDS: i64 = 3600;
 
 /// The credentials with which this side authenticates.
 #[derive(Debug, Clone)]
-// RENAME: SaslCredentials released
-pub enum Login {
+pub enum SaslCredentials {
     Plain {
         user: String,
         password: Secret,
@@ -85,7 +85,7 @@ enum AwaitedMessage {
     Context(gssapi::Client),
 }
 
-impl Login {
+impl SaslCredentials {
     pub fn new(mechanism: Mechanism, user: &str, password: &Secret) -> Option<Self> {
         let user = user.to_owned();
         let password = password.clone();
@@ -178,8 +178,7 @@ impl Login {
 
 impl Next {
     /// Reads the server's response. Returns `None` once this side is authenticated.
-    // RENAME: handle_response released
-    pub fn answer(self, message: &[u8]) -> Result<Option<Step>, Error> {
+    pub fn handle_response(self, message: &[u8]) -> Result<Option<Step>, Error> {
         match self.0 {
             AwaitedMessage::Challenge(client) => {
                 let (expected, message) = client.prove(message).map_err(Error::Scram)?;

@@ -19,7 +19,7 @@ mod library;
 mod library;
 
 use self::library::Context;
-use super::{Refused, Secret, jaas, kerberos::Rules};
+use super::{AuthenticationRefusal, Secret, jaas, kerberos::Rules};
 pub use crate::released::sasl_gssapi::*;
 
 /// Can this program do it? It needs the system's Kerberos library, so it is a feature of the build.
@@ -79,8 +79,7 @@ enum AwaitedMessage {
 
 /// The server's next step after a client's message.
 #[derive(Debug)]
-// RENAME: ServerStep released
-pub enum Answer {
+pub enum ServerStep {
     Continue(Vec<u8>),
     /// The user has logged in. There is nothing more to say.
     Done(String),
@@ -89,7 +88,7 @@ pub enum Answer {
 /// Why a client is not let in.
 #[derive(Debug)]
 pub enum Failure {
-    Refused(Refused),
+    Refused(AuthenticationRefusal),
     /// The client may succeed if it tries again, so it must not be told that its credentials are wrong.
     Temporary(String),
 }
@@ -174,15 +173,15 @@ impl Service {
 }
 
 impl Server {
-    pub fn take(&mut self, message: &[u8], service: &Service) -> Result<Answer, Failure> {
+    pub fn take(&mut self, message: &[u8], service: &Service) -> Result<ServerStep, Failure> {
         match self.awaited {
             AwaitedMessage::Token => {
                 let token = self.context.step(Some(message))?;
                 if !self.context.is_complete() {
-                    return Ok(Answer::Continue(token));
+                    return Ok(ServerStep::Continue(token));
                 }
                 self.awaited = AwaitedMessage::Nothing;
-                if token.is_empty() { self.offer() } else { Ok(Answer::Continue(token)) }
+                if token.is_empty() { self.offer() } else { Ok(ServerStep::Continue(token)) }
             }
             AwaitedMessage::Nothing if message.is_empty() => self.offer(),
             AwaitedMessage::Nothing => Err(refused("more came after the context was complete")),
@@ -193,21 +192,21 @@ impl Server {
                 }
                 let principal = self.context.client()?;
                 let user = service.rules.user(&principal, &library::default_realm());
-                Ok(Answer::Done(user.map_err(|why| {
+                Ok(ServerStep::Done(user.map_err(|why| {
                     refused(&format!("{why} (sasl.kerberos.principal.to.local.rules)"))
                 })?))
             }
         }
     }
 
-    fn offer(&mut self) -> Result<Answer, Failure> {
+    fn offer(&mut self) -> Result<ServerStep, Failure> {
         self.awaited = AwaitedMessage::Layer;
-        Ok(Answer::Continue(self.context.wrap(&OFFER)?))
+        Ok(ServerStep::Continue(self.context.wrap(&OFFER)?))
     }
 }
 
 fn refused(reason: &str) -> Failure {
-    Failure::Refused(Refused::silently(reason))
+    Failure::Refused(AuthenticationRefusal::silently(reason))
 }
 
 impl KerberosCredentials {
@@ -283,7 +282,7 @@ impl From<Error> for Failure {
         if err.is_temporary {
             Self::Temporary(err.reason)
         } else {
-            Self::Refused(Refused::silently(err.reason))
+            Self::Refused(AuthenticationRefusal::silently(err.reason))
         }
     }
 }

@@ -13,12 +13,12 @@ mod jwk;
 mod signed;
 
 pub use jwk::{Keys, KeysError};
-pub use signed::{NotAccepted, Signed};
+pub use signed::{NotAccepted, SignedValidator};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BASE64};
 use serde_json::{Map, Value, json};
 
-use super::{Refused, jaas, shown};
+use super::{AuthenticationRefusal, jaas, shown};
 pub use crate::released::sasl_oauthbearer::*;
 
 /// The message that a client sends when it has read why its token is refused.
@@ -70,8 +70,9 @@ impl Message {
         Self { authzid: String::new(), token: token.to_owned() }
     }
 
-    pub fn parse(message: &[u8]) -> Result<Self, Refused> {
-        let malformed = || Refused::silently("the first message of OAUTHBEARER is malformed");
+    pub fn parse(message: &[u8]) -> Result<Self, AuthenticationRefusal> {
+        let malformed =
+            || AuthenticationRefusal::silently("the first message of OAUTHBEARER is malformed");
         let text = std::str::from_utf8(message).map_err(|_| malformed())?;
         let (head, pairs) = text.split_once('\x01').ok_or_else(malformed)?;
         let authzid = head.strip_prefix("n,").and_then(|it| it.strip_suffix(','));
@@ -90,7 +91,9 @@ impl Message {
         }
         let (scheme, token) = auth.and_then(|it| it.split_once(' ')).ok_or_else(malformed)?;
         if !scheme.eq_ignore_ascii_case("bearer") {
-            return Err(Refused::silently("the client's token is not of the type Bearer"));
+            return Err(AuthenticationRefusal::silently(
+                "the client's token is not of the type Bearer",
+            ));
         }
         Ok(Self {
             authzid: authzid.replace("=2C", ",").replace("=3D", "="),
@@ -104,13 +107,13 @@ impl Message {
     }
 
     /// A client may name the user that its token names, and no other.
-    pub fn check_user(&self, claims: &Claims) -> Result<(), Refused> {
+    pub fn check_user(&self, claims: &Claims) -> Result<(), AuthenticationRefusal> {
         if self.authzid.is_empty() || self.authzid == claims.user {
             return Ok(());
         }
         let requested = &self.authzid;
         let user = &claims.user;
-        Err(Refused {
+        Err(AuthenticationRefusal {
             told: Some(format!(
                 "Authentication failed: Client requested an authorization id ({requested}) that is different from the token's \
                  principal name ({user})"

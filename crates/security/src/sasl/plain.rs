@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Refused, Secret, jaas, shown};
+use super::{AuthenticationRefusal, Secret, jaas, shown};
 
 /// The users that may authenticate, with their passwords.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,26 +27,30 @@ impl Accounts {
     }
 
     /// The user that a client's message names, if the password is right.
-    pub fn check(&self, message: &[u8]) -> Result<String, Refused> {
+    pub fn check(&self, message: &[u8]) -> Result<String, AuthenticationRefusal> {
         let text = String::from_utf8_lossy(message);
         let parts: Vec<&str> = text.split('\0').collect();
         let [authzid, user, password] = parts[..] else {
-            return Err(Refused::silently(format!(
+            return Err(AuthenticationRefusal::silently(format!(
                 "a message of PLAIN has 3 parts, and this one {}",
                 parts.len()
             )));
         };
         if user.is_empty() {
-            return Err(Refused::telling("Authentication failed: username not specified"));
+            return Err(AuthenticationRefusal::telling(
+                "Authentication failed: username not specified",
+            ));
         }
         if password.is_empty() {
-            return Err(Refused::telling("Authentication failed: password not specified"));
+            return Err(AuthenticationRefusal::telling(
+                "Authentication failed: password not specified",
+            ));
         }
         let known = self.0.get(user);
         // An unknown user takes as long as a known one.
         let is_right = known.unwrap_or(&Secret::new("")).is(password);
         if !is_right {
-            return Err(Refused {
+            return Err(AuthenticationRefusal {
                 told: Some("Authentication failed: Invalid username or password".to_owned()),
                 reason: match known {
                     Some(_) => format!("wrong password of user {}", shown(user)),
@@ -57,7 +61,7 @@ impl Accounts {
             });
         }
         if !authzid.is_empty() && authzid != user {
-            return Err(Refused::telling(
+            return Err(AuthenticationRefusal::telling(
                 "Authentication failed: Client requested an authorization id that is different from username",
             ));
         }

@@ -17,7 +17,7 @@ use std::{fmt, num::NonZeroU32};
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2, rand};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use super::{Refused, Secret, shown};
+use super::{AuthenticationRefusal, Secret, shown};
 pub use crate::released::sasl_scram::*;
 
 /// The iteration counts that Kafka accepts for a new account.
@@ -185,11 +185,14 @@ pub struct ClientFirst {
 }
 
 impl ClientFirst {
-    pub fn parse(message: &[u8]) -> Result<Self, Refused> {
-        let malformed = || Refused::silently("the first message of SCRAM is malformed");
+    pub fn parse(message: &[u8]) -> Result<Self, AuthenticationRefusal> {
+        let malformed =
+            || AuthenticationRefusal::silently("the first message of SCRAM is malformed");
         let text = std::str::from_utf8(message).map_err(|_| malformed())?;
         let text = text.strip_prefix("n,").ok_or_else(|| {
-            Refused::silently("the client requests channel binding, which Kafka does not have")
+            AuthenticationRefusal::silently(
+                "the client requests channel binding, which Kafka does not have",
+            )
         })?;
         let (authzid, bare) = text.split_once(',').ok_or_else(malformed)?;
         let mut fields = bare.split(',').map(|field| field.split_once('='));
@@ -205,7 +208,7 @@ impl ClientFirst {
         if !authzid.is_empty() {
             let named = authzid.strip_prefix("a=").and_then(unescape);
             if named.ok_or_else(malformed)? != user {
-                return Err(Refused::silently(format!(
+                return Err(AuthenticationRefusal::silently(format!(
                     "user {} wants to act as another one",
                     shown(&user)
                 )));
@@ -269,8 +272,9 @@ impl Server {
     }
 
     /// Checks the client's proof, and returns the server's own.
-    pub fn finish(self, message: &[u8]) -> Result<Vec<u8>, Refused> {
-        let malformed = || Refused::silently("the last message of SCRAM is malformed");
+    pub fn finish(self, message: &[u8]) -> Result<Vec<u8>, AuthenticationRefusal> {
+        let malformed =
+            || AuthenticationRefusal::silently("the last message of SCRAM is malformed");
         let text = std::str::from_utf8(message).map_err(|_| malformed())?;
         let (signed, proof) = text.rsplit_once(",p=").ok_or_else(malformed)?;
         let proof = STANDARD.decode(proof).map_err(|_| malformed())?;
@@ -281,7 +285,9 @@ impl Server {
             return Err(malformed());
         };
         if !nonce.ends_with(&self.nonce) {
-            return Err(Refused::silently("the client's last message belongs to another exchange"));
+            return Err(AuthenticationRefusal::silently(
+                "the client's last message belongs to another exchange",
+            ));
         }
         let said = format!("{},{signed}", self.said);
         let signature = self.hash.hmac(&self.credential.stored_key, said.as_bytes());
@@ -291,7 +297,7 @@ impl Server {
         let client_key = xor(&proof, &signature);
         let stored_key = self.hash.hash(&client_key);
         constant_time::verify_slices_are_equal(&stored_key, &self.credential.stored_key)
-            .map_err(|_| Refused::silently("wrong password"))?;
+            .map_err(|_| AuthenticationRefusal::silently("wrong password"))?;
         let signature = self.hash.hmac(&self.credential.server_key, said.as_bytes());
         Ok(format!("v={}", STANDARD.encode(signature)).into_bytes())
     }

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use protocol::batch::{HEADER_SIZE, Header};
+use protocol::batch::{BatchHeader, HEADER_SIZE};
 
 use super::{Error, in_memory};
 use crate::segment::Segment;
@@ -28,7 +28,7 @@ pub(super) struct Checker {
 
 /// A batch whose header has passed.
 struct Body {
-    header: Header,
+    header: BatchHeader,
     missing_bytes: usize,
     crc: u32,
 }
@@ -78,7 +78,7 @@ impl Checker {
     }
 
     fn begin(&mut self) -> Result<Body, Error> {
-        let header = Header::parse(&self.head).map_err(|err| self.damaged(err))?;
+        let header = BatchHeader::parse(&self.head).map_err(|err| self.damaged(err))?;
         if header.size > in_memory(self.segment.size_bytes - self.position) {
             return Err(self.damaged("it is longer than the rest of the segment"));
         }

@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -87,7 +87,7 @@ impl Cursor {
 
 impl Place {
     /// The place behind the batch that begins here.
-    pub(super) fn after(&self, header: &Header) -> Place {
+    pub(super) fn after(&self, header: &BatchHeader) -> Place {
         Place {
             position: self.position + header.size as u64,
             next_offset: header.next_offset(),

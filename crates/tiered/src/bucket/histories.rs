@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::HashSet};
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::{Bucket, Error, indexes, manifest::IndexFile};
 use crate::{
@@ -39,9 +39,13 @@ impl Bucket {
     }
 
     /// The header of the batch that holds `offset` or follows it. `None` if the segment has none, or is damaged there.
-    pub async fn batch_at(&self, segment: &Segment, offset: i64) -> Result<Option<Header>, Error> {
+    pub async fn batch_at(
+        &self,
+        segment: &Segment,
+        offset: i64,
+    ) -> Result<Option<BatchHeader>, Error> {
         let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;
-        Ok(bytes.and_then(|it| Header::parse(&it).ok()))
+        Ok(bytes.and_then(|it| BatchHeader::parse(&it).ok()))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::{
-    aborted::{self, Aborted},
+    aborted::{self, AbortedTxn},
     index::{OffsetEntry, TimeEntry, decode_ascending},
 };
 
@@ -74,7 +74,7 @@ pub(super) async fn offset_older_than(
 pub(super) async fn aborted(
     shared: &Arc<Shared>,
     segment: &Segment,
-) -> Result<Arc<[Aborted]>, Error> {
+) -> Result<Arc<[AbortedTxn]>, Error> {
     // A lost entry would show aborted records to consumers, so every entry must be valid.
     let decode = |bytes: &[u8], segment: &Segment| {
         let entries = aborted::decode_all(bytes);

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 use storage::{
     index::{OffsetEntry, decode_ascending},
     producers::decode_snapshot,
@@ -278,9 +278,9 @@ impl fmt::Display for ListedSegment {
 }
 
 /// The headers of the whole batches at the start of `bytes`.
-fn headers(mut bytes: &[u8]) -> impl Iterator<Item = Header> {
+fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
     std::iter::from_fn(move || {
-        let header = Header::parse(bytes).ok()?;
+        let header = BatchHeader::parse(bytes).ok()?;
         bytes = bytes.get(header.size..)?;
         Some(header)
     })

@@ -11,7 +11,7 @@
 use std::{fmt, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 use storage::log::TimestampOffset;
 
 use super::{
@@ -115,7 +115,7 @@ pub(super) async fn find_timestamp(
         if bytes.is_empty() {
             break;
         }
-        while let Ok(header) = Header::parse(&bytes) {
+        while let Ok(header) = BatchHeader::parse(&bytes) {
             let batch = bytes.split_to(header.size);
             offset = header.next_offset();
             if header.max_timestamp < timestamp {
@@ -179,7 +179,7 @@ impl<'a> Window<'a> {
         &mut self,
         mut place: Place,
         offset: i64,
-    ) -> Result<(Place, Option<Header>), Error> {
+    ) -> Result<(Place, Option<BatchHeader>), Error> {
         let mut passed = None;
         let found = loop {
             if self.end() < place.position + HEADER {
@@ -217,14 +217,14 @@ impl<'a> Window<'a> {
     }
 
     /// The header at a place, if it fits there. `None` at the log's end.
-    async fn header(&mut self, place: &Place) -> Result<Option<Header>, Error> {
+    async fn header(&mut self, place: &Place) -> Result<Option<BatchHeader>, Error> {
         let position = place.position;
         let size = self.log.size;
         if position == size {
             return Ok(None);
         }
         let bytes = self.get(position..size.min(position + HEADER)).await?;
-        let header = Header::parse(bytes).map_err(|err| self.damaged(place, err))?;
+        let header = BatchHeader::parse(bytes).map_err(|err| self.damaged(place, err))?;
         if header.size as u64 > size - position {
             return Err(self.damaged(place, "it is longer than the rest of the segment"));
         }
@@ -240,7 +240,7 @@ impl<'a> Window<'a> {
     }
 
     /// Copies the batch into the window, and checks what [`Self::header`] has not.
-    async fn check(&mut self, place: &Place, header: &Header) -> Result<(), Error> {
+    async fn check(&mut self, place: &Place, header: &BatchHeader) -> Result<(), Error> {
         let behind = place.after(header);
         if header.size > TRUSTED_SIZE {
             self.verify_in_passing(place, header).await?;
@@ -267,7 +267,7 @@ impl<'a> Window<'a> {
     }
 
     /// Checks a batch's CRC with one block in memory at a time.
-    async fn verify_in_passing(&self, place: &Place, header: &Header) -> Result<(), Error> {
+    async fn verify_in_passing(&self, place: &Place, header: &BatchHeader) -> Result<(), Error> {
         let behind = place.after(header);
         // A damaged length hardly ever leads to a header, and this saves the download.
         let mut window = Window::new(self.log, self.segment, behind.position);

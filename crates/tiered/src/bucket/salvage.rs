@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, TryStreamExt, stream};
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{
     Bucket, Error, ListedSegment, in_memory,
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
         if !self.fill(HEADER_SIZE).await? && self.rest.is_empty() {
             return Ok(None);
         }
-        let header = Header::parse(&self.rest).map_err(|err| self.damaged(err))?;
+        let header = BatchHeader::parse(&self.rest).map_err(|err| self.damaged(err))?;
         if !(self.next_offset..OFFSET_MAX).contains(&header.base_offset) {
             return Err(self.damaged("its offset does not ascend"));
         }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::{batch::Builder, compression::Compression};
+use protocol::{batch::BatchBuilder, compression::Compression};
 
 use super::{
     rows::{Snapshot, Visit, Writes},
@@ -101,7 +101,7 @@ fn segment(number: u32) -> Segment {
 }
 
 fn batch(base_offset: i64, values: impl IntoIterator<Item = Bytes>) -> Batch {
-    let mut builder = Builder::new().base_offset(base_offset);
+    let mut builder = BatchBuilder::new().base_offset(base_offset);
     for value in values {
         builder.push(0, None, Some(&value), &[]);
     }
@@ -128,14 +128,14 @@ fn scanned(index: &Index, partition: PartitionId, offset: i64) -> Result<Vec<Seg
 
 #[test]
 fn records_that_cannot_be_used_are_passed_and_the_offset_moves_on() {
-    let mut mixed = Builder::new().compression(Compression::Gzip, None);
+    let mut mixed = BatchBuilder::new().compression(Compression::Gzip, None);
     mixed.push(0, None, None, &[]);
     mixed.push(0, None, Some(&[1, 9, 0]), &[]);
     mixed.push(0, None, Some(&started(&segment(0))[..20]), &[]);
     mixed.push(0, Some(b"key"), Some(&started(&segment(1))), &[]);
     let finished = crate::metadata::encode(&segment(2), State::CopyFinished);
     mixed.push(0, None, Some(&finished), &[]);
-    let mut control = Builder::new().base_offset(5).control();
+    let mut control = BatchBuilder::new().base_offset(5).control();
     control.push(0, None, Some(&started(&segment(3))), &[]);
     let index = Memory::default().index();
     index.apply(SOURCE, 0, &[mixed.build().unwrap(), control.build().unwrap()]).unwrap();

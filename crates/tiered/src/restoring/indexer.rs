@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use protocol::batch::Batch;
 use storage::{
-    aborted::Aborted,
-    index::{Entry, OffsetEntry, TimeEntry},
-    producers::{Marker, Producers},
+    aborted::AbortedTxn,
+    index::{IndexEntry, OffsetEntry, TimeEntry},
+    producers::{ProducerTable, TransactionMarker},
 };
 
 use super::OpenTransaction;
@@ -72,7 +72,7 @@ impl Indexer {
             offset_index: self.offset_index.into(),
             time_index: self.time_index.into(),
             txn_index: (!self.txn_index.is_empty()).then(|| self.txn_index.into()),
-            producer_snapshot: Producers::default().encode().into(),
+            producer_snapshot: ProducerTable::default().encode().into(),
             leader_epochs: Default::default(),
         };
         (files, self.open.into_values().collect())
@@ -95,11 +95,11 @@ impl Indexer {
                 first_offset,
                 OpenTransaction { first_offset, producer_id, producer_epoch },
             );
-        } else if let Ok(Some(marker)) = Marker::of(batch)
+        } else if let Ok(Some(marker)) = TransactionMarker::of(batch)
             && let Some(first_offset) = self.first_offsets.remove(&producer_id)
         {
             self.open.remove(&first_offset);
-            let aborted = Aborted {
+            let aborted = AbortedTxn {
                 producer_id,
                 first_offset,
                 last_offset: header.last_offset(),

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use protocol::batch::Batch;
-use storage::aborted::Aborted;
+use storage::aborted::AbortedTxn;
 use tiered::{
     bucket::{Bucket, Settings},
     segment::{PartitionId, Segment, State},
@@ -53,7 +53,7 @@ async fn check(segment: &Segment) {
     assert_eq!((found.offset, found.timestamp), (3, ORIGIN_MS + 3000));
 
     let bytes = bucket.read(segment, 5, 6, 1).await.expect("a batch");
-    let aborted = Aborted {
+    let aborted = AbortedTxn {
         producer_id: Batch::parse(bytes).expect("a batch").header().producer_id,
         first_offset: 5,
         last_offset: 9,

@@ -4,12 +4,12 @@ use std::{fs, ops::Range, path::Path};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{BufMut, Bytes};
-use protocol::batch::{Builder, Header};
+use protocol::batch::{BatchBuilder, BatchHeader};
 use serde_json::{Value, json};
 use storage::{
-    aborted::Aborted,
-    disk::{self, Mode},
-    index::{Entry, OffsetEntry, TimeEntry},
+    aborted::AbortedTxn,
+    disk::{self, OpenMode},
+    index::{IndexEntry, OffsetEntry, TimeEntry},
     properties::encode_uuid,
 };
 use tiered::{
@@ -37,8 +37,8 @@ pub(crate) struct Shape {
 pub(crate) struct Sample {
     pub(crate) segment: Segment,
     pub(crate) log: Bytes,
-    pub(crate) batches: Vec<(Range<usize>, Header)>,
-    pub(crate) aborted: Vec<Aborted>,
+    pub(crate) batches: Vec<(Range<usize>, BatchHeader)>,
+    pub(crate) aborted: Vec<AbortedTxn>,
     offset_index: Bytes,
     time_index: Bytes,
 }
@@ -60,7 +60,7 @@ impl Sample {
             if at > 0 && at == shapes.len() / 2 {
                 epochs.push((6, offset));
             }
-            let builder = Builder::new().base_offset(offset + shape.gap);
+            let builder = BatchBuilder::new().base_offset(offset + shape.gap);
             let mut builder = builder.leader_epoch(epochs.last().unwrap().0);
             let value = pattern.repeat(shape.value_size / pattern.len() + 2);
             let mut value = &value[at % pattern.len()..][..shape.value_size];
@@ -86,7 +86,7 @@ impl Sample {
             log.extend_from_slice(batch.bytes());
             offset = header.next_offset();
         }
-        let aborted = (offset > START + 1).then_some(Aborted {
+        let aborted = (offset > START + 1).then_some(AbortedTxn {
             producer_id: 7,
             first_offset: START,
             last_offset: offset - 1,
@@ -122,7 +122,7 @@ impl Sample {
         fs::write(&file, &self.log).unwrap();
         let txn_index = self.aborted.first().map(|it| it.encode().to_vec().into());
         Upload {
-            log: disk::real().open(file.path(), Mode::Open).unwrap().into(),
+            log: disk::real().open(file.path(), OpenMode::Open).unwrap().into(),
             offset_index: self.offset_index.clone(),
             time_index: self.time_index.clone(),
             txn_index,
@@ -180,7 +180,7 @@ impl Sample {
 
     /// The three objects as the plug-in writes them: without our checksums, and with a chunk size also compressed.
     pub(crate) fn as_of_the_plug_in(&self, chunk_size: Option<usize>) -> [(String, Bytes); 3] {
-        let txn_index: Vec<u8> = self.aborted.iter().flat_map(Aborted::encode).collect();
+        let txn_index: Vec<u8> = self.aborted.iter().flat_map(AbortedTxn::encode).collect();
         let files: [(&str, &[u8]); 5] = [
             ("offset", &self.offset_index),
             ("timestamp", &self.time_index),

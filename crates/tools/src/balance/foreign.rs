@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use balancer::{
     Balancer, Input,
-    load::{Disk, Replica, Report, Reports, WriteRate},
+    load::{Disk, LoadReport, Replica, Reports, WriteRate},
     status::{Call, Status},
 };
 use client::{Client, refused};
@@ -27,7 +27,7 @@ pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Fai
             client.at(*id, 4, &DescribeLogDirsRequest::default().with_topics(None)).await?;
         refused(response.error_code, None)?;
         let online = response.results.iter().filter(|it| it.error_code == 0);
-        reports.insert(*id, Arc::new(Report::new(online.map(|it| disk(&image, it)).collect())));
+        reports.insert(*id, Arc::new(LoadReport::new(online.map(|it| disk(&image, it)).collect())));
     }
     let defaults = Config::load(&Sources::default()).map_err(Failure::refused)?;
     let mut settings = defaults.balancer().clone();

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::FileExt, path::Path};
 
 use bytes::{Bytes, BytesMut};
 use protocol::{
-    batch::{Batch, BatchError, Header, sequence_after},
+    batch::{Batch, BatchError, BatchHeader, sequence_after},
     record::Record,
     records::control::ControlRecord,
 };
@@ -38,7 +38,7 @@ pub(crate) struct Batches<'a> {
 /// A batch, which may be damaged, and where it begins.
 pub(crate) struct FileBatch {
     pub(super) position: u64,
-    pub(crate) header: Header,
+    pub(crate) header: BatchHeader,
     bytes: Bytes,
 }
 
@@ -82,7 +82,7 @@ impl<'a> Batches<'a> {
         let mut bytes =
             BytesMut::zeroed(usize::try_from(size).map_err(|err| damaged(err.to_string()))?);
         self.read(&mut bytes, position)?;
-        let header = Header::parse(&bytes).map_err(|err| damaged(err.to_string()))?;
+        let header = BatchHeader::parse(&bytes).map_err(|err| damaged(err.to_string()))?;
         self.position += size;
         Ok(Some(FileBatch { position, header, bytes: bytes.freeze() }))
     }
@@ -202,7 +202,7 @@ fn shown(found: &FileBatch, is_valid: bool) -> String {
 }
 
 /// A record's line, with its line end. The key and value are not escaped.
-fn line(header: &Header, record: &Record, options: &Options) -> Result<Vec<u8>, Failure> {
+fn line(header: &BatchHeader, record: &Record, options: &Options) -> Result<Vec<u8>, Failure> {
     let mut line = Vec::new();
     if !options.skip_record_metadata {
         line.extend(metadata(header, record)?.into_bytes());
@@ -221,7 +221,7 @@ fn line(header: &Header, record: &Record, options: &Options) -> Result<Vec<u8>, 
     Ok(line)
 }
 
-fn metadata(header: &Header, record: &Record) -> Result<String, Failure> {
+fn metadata(header: &BatchHeader, record: &Record) -> Result<String, Failure> {
     let size = |bytes: &Option<Bytes>| match bytes {
         Some(bytes) => bytes.len().to_string(),
         None => "-1".to_owned(),

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use storage::index::{Entry, OffsetEntry, TimeEntry};
+use storage::index::{IndexEntry, OffsetEntry, TimeEntry};
 
 use super::{Options, Problems, absolute, base_offset, batches::Batches, read};
 use crate::{Failure, console::Console};
 
 /// All entries of an index, unchecked: a file that is being written ends in zeros.
-fn entries<E: Entry>(bytes: &[u8]) -> Vec<E> {
+fn entries<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
     bytes.chunks_exact(E::SIZE).filter_map(E::decode).collect()
 }
 
-fn is_whole<E: Entry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), Failure> {
+fn is_whole<E: IndexEntry>(path: &Path, bytes: &[u8], kind: &str) -> Result<(), Failure> {
     match bytes.len() % E::SIZE {
         0 => Ok(()),
         _ => Err(Failure::Refused(format!(

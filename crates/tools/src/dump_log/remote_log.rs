@@ -110,7 +110,9 @@ fn state(names: &[&'static str], number: i8) -> Result<&'static str, String> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::{batch::Builder, records::remote_log::RemoteLogSegmentMetadataUpdateRecord};
+    use protocol::{
+        batch::BatchBuilder, records::remote_log::RemoteLogSegmentMetadataUpdateRecord,
+    };
 
     use super::*;
 
@@ -121,7 +123,7 @@ mod tests {
             ..Default::default()
         })
         .encode();
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         for value in [Some(&[1, 9, 0][..]), None, Some(&update[..])] {
             builder.push(0, None, value, &[]);
         }

@@ -17,7 +17,7 @@ use kafka_protocol::{
     },
     protocol::Request,
 };
-use network::{peer::Peer, stream::Security};
+use network::{peer::Peer, stream::ConnectionSecurity};
 use protocol::{
     error::ErrorCode,
     program::{self, Part},
@@ -62,8 +62,8 @@ impl Survey {
     /// Reads the nodes, the quorum and the state of the partitions. Fails only if no broker sends metadata.
     pub(super) async fn take(
         mut client: Client,
-        brokers: &Security,
-        controllers: &Security,
+        brokers: &ConnectionSecurity,
+        controllers: &ConnectionSecurity,
     ) -> Result<Survey, Error> {
         let metadata = client.metadata(None).await?;
         let levels = client.versions().await?.finalized_features.iter();
@@ -169,7 +169,11 @@ impl Survey {
     }
 
     /// Finds the programs of these nodes. Returns the connections.
-    async fn identify(&mut self, addresses: Vec<(i32, String)>, security: &Security) -> Vec<Peer> {
+    async fn identify(
+        &mut self,
+        addresses: Vec<(i32, String)>,
+        security: &ConnectionSecurity,
+    ) -> Vec<Peer> {
         let mut peers = Vec::new();
         for (id, connected) in connect(addresses, security).await {
             let node = self.cluster.node(id);
@@ -343,7 +347,7 @@ impl Survey {
         &mut self,
         mut servers: BTreeSet<String>,
         brokers: &[Peer],
-        security: &Security,
+        security: &ConnectionSecurity,
     ) {
         let nodes = self.cluster.nodes.values();
         servers.extend(nodes.filter_map(|it| it.controller_address.clone()));
@@ -478,7 +482,7 @@ impl Survey {
 /// Connects to all nodes at once. The results are in the order of the ids.
 pub(super) async fn connect(
     addresses: Vec<(i32, String)>,
-    security: &Security,
+    security: &ConnectionSecurity,
 ) -> Vec<(i32, Result<Peer, String>)> {
     let mut connecting = JoinSet::new();
     for (id, address) in addresses {

@@ -10,8 +10,8 @@ use std::{
 };
 
 use config::{Config, Error, Origin, Sources};
-use network::stream::Security;
-use security::{sasl::client::Login, tls};
+use network::stream::ConnectionSecurity;
+use security::{sasl::client::SaslCredentials, tls};
 
 use super::{
     cluster::connect,
@@ -201,9 +201,9 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
 fn security(
     config: &Config,
     listener: &str,
-    credentials: Option<Arc<Login>>,
-) -> Result<Security, tls::Error> {
+    credentials: Option<Arc<SaslCredentials>>,
+) -> Result<ConnectionSecurity, tls::Error> {
     let tls = config.tls.get(listener).cloned().map(tls::Client::open);
     let tls = tls.transpose()?.map(Arc::new);
-    Ok(Security { tls, login: credentials }) // A released name.
+    Ok(ConnectionSecurity { tls, login: credentials }) // A released name.
 }

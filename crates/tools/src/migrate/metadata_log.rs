@@ -83,7 +83,7 @@ mod tests {
     use std::fs;
 
     use protocol::{
-        batch::Builder,
+        batch::BatchBuilder,
         records::metadata::{ConfigRecord, ZkMigrationStateRecord},
     };
 
@@ -97,7 +97,7 @@ mod tests {
         fs::create_dir(&log).unwrap();
         let write = |name: &str, values: &[&[u8]]| {
             let batch = |(offset, value): (i64, &&[u8])| {
-                let mut batch = Builder::new().base_offset(offset);
+                let mut batch = BatchBuilder::new().base_offset(offset);
                 batch.push(0, None, Some(value), &[]);
                 batch.build().unwrap().bytes().to_vec()
             };

@@ -11,14 +11,14 @@ use std::{
 
 use config::{Config, Origin};
 use controller::quorum::{
-    migration::revert::{self, Reverted},
+    migration::revert::{self, RevertOutcome},
     opening::{Opening, opening},
 };
 use network::clock;
 use storage::{
     directory::{self, Directory},
     disk,
-    properties::Identity,
+    properties::NodeIdentity,
 };
 
 use super::{
@@ -80,7 +80,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         return Err(Failure::Said(1));
     }
 
-    let identity = Identity { cluster_id, node_id: id };
+    let identity = NodeIdentity { cluster_id, node_id: id };
     for dir in dirs.iter().filter(|it| directory::has_journal(&*disk, it)) {
         replay_journal(dir, &identity).map_err(Failure::refused)?;
         console.line(&format!("Replayed the journal in {}.", dir.display()))?;
@@ -89,10 +89,10 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         let reverted =
             revert::revert(disk, &config.metadata_log_dir, &identity, release.metadata_version);
         match reverted.map_err(Failure::refused)? {
-            Reverted::Unchanged => {
+            RevertOutcome::Unchanged => {
                 format!("The metadata of node {id} is ready for Apache Kafka already.")
             }
-            Reverted::Written { end_offset, epoch } => {
+            RevertOutcome::Written { end_offset, epoch } => {
                 format!(
                     "Reverted node {id}: its metadata log ends at offset {end_offset}, in epoch {epoch}."
                 )
@@ -111,7 +111,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
 }
 
 /// Apache Kafka does not read the journal, which may have the only copy of acknowledged records.
-fn replay_journal(dir: &Path, identity: &Identity) -> Result<(), storage::error::Error> {
+fn replay_journal(dir: &Path, identity: &NodeIdentity) -> Result<(), storage::error::Error> {
     const FILES_MAX: usize = 16;
     let directory = Directory::open(disk::real(), dir, identity, FILES_MAX, clock::now())?;
     directory.close(directory.previous_broker_epoch().unwrap_or(-1))

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use network::clock;
 use protocol::{
-    batch::{Batch, Builder, Header},
+    batch::{Batch, BatchBuilder, BatchHeader},
     error::ErrorCode,
 };
 use tiered::{
@@ -132,7 +132,7 @@ impl Cluster {
         topic: &str,
         index: i32,
         offset: i64,
-    ) -> Result<Option<Header>, Error> {
+    ) -> Result<Option<BatchHeader>, Error> {
         let read = async |client: &mut Client| match fetch(client, topic, index, offset, 1).await {
             Err(Error::Refused(it))
                 if [ErrorCode::KafkaStorageError, ErrorCode::CorruptMessage].contains(&it.code) =>
@@ -238,7 +238,7 @@ impl Cluster {
         for (index, segments) in by_partition {
             let mut segments = segments.into_iter();
             loop {
-                let mut builder = Builder::new();
+                let mut builder = BatchBuilder::new();
                 let mut count = 0;
                 while builder.size() < BATCH_SIZE
                     && let Some(segment) = segments.next()

@@ -16,16 +16,16 @@ use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
 use storage::{
     error::Error as StorageError,
     log::{Log, first_gap},
-    producers::Producers,
+    producers::ProducerTable,
 };
 
 use super::Fetcher;
 use crate::{
     partition::{Error as PartitionError, LeaderPurge, Partition},
     replica::{
-        answer::{Answer, FetchError}, // A released name.
+        answer::{FetchError, PartitionResponse}, // A released name.
         fetchers::FetcherKind,
-        follower::{Position, Recovery, Wanted, recover},
+        follower::{FetchPosition, OutOfRangeAction, PartitionRequest, recover},
     },
 };
 
@@ -40,13 +40,13 @@ impl Fetcher {
     pub(super) fn needs_backlog_fetcher(
         &self,
         partition: &Partition,
-        request: Wanted,
-        response: &Result<Answer, FetchError>,
+        request: PartitionRequest,
+        response: &Result<PartitionResponse, FetchError>,
     ) -> bool {
         if self.kind == FetcherKind::Backlog || partition.is_in_isr() {
             return false;
         }
-        let Ok(Answer::Records(batches, leader)) = response else {
+        let Ok(PartitionResponse::Records(batches, leader)) = response else {
             return matches!(response, Err(FetchError::OutOfRange));
         };
         let log = partition.log();
@@ -60,15 +60,17 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Arc<Partition>,
-        request: Wanted,
-        response: Result<Answer, FetchError>,
-    ) -> Result<Position, FetchError> {
+        request: PartitionRequest,
+        response: Result<PartitionResponse, FetchError>,
+    ) -> Result<FetchPosition, FetchError> {
         let now = (self.context.settings.now)();
         let response = match response {
             Err(FetchError::OutOfRange) => {
                 let start = self.list_offset(peer, partition, request, EARLIEST_TIMESTAMP).await?;
                 let end = self.list_offset(peer, partition, request, LATEST_TIMESTAMP).await?;
-                if let Recovery::StartOver(start) = recover(request.position.offset, start..end) {
+                if let OutOfRangeAction::StartOver(start) =
+                    recover(request.position.offset, start..end)
+                {
                     let producers = self
                         .request_producer_state(peer, partition, request)
                         .await?
@@ -78,7 +80,7 @@ impl Fetcher {
                     };
                     return run_blocking(partition, start_over).await;
                 }
-                Answer::Bounds(start..end)
+                PartitionResponse::Bounds(start..end)
             }
             Err(FetchError::MovedToTier) => {
                 // Another task restores the replica, because remote storage may be slow and the other partitions must not wait for it.
@@ -91,7 +93,7 @@ impl Fetcher {
             }
             response => response?,
         };
-        if let Answer::Records(batches, leader) = &response
+        if let PartitionResponse::Records(batches, leader) = &response
             && !batches.is_empty()
             && partition.log().config().compact
             && let Some(purge) = self
@@ -113,7 +115,7 @@ impl Fetcher {
             // Loading the producer state reads the log from its last producer snapshot on.
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
-        if let Answer::Records(batches, leader) = &response
+        if let PartitionResponse::Records(batches, leader) = &response
             && partition.home().log.is_new_backlog(batches, leader.high_watermark, now)
         {
             let producers = self.request_producer_state(peer, partition, request).await?;
@@ -136,7 +138,7 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Arc<Partition>,
-        request: Wanted,
+        request: PartitionRequest,
         batches: &[Batch],
         high_watermark: i64,
     ) -> Result<Option<LeaderPurge>, FetchError> {
@@ -154,11 +156,11 @@ impl Fetcher {
         let check = move |log: &Log| {
             if let Some((purges, gap)) = purges.zip(gap)
                 && !is_copied
-                && log.would_miss(purges, gap)?
+                && log.would_miss_purge(purges, gap)?
             {
                 return Ok(purge);
             }
-            log.note_leader(purges, &batches, high_watermark).map(|()| None)
+            log.note_leader_purges(purges, &batches, high_watermark).map(|()| None)
         };
         with_log(partition, check).await
     }
@@ -168,12 +170,12 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        request: Wanted,
-    ) -> Result<Option<Producers>, FetchError> {
+        request: PartitionRequest,
+    ) -> Result<Option<ProducerTable>, FetchError> {
         let snapshot =
             self.request_tagged_field(peer, partition, request, tag::PRODUCER_STATE).await?;
         snapshot
-            .map(|bytes| Producers::decode(&bytes))
+            .map(|bytes| ProducerTable::decode(&bytes))
             .transpose()
             .map_err(|why| FetchError::Unusable(why.to_owned()))
     }
@@ -184,7 +186,7 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        fetch: Wanted,
+        fetch: PartitionRequest,
         tag: i32,
     ) -> Result<Option<Bytes>, FetchError> {
         // Earlier versions have no tagged fields.
@@ -220,7 +222,7 @@ impl Fetcher {
         &self,
         peer: &mut Peer,
         partition: &Partition,
-        fetch: Wanted,
+        fetch: PartitionRequest,
         timestamp: i64,
     ) -> Result<i64, FetchError> {
         let name = partition.name();

@@ -8,7 +8,7 @@ use console::{
     reports::{
         Refusal,
         groups::{self, INSPECTED_MAX, Inspect, Next},
-        records::{Bounded, Bounds, Hit, Outcome, Span},
+        records::{Bounds, BoundsReport, Hit, Outcome, Span},
         topics::{self, Logs, TopicLogs},
     },
 };
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
     fetch_response::PartitionData,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
-use protocol::{batch::Header, error::ErrorCode};
+use protocol::{batch::BatchHeader, error::ErrorCode};
 
 use super::Kafka;
 use crate::{
@@ -50,13 +50,13 @@ pub(in crate::api::console) async fn bounds(
     kafka: &Kafka,
     ctx: &Context,
     query: Bounds,
-) -> Result<Bounded, Refusal> {
+) -> Result<BoundsReport, Refusal> {
     authorize(ctx, &query.topic)?;
     let partitions = query.partitions.iter().map(|index| (&*query.topic, *index)).collect();
     let starts =
         kafka.offsets(&partitions, query.since_ms.unwrap_or(EARLIEST), READ_UNCOMMITTED).await?;
     let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
-    let mut bounded = Bounded::default();
+    let mut bounded = BoundsReport::default();
     for index in query.partitions {
         let key = (query.topic.clone(), index);
         match starts.get(&key).zip(ends.get(&key)) {
@@ -231,7 +231,7 @@ impl Read {
     pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [Hit]) {
         let mut markers = BTreeSet::new();
         let mut rest = &self.bytes[..];
-        while let Ok(header) = Header::parse(rest) {
+        while let Ok(header) = BatchHeader::parse(rest) {
             markers.extend(header.is_control().then_some((header.producer_id, header.base_offset)));
             rest = rest.get(header.size..).unwrap_or_default();
         }

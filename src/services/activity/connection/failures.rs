@@ -3,8 +3,8 @@
 use std::{fmt::Display, hash::Hash};
 
 use console::reports::events::{Client, Kind, Reason};
-use protocol::{ApiKey, error::ErrorCode, frame::TooLarge};
-use replication::{admission::Refusal, partition};
+use protocol::{ApiKey, error::ErrorCode, frame::FrameTooLarge};
+use replication::{admission::BatchRefusal, partition};
 use security::acl::{
     access::{Denial, Observer},
     authorizer::Rule,
@@ -50,12 +50,12 @@ impl Activity {
     }
 
     /// `arrived` is the beginning of the frame, with its size.
-    pub(crate) fn record_oversized(&self, err: TooLarge, arrived: &[u8]) {
+    pub(crate) fn record_oversized(&self, err: FrameTooLarge, arrived: &[u8]) {
         // Other protocols also look like huge frames, but have no such API key after the size.
         if arrived.get(4..6) != Some(&(ApiKey::Produce as i16).to_be_bytes()[..]) {
             return self.record_invalid_request(&err);
         }
-        let TooLarge { size, max } = err;
+        let FrameTooLarge { size, max } = err;
         self.record("oversized", |client| Kind::OversizedRequest { client, size, max });
     }
 
@@ -67,8 +67,7 @@ impl Activity {
         });
     }
 
-    // RENAME: record_failed_authentication
-    pub(crate) fn record_failed_login(&self, mechanism: &str, reason: &str) {
+    pub(crate) fn record_failed_authentication(&self, mechanism: &str, reason: &str) {
         use Kind::FailedLogin as FailedAuthentication; // A released name.
 
         let key = ("authentication", &self.listener, mechanism, reason);
@@ -106,7 +105,7 @@ impl Observer for Activity {
 
 fn reason(err: &Error) -> Reason {
     match *err {
-        Error::Partition(partition::Error::Refused(Refusal::TooLarge { size, max })) => {
+        Error::Partition(partition::Error::Refused(BatchRefusal::TooLarge { size, max })) => {
             Reason::TooLarge { size, max }
         }
         Error::Partition(partition::Error::NotEnoughReplicas { in_sync, required }) => {

@@ -26,12 +26,11 @@ use uuid::Uuid;
 
 pub(crate) trait ErrorFields {
     /// Calls `each` with every error code that is not 0, and with what that part of the response is about.
-    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>));
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>));
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-// RENAME: NamedResource
-pub(crate) enum Named<'a> {
+pub(crate) enum NamedResource<'a> {
     Nothing,
     Topic(&'a str),
     TopicId(Uuid),
@@ -40,14 +39,14 @@ pub(crate) enum Named<'a> {
 }
 
 /// Implements [`ErrorFields`]. In braces stand the error fields, and the lists with the fields of their items. After a list,
-/// `(function: fields)` makes the [`Named`] of an item.
+/// `(function: fields)` makes the [`NamedResource`] of an item.
 macro_rules! table {
     ($($($response:ident),+ => $fields:tt)*) => {$($(
         impl ErrorFields for $response {
-            fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+            fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>)) {
                 let response = self;
                 #[allow(unused_variables, reason = "the items of a list may all have names")]
-                let named = Named::Nothing;
+                let named = NamedResource::Nothing;
                 walk!(response named each $fields);
             }
         }
@@ -88,45 +87,45 @@ table! {
     FetchResponse, OwnFetchResponse => { error_code, responses(topic: topic, topic_id) { partitions { error_code } } }
     MetadataResponse => { error_code, topics(nullable: name, topic_id) { error_code, partitions { error_code } } }
     DescribeTopicPartitionsResponse => { topics(nullable: name, topic_id) { error_code, partitions { error_code } } }
-    DeleteRecordsResponse, DescribeProducersResponse, ListOffsetsResponse => { topics(Named::Topic: name) { partitions { error_code } } }
-    OffsetForLeaderEpochResponse => { topics(Named::Topic: topic) { partitions { error_code } } }
-    CreateTopicsResponse => { topics(Named::Topic: name) { error_code } }
-    CreatePartitionsResponse => { results(Named::Topic: name) { error_code } }
+    DeleteRecordsResponse, DescribeProducersResponse, ListOffsetsResponse => { topics(NamedResource::Topic: name) { partitions { error_code } } }
+    OffsetForLeaderEpochResponse => { topics(NamedResource::Topic: topic) { partitions { error_code } } }
+    CreateTopicsResponse => { topics(NamedResource::Topic: name) { error_code } }
+    CreatePartitionsResponse => { results(NamedResource::Topic: name) { error_code } }
     DeleteTopicsResponse => { responses(nullable: name, topic_id) { error_code } }
-    AlterPartitionReassignmentsResponse => { error_code, responses(Named::Topic: name) { partitions { error_code } } }
-    AlterReplicaLogDirsResponse => { results(Named::Topic: topic_name) { partitions { error_code } } }
-    ElectLeadersResponse => { error_code, replica_election_results(Named::Topic: topic) { partition_result { error_code } } }
+    AlterPartitionReassignmentsResponse => { error_code, responses(NamedResource::Topic: name) { partitions { error_code } } }
+    AlterReplicaLogDirsResponse => { results(NamedResource::Topic: topic_name) { partitions { error_code } } }
+    ElectLeadersResponse => { error_code, replica_election_results(NamedResource::Topic: topic) { partition_result { error_code } } }
 
     // Groups.
     FindCoordinatorResponse => { error_code, coordinators { error_code } }
     LeaveGroupResponse => { error_code, members { error_code } }
     OffsetCommitResponse, TxnOffsetCommitResponse => { topics { partitions { error_code } } }
-    OffsetDeleteResponse => { error_code, topics(Named::Topic: name) { partitions { error_code } } }
+    OffsetDeleteResponse => { error_code, topics(NamedResource::Topic: name) { partitions { error_code } } }
     OffsetFetchResponse => {
-        error_code, topics(Named::Topic: name) { partitions { error_code } },
-        groups(Named::Group: group_id) { error_code, topics { partitions { error_code } } }
+        error_code, topics(NamedResource::Topic: name) { partitions { error_code } },
+        groups(NamedResource::Group: group_id) { error_code, topics { partitions { error_code } } }
     }
     ConsumerGroupDescribeResponse, DescribeGroupsResponse, ShareGroupDescribeResponse, StreamsGroupDescribeResponse => {
-        groups(Named::Group: group_id) { error_code }
+        groups(NamedResource::Group: group_id) { error_code }
     }
-    DeleteGroupsResponse => { results(Named::Group: group_id) { error_code } }
+    DeleteGroupsResponse => { results(NamedResource::Group: group_id) { error_code } }
 
     // Share groups.
     ShareFetchResponse => { error_code, responses { partitions { error_code, acknowledge_error_code } } }
     ShareAcknowledgeResponse => { error_code, responses { partitions { error_code } } }
-    DescribeShareGroupOffsetsResponse => { groups(Named::Group: group_id) { error_code, topics { partitions { error_code } } } }
-    AlterShareGroupOffsetsResponse => { error_code, responses(Named::Topic: topic_name) { partitions { error_code } } }
-    DeleteShareGroupOffsetsResponse => { error_code, responses(Named::Topic: topic_name) { error_code } }
+    DescribeShareGroupOffsetsResponse => { groups(NamedResource::Group: group_id) { error_code, topics { partitions { error_code } } } }
+    AlterShareGroupOffsetsResponse => { error_code, responses(NamedResource::Topic: topic_name) { partitions { error_code } } }
+    DeleteShareGroupOffsetsResponse => { error_code, responses(NamedResource::Topic: topic_name) { error_code } }
     DeleteShareGroupStateResponse, InitializeShareGroupStateResponse, ReadShareGroupStateResponse,
     ReadShareGroupStateSummaryResponse, WriteShareGroupStateResponse => { results(by_id: topic_id) { partitions { error_code } } }
 
     // Transactions.
     AddPartitionsToTxnResponse => {
         error_code, results_by_topic_v3_and_below { results_by_partition { partition_error_code } },
-        results_by_transaction(Named::TransactionalId: transactional_id) { topic_results { results_by_partition { partition_error_code } } }
+        results_by_transaction(NamedResource::TransactionalId: transactional_id) { topic_results { results_by_partition { partition_error_code } } }
     }
-    DescribeTransactionsResponse => { transaction_states(Named::TransactionalId: transactional_id) { error_code } }
-    WriteTxnMarkersResponse => { markers { topics(Named::Topic: name) { partitions { error_code } } } }
+    DescribeTransactionsResponse => { transaction_states(NamedResource::TransactionalId: transactional_id) { error_code } }
+    WriteTxnMarkersResponse => { markers { topics(NamedResource::Topic: name) { partitions { error_code } } } }
 
     // Settings and security.
     AlterConfigsResponse, IncrementalAlterConfigsResponse => { responses { error_code } }
@@ -145,7 +144,7 @@ table! {
 
 /// The refusal of a request that only nodes may send to a controller.
 impl ErrorFields for ResponseKind {
-    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>)) {
         macro_rules! of {
             ($($api:ident)+) => {
                 match self {
@@ -188,24 +187,28 @@ pub(crate) fn of_forwarded(header: &Header, mut frame: Bytes) -> Option<Box<dyn 
 }
 
 #[cold]
-fn report<'a>(code: i16, named: Named<'a>, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+fn report<'a>(
+    code: i16,
+    named: NamedResource<'a>,
+    each: &mut dyn FnMut(ErrorCode, NamedResource<'a>),
+) {
     if let Some(code) = ErrorCode::try_from_code(code) {
         each(code, named);
     }
 }
 
 /// Newer versions have the id in place of the name.
-fn topic<'a>(name: &'a str, id: &Uuid) -> Named<'a> {
+fn topic<'a>(name: &'a str, id: &Uuid) -> NamedResource<'a> {
     match name {
         "" => by_id(id),
-        name => Named::Topic(name),
+        name => NamedResource::Topic(name),
     }
 }
 
-fn nullable<'a>(name: &'a Option<TopicName>, id: &Uuid) -> Named<'a> {
+fn nullable<'a>(name: &'a Option<TopicName>, id: &Uuid) -> NamedResource<'a> {
     topic(name.as_deref().map_or("", |name| name.as_str()), id)
 }
 
-fn by_id<'a>(id: &Uuid) -> Named<'a> {
-    Named::TopicId(*id)
+fn by_id<'a>(id: &Uuid) -> NamedResource<'a> {
+    NamedResource::TopicId(*id)
 }

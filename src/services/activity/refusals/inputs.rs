@@ -12,7 +12,7 @@ use protocol::{
     versions,
 };
 
-use super::fields::Named;
+use super::fields::NamedResource;
 use crate::services::activity::events::cut;
 
 /// The most assignors that are kept, and the size limit of a setting's value in bytes.
@@ -91,9 +91,9 @@ impl Inputs {
         self.is_from_node
     }
 
-    pub(super) fn named(&self) -> Option<Named<'_>> {
-        let transactional_id = self.transactional_id.as_deref().map(Named::TransactionalId);
-        (self.group_id.as_deref().map(Named::Group)).or(transactional_id)
+    pub(super) fn named(&self) -> Option<NamedResource<'_>> {
+        let transactional_id = self.transactional_id.as_deref().map(NamedResource::TransactionalId);
+        (self.group_id.as_deref().map(NamedResource::Group)).or(transactional_id)
     }
 
     /// The names and values of the settings that have led to `code`. The client's come first.

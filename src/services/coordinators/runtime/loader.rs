@@ -9,8 +9,8 @@ use std::{
 
 use coordinator::{Machine, batches::replay};
 use network::task;
-use protocol::batch::{Batch, Header};
-use replication::partition::Appended;
+use protocol::batch::{Batch, BatchHeader};
+use replication::partition::AppendedBatch;
 use storage::{error::Error, log::Log};
 use tracing::{error, info};
 
@@ -30,7 +30,7 @@ struct LoadedMachine<M> {
     machine: M,
     record_count: u64,
     /// The end of the replayed records. The last of them may not be committed yet.
-    end: Appended,
+    end: AppendedBatch,
 }
 
 /// Why a partition could not be loaded.
@@ -133,7 +133,7 @@ impl<M: Machine> Runtime<M> {
             };
             let before = offset;
             // The last batch may be incomplete.
-            while let Ok(header) = Header::parse(&bytes)
+            while let Ok(header) = BatchHeader::parse(&bytes)
                 && header.size <= bytes.len()
             {
                 match Batch::parse(bytes.split_to(header.size)) {
@@ -155,7 +155,7 @@ impl<M: Machine> Runtime<M> {
         Ok(LoadedMachine {
             machine,
             record_count,
-            end: Appended {
+            end: AppendedBatch {
                 base_offset: end,
                 end_offset: end,
                 leader_epoch: shard.leader_epoch,

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use config::Config;
 use controller::decisions::topics::NewTopic;
 use protocol::{
-    batch::Builder,
+    batch::BatchBuilder,
     error::DecodeError,
     records::{
-        Encoded,
+        EncodedRecord,
         control::ControlRecord,
         group::{GroupMetadataKey, GroupRecord},
     },
@@ -48,7 +48,7 @@ impl Machine for Counter {
     type Task = Infallible;
 
     // Any record that can be encoded will do.
-    fn encode((): &(), out: &mut Encoded) -> Result<(), EncodeError> {
+    fn encode((): &(), out: &mut EncodedRecord) -> Result<(), EncodeError> {
         let key = GroupMetadataKey::default();
         GroupRecord::GroupMetadata { key, value: None }.encode(0, out)
     }
@@ -132,10 +132,10 @@ impl World {
         broker.partitions().applied(broker.image().offset).await;
         let partition = broker.partition(TOPIC, 0).expect("a partition");
         for key in keys {
-            let mut batch = Builder::new();
+            let mut batch = BatchBuilder::new();
             batch.push(0, Some(key.as_bytes()), None, &[]);
             let batch = batch.build().expect("a small batch");
-            let origin = producers::Origin::Coordinator { transaction_version: 0 };
+            let origin = producers::AppendOrigin::Coordinator { transaction_version: 0 };
             let epoch = partition.leadership().leader_epoch;
             partition.append_own(&batch, epoch, origin, 0).expect("an append");
         }

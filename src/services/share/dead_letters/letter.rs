@@ -3,7 +3,7 @@
 //! Each offset gets one record, even if the log has no record there. Its headers name the original's position, and why it was archived.
 
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, BatchBuilder},
     record::Record,
 };
 
@@ -50,7 +50,7 @@ impl Letters<'_> {
         max_bytes: usize,
         now: i64,
     ) -> (Batch, i64) {
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         let empty_size = builder.size();
         let last = self.undeliverable.range.last.min(originals.last.max(next));
         while next <= last {
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_record_that_does_not_fit_comes_in_the_next_batch_or_without_its_value() {
-        let mut log = Builder::new().base_offset(5);
+        let mut log = BatchBuilder::new().base_offset(5);
         log.push(0, None, Some(&[b'a'; 600]), &[]);
         log.push(0, None, Some(&[b'b'; 600]), &[]);
         log.push(0, None, Some(&[b'c'; 2000]), &[]);

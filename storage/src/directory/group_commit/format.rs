@@ -28,8 +28,7 @@ const ENTRY_HEADER: usize = 22;
 
 /// A frame that is being filled.
 #[derive(Default)]
-// RENAME: CommitFrame
-pub(crate) struct Frame(Vec<u8>);
+pub(crate) struct CommitFrame(Vec<u8>);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CommitEntry<'a> {
@@ -41,7 +40,7 @@ pub(super) struct CommitEntry<'a> {
     pub(super) bytes: &'a [u8],
 }
 
-impl Frame {
+impl CommitFrame {
     pub(super) fn clear(&mut self) {
         self.0.clear();
         self.0.resize(FRAME_HEADER, 0);
@@ -181,7 +180,7 @@ mod tests {
 
     /// A frame with one entry, whose bytes are their own positions.
     fn frame(salt: u64, positions: (u64, u64)) -> Vec<u8> {
-        let mut frame = Frame::default();
+        let mut frame = CommitFrame::default();
         frame.clear();
         let read = |buffer: &mut [u8], from: u64| {
             buffer.iter_mut().zip(from..).for_each(|(byte, at)| *byte = at.to_le_bytes()[0]);

@@ -9,15 +9,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::format::{self, BLOCK, CommitEntry, FILES};
 use crate::{
-    directory::{Volume, names::parse_folder_name, space::Class},
-    disk::{File, Lock, Mode, write_all},
+    directory::{Volume, names::parse_folder_name, space::LogClass},
+    disk::{DirectoryLock, File, OpenMode, write_all},
     error::Error,
-    files::{Kind, file_name},
-    log::Shutdown,
+    files::{FileKind, file_name},
+    log::ShutdownKind,
 };
 
 /// The state in which a replay finds a segment. Later variants are worse.
@@ -34,17 +34,17 @@ enum ReplayOutcome {
 /// comparison of the segments with the journal.
 pub(in crate::directory) fn recover(
     volume: &Volume,
-    lock: &dyn Lock,
-    shutdown: Shutdown,
+    lock: &dyn DirectoryLock,
+    shutdown: ShutdownKind,
     now: i64,
-) -> Result<Shutdown, Error> {
+) -> Result<ShutdownKind, Error> {
     let generations = [generation(volume, 0)?, generation(volume, 1)?];
     if generations == [None, None] {
         return Ok(shutdown);
     }
     let order = if generations[0] < generations[1] { [0, 1] } else { [1, 0] };
     let outcome = replay(volume, lock, order, shutdown)?;
-    volume.done("sync", &volume.root, lock.sync_filesystem())?;
+    volume.check_io("sync", &volume.root, lock.sync_filesystem())?;
     match outcome {
         ReplayOutcome::Complete | ReplayOutcome::Restored => remove(volume, order)?,
         ReplayOutcome::Unrestored => {
@@ -52,8 +52,9 @@ pub(in crate::directory) fn recover(
             set_aside(volume, order, now)?;
         }
     }
-    let has_lost_page_cache = shutdown == Shutdown::Killed && outcome != ReplayOutcome::Complete;
-    Ok(if has_lost_page_cache { Shutdown::PowerLost } else { shutdown })
+    let has_lost_page_cache =
+        shutdown == ShutdownKind::Killed && outcome != ReplayOutcome::Complete;
+    Ok(if has_lost_page_cache { ShutdownKind::PowerLost } else { shutdown })
 }
 
 /// Renames the files instead of [removing](remove) them, so that an operator can examine them.
@@ -63,9 +64,9 @@ fn set_aside(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> 
         let kept = volume.root.join(format!("{name}.kept-{now}"));
         match volume.disk.rename(&path, &kept) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
-            renamed => volume.done("rename", &path, renamed)?,
+            renamed => volume.check_io("rename", &path, renamed)?,
         }
-        volume.done("fsync", &volume.root, volume.disk.sync_dir(&volume.root))?;
+        volume.check_io("fsync", &volume.root, volume.disk.sync_dir(&volume.root))?;
         tracing::error!(path = %kept.display(), "the journal could not be replayed whole, and is kept in this file");
     }
     Ok(())
@@ -76,9 +77,9 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
     for path in order.map(|at| volume.root.join(FILES[at])) {
         match volume.disk.remove_file(&path) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
-            removed => volume.done("remove", &path, removed)?,
+            removed => volume.check_io("remove", &path, removed)?,
         }
-        volume.done("fsync", &volume.root, volume.disk.sync_dir(&volume.root))?;
+        volume.check_io("fsync", &volume.root, volume.disk.sync_dir(&volume.root))?;
     }
     Ok(())
 }
@@ -87,18 +88,18 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
 fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     let path = volume.root.join(FILES[at]);
     let mut first = [0; BLOCK];
-    match volume.disk.open(&path, Mode::Open).and_then(|file| file.read_at(&mut first, 0)) {
+    match volume.disk.open(&path, OpenMode::Open).and_then(|file| file.read_at(&mut first, 0)) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => volume.done("read", &path, read).map(|_| Some(format::generation(&first))),
+        read => volume.check_io("read", &path, read).map(|_| Some(format::generation(&first))),
     }
 }
 
 /// Writes the journal's entries into the segments. It reads the journal twice, because a later entry may revoke an earlier one.
 fn replay(
     volume: &Volume,
-    lock: &dyn Lock,
+    lock: &dyn DirectoryLock,
     order: [usize; 2],
-    shutdown: Shutdown,
+    shutdown: ShutdownKind,
 ) -> Result<ReplayOutcome, Error> {
     // This maps each log to the number of its last revoking entry.
     let mut revoked: HashMap<String, u64> = HashMap::new();
@@ -117,23 +118,26 @@ fn replay(
     each_entry(volume, order, |number, entry| {
         let is_log = !entry.log.contains('/') && parse_folder_name(entry.log.to_owned()).is_some();
         let path =
-            volume.root.join(entry.log).join(file_name(entry.base_offset, Kind::Log.suffix()));
+            volume.root.join(entry.log).join(file_name(entry.base_offset, FileKind::Log.suffix()));
         let is_revoked = revoked.get(entry.log).is_some_and(|last| number <= *last);
         let known = segments.get(&path).copied();
         if !is_log || is_revoked || matches!(known, Some((ReplayOutcome::Unrestored, _))) {
             return Ok(());
         }
-        let file = match volume.open(&path, Mode::Open) {
+        let file = match volume.open(&path, OpenMode::Open) {
             // Retention has deleted the segment. If the whole log is lost, the controller learns that in other ways.
             Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
-            opened => volume.done("open", &path, opened)?,
+            opened => volume.check_io("open", &path, opened)?,
         };
         let (before, end_offset) = match known {
             Some(known) => known,
             None => (ReplayOutcome::Complete, next_base_offset(volume, &path, entry.base_offset)?),
         };
-        let outcome =
-            volume.done("write", &path, restore(volume, &*file, entry, end_offset, shutdown))?;
+        let outcome = volume.check_io(
+            "write",
+            &path,
+            restore(volume, &*file, entry, end_offset, shutdown),
+        )?;
         if outcome == ReplayOutcome::Unrestored {
             tracing::warn!(
                 path = %path.display(),
@@ -145,8 +149,8 @@ fn replay(
         Ok(())
     })?;
     for path in segments.keys().filter(|_| !lock.reports_failed_writes()) {
-        let file = volume.done("open", path, volume.open(path, Mode::Open))?;
-        volume.done("fsync", path, file.sync())?;
+        let file = volume.check_io("open", path, volume.open(path, OpenMode::Open))?;
+        volume.check_io("fsync", path, file.sync())?;
     }
     tracing::info!(dir = %volume.root.display(), segments = segments.len(), "replayed the journal");
     let outcome = segments.into_values().map(|(outcome, _)| outcome);
@@ -159,7 +163,7 @@ fn replay(
 /// Returns the base offset of the next segment, or `i64::MAX` if this one is the last of its log.
 fn next_base_offset(volume: &Volume, segment: &Path, base_offset: i64) -> Result<i64, Error> {
     let log = segment.parent().unwrap_or(segment);
-    let files = volume.done("list", log, volume.disk.list(log))?.into_iter();
+    let files = volume.check_io("list", log, volume.disk.list(log))?.into_iter();
     let offsets = files.filter_map(|file| file.name.strip_suffix(".log")?.parse().ok());
     Ok(offsets.filter(|offset| base_offset < *offset).min().unwrap_or(i64::MAX))
 }
@@ -175,11 +179,12 @@ fn each_entry(
     for path in order.map(|at| volume.root.join(FILES[at])) {
         let file = match volume.disk.open_to_read(&path) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
-            opened => volume.done("read", &path, opened)?,
+            opened => volume.check_io("read", &path, opened)?,
         };
-        let size = volume.done("read", &path, file.size())?;
-        let read =
-            |buffer: &mut [u8], at| volume.done("read", &path, file.read_at(buffer, at)).map(drop);
+        let size = volume.check_io("read", &path, file.size())?;
+        let read = |buffer: &mut [u8], at| {
+            volume.check_io("read", &path, file.read_at(buffer, at)).map(drop)
+        };
         let is_damaged = format::scan(size, read, |entry| {
             number += 1;
             visit(number, entry)
@@ -195,18 +200,18 @@ fn restore(
     file: &dyn File,
     entry: &CommitEntry<'_>,
     end_offset: i64,
-    shutdown: Shutdown,
+    shutdown: ShutdownKind,
 ) -> io::Result<ReplayOutcome> {
     let is_there = read(file, entry.position, entry.bytes.len())? == entry.bytes;
     if !is_there && !continues(file, entry, end_offset)? {
         return Ok(ReplayOutcome::Unrestored);
     }
     // After a failed sync the bytes may be in the page cache alone.
-    if !is_there || shutdown == Shutdown::PowerLost {
+    if !is_there || shutdown == ShutdownKind::PowerLost {
         let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
         match &volume.file_system {
             // The node cannot start without these records, so they may take the ballast.
-            Some(it) => it.retrying(Class::Metadata, entry.bytes.len() as u64, write)?,
+            Some(it) => it.retrying(LogClass::Metadata, entry.bytes.len() as u64, write)?,
             None => write()?,
         }
     }
@@ -217,13 +222,13 @@ fn restore(
 /// without replaying the journal.
 fn continues(file: &dyn File, entry: &CommitEntry<'_>, end_offset: i64) -> io::Result<bool> {
     let overlap = entry.overlap;
-    let ours = Header::parse(entry.bytes);
+    let ours = BatchHeader::parse(entry.bytes);
     if read(file, entry.position - overlap.len() as u64, overlap.len())? != overlap
         || ours.as_ref().is_ok_and(|header| end_offset <= header.base_offset)
     {
         return Ok(false);
     }
-    let existing = Header::parse(&read(file, entry.position, HEADER_SIZE)?);
+    let existing = BatchHeader::parse(&read(file, entry.position, HEADER_SIZE)?);
     let (Ok(ours), Ok(existing)) = (ours, existing) else {
         return Ok(true);
     };

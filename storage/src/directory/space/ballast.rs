@@ -13,7 +13,7 @@ use std::{
 };
 
 use crate::{
-    disk::{Disk, Mode},
+    disk::{Disk, OpenMode},
     mutex::lock,
 };
 
@@ -114,12 +114,12 @@ impl Ballast {
         let files = lock(&self.files);
         for ballast_file in files.iter() {
             // The caller's next write shows whether the sync has helped.
-            let _ = self.disk.open(&ballast_file.path, Mode::Open).and_then(|it| it.sync());
+            let _ = self.disk.open(&ballast_file.path, OpenMode::Open).and_then(|it| it.sync());
         }
     }
 
     fn allocate(&self, ballast_file: &mut BallastFile, size: u64) -> io::Result<()> {
-        let file = self.disk.open(&ballast_file.path, Mode::Create)?;
+        let file = self.disk.open(&ballast_file.path, OpenMode::Create)?;
         file.allocate(size)?;
         self.size.fetch_add(size.saturating_sub(ballast_file.size), Relaxed);
         ballast_file.size = ballast_file.size.max(size);
@@ -133,7 +133,7 @@ impl Ballast {
     }
 
     fn shrink(&self, ballast_file: &mut BallastFile, size: u64) -> io::Result<()> {
-        let file = self.disk.open(&ballast_file.path, Mode::Create)?;
+        let file = self.disk.open(&ballast_file.path, OpenMode::Create)?;
         file.set_size(size)?;
         self.size.fetch_sub(ballast_file.size - size, Relaxed);
         ballast_file.size = size;

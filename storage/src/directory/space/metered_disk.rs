@@ -10,10 +10,10 @@ use std::{
     sync::Arc,
 };
 
-use super::{Class, FileSystem, ballast::PIECE_BYTES, is_out_of_space, nearest_existing};
+use super::{FileSystem, LogClass, ballast::PIECE_BYTES, is_out_of_space, nearest_existing};
 use crate::{
     directory::names::live_name,
-    disk::{Disk, Entry, File, Lock, Mode, Space},
+    disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode},
     recovery::copies,
 };
 
@@ -28,11 +28,10 @@ const DIRECTORY_CHANGE_BYTES: u64 = 256 << 10;
 const SMALL_WRITE_MAX: u64 = 512;
 
 /// Gives the class of a log by its name, such as `orders-0`.
-type LogClassifier = dyn Fn(&str) -> Class + Send + Sync;
+type LogClassifier = dyn Fn(&str) -> LogClass + Send + Sync;
 
 /// A [`Disk`] that counts the writes to each file system of a node's directories.
-// RENAME: MeteredDisk
-pub struct Spaces {
+pub struct MeteredDisk {
     disk: Arc<dyn Disk>,
     file_systems: Vec<Arc<FileSystem>>,
     classify: Box<LogClassifier>,
@@ -43,16 +42,16 @@ struct MeteredFile {
     file: Box<dyn File>,
     file_system: Arc<FileSystem>,
     /// Files without records count as metadata: a directory goes offline if one of them cannot be written.
-    class: Class,
+    class: LogClass,
 }
 
 #[derive(Debug)]
 struct MeteredLock {
-    lock: Box<dyn Lock>,
+    lock: Box<dyn DirectoryLock>,
     file_system: Arc<FileSystem>,
 }
 
-impl Spaces {
+impl MeteredDisk {
     /// Measures the file systems of `roots`, which need not exist yet. `reserve_bytes` is `None` for the default. Blocks.
     pub fn new(
         disk: Arc<dyn Disk>,
@@ -86,18 +85,18 @@ impl Spaces {
             .map(|(_, file_system)| file_system)
     }
 
-    fn class_of_file(&self, path: &Path) -> Class {
+    fn class_of_file(&self, path: &Path) -> LogClass {
         let has_records = |name: &str| name.contains(".log") || copies::is_copy(name);
         match (name_of(path), path.parent()) {
             (name, Some(log)) if has_records(name) => self.class_of(name_of(log)),
-            _ => Class::Metadata,
+            _ => LogClass::Metadata,
         }
     }
 
     fn retrying<T>(&self, path: &Path, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match self.file_system_of(path) {
             Some(file_system) => {
-                file_system.retrying(Class::Metadata, DIRECTORY_CHANGE_BYTES, call)
+                file_system.retrying(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, call)
             }
             None => call(),
         }
@@ -109,7 +108,7 @@ impl FileSystem {
     /// nothing.
     pub(in crate::directory) fn retrying<T>(
         &self,
-        class: Class,
+        class: LogClass,
         size: u64,
         call: impl Fn() -> io::Result<T>,
     ) -> io::Result<T> {
@@ -126,9 +125,9 @@ impl FileSystem {
                 Err(err) if is_out_of_space(&err) => {
                     self.note_failure();
                     let kept = match class {
-                        Class::Records if SMALL_WRITE_MAX < size => return Err(err),
-                        Class::Records | Class::State => self.ballast.kept_for_metadata(),
-                        Class::Metadata => 0,
+                        LogClass::Records if SMALL_WRITE_MAX < size => return Err(err),
+                        LogClass::Records | LogClass::State => self.ballast.kept_for_metadata(),
+                        LogClass::Metadata => 0,
                     };
                     if !self.ballast.give_up(piece, kept) {
                         return Err(err);
@@ -143,20 +142,20 @@ impl FileSystem {
     }
 }
 
-impl fmt::Debug for Spaces {
+impl fmt::Debug for MeteredDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Spaces({:?})", self.disk)
     }
 }
 
-impl Disk for Spaces {
-    fn open(&self, path: &Path, mode: Mode) -> io::Result<Box<dyn File>> {
+impl Disk for MeteredDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let Some(file_system) = self.file_system_of(path) else {
             return self.disk.open(path, mode);
         };
         let open = || self.disk.open(path, mode);
-        let file = file_system.retrying(Class::Metadata, DIRECTORY_CHANGE_BYTES, open)?;
-        if mode != Mode::Open {
+        let file = file_system.retrying(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, open)?;
+        if mode != OpenMode::Open {
             file_system.spend(BLOCK_BYTES);
         }
         Ok(Box::new(MeteredFile {
@@ -174,7 +173,7 @@ impl Disk for Spaces {
         self.disk.read_past_cache(path, buffer, position)
     }
 
-    fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.disk.list(dir)
     }
 
@@ -207,7 +206,7 @@ impl Disk for Spaces {
         self.disk.sync_dir(path)
     }
 
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
         let lock = self.retrying(path, || self.disk.lock(path))?;
         Ok(match self.file_system_of(path).cloned() {
             Some(file_system) => Box::new(MeteredLock { lock, file_system }),
@@ -215,7 +214,7 @@ impl Disk for Spaces {
         })
     }
 
-    fn space(&self, path: &Path) -> io::Result<Space> {
+    fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.disk.space(path)
     }
 
@@ -239,7 +238,7 @@ impl Disk for Spaces {
         self.file_system_of(path).cloned()
     }
 
-    fn class_of(&self, log: &str) -> Class {
+    fn class_of(&self, log: &str) -> LogClass {
         (self.classify)(live_name(log))
     }
 }
@@ -259,7 +258,7 @@ impl File for MeteredFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         let resize = || self.file.set_size(size);
-        self.file_system.retrying(Class::Metadata, BLOCK_BYTES, resize)
+        self.file_system.retrying(LogClass::Metadata, BLOCK_BYTES, resize)
     }
 
     fn size(&self) -> io::Result<u64> {
@@ -299,10 +298,10 @@ impl File for MeteredFile {
     }
 }
 
-impl Lock for MeteredLock {
+impl DirectoryLock for MeteredLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         let leave = || self.lock.leave_note(note);
-        self.file_system.retrying(Class::Metadata, BLOCK_BYTES, leave)
+        self.file_system.retrying(LogClass::Metadata, BLOCK_BYTES, leave)
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {

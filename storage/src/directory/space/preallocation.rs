@@ -7,7 +7,7 @@ use std::{io, ops::RangeInclusive, path::Path, sync::Mutex};
 
 use super::signed;
 use crate::{
-    disk::{Disk, Space},
+    disk::{Disk, DiskSpace},
     mutex::lock,
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub fn has_room<'a>(
     disk: &dyn Disk,
     roots: impl IntoIterator<Item = &'a Path>,
-    reported: Space,
+    reported: DiskSpace,
     needed_bytes: u64,
 ) -> bool {
     let missing_bytes = needed_bytes.saturating_sub(reported.usable);
@@ -39,9 +39,9 @@ impl PreallocatedCount {
         &self,
         disk: &dyn Disk,
         roots: impl IntoIterator<Item = &'a Path>,
-        reported: Space,
+        reported: DiskSpace,
         low_bytes: i64,
-        report_again: impl FnOnce() -> io::Result<Space>,
+        report_again: impl FnOnce() -> io::Result<DiskSpace>,
     ) -> io::Result<RangeInclusive<u64>> {
         let before = reported.usable;
         Ok(match &mut *lock(&self.0) {

@@ -3,10 +3,10 @@
 use std::{path::PathBuf, sync::MutexGuard};
 
 use crate::{
-    compaction::{Compacted, Dirty, Pace, Settings},
+    compaction::{CompactionSettings, CompactionStats, DirtyRange, PaceCallback},
     error::Error,
     log::{
-        LocalSegment, Log, LogState, Postponed, SegmentFiles,
+        LocalSegment, Log, LogState, PostponedSegment, SegmentFiles,
         compaction_pass::CompactionPass,
         removal_guard::RemovalGuard,
         retention::{self, RetentionPass},
@@ -14,7 +14,7 @@ use crate::{
         truncation::Truncation,
         writer::LogWriter,
     },
-    producers::Producers,
+    producers::ProducerTable,
 };
 
 /// Retention.
@@ -55,7 +55,7 @@ impl Log {
 
     /// Returns the oldest segment if a timestamp in the future postpones its retention. No newer segment can be deleted for its age before
     /// it. Each segment is returned only once.
-    pub fn postponed(&self, now: i64) -> Result<Option<Postponed>, Error> {
+    pub fn postponed(&self, now: i64) -> Result<Option<PostponedSegment>, Error> {
         self.postponement.take(self, now)
     }
 }
@@ -86,13 +86,18 @@ impl Log {
     /// Deletes all records, so that the next batch gets the offset `new_start`. A follower does this when the leader's log starts after
     /// its own end.
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
-        self.begin_copy(new_start, Producers::default(), now)
+        self.begin_copy(new_start, ProducerTable::default(), now)
     }
 
     /// Works like [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. It learns of the producers' earlier
     /// batches from the `original` state, which is that at `new_start` or later.
     #[doc(hidden)]
-    pub fn begin_copy(&self, new_start: i64, original: Producers, now: i64) -> Result<(), Error> {
+    pub fn begin_copy(
+        &self,
+        new_start: i64,
+        original: ProducerTable,
+        now: i64,
+    ) -> Result<(), Error> {
         let _segments = self.lock_segments_outside_journal()?;
         let mut writer = self.writer()?;
         Truncation::new(self, now).start_over(&mut writer, new_start, &original.before(new_start))
@@ -112,7 +117,7 @@ impl Log {
         cleaned: Option<i64>,
         high_watermark: i64,
         now: i64,
-    ) -> Result<Dirty, Error> {
+    ) -> Result<DirtyRange, Error> {
         CompactionPass::find_dirty(self, cleaned, high_watermark, now)
     }
 
@@ -123,11 +128,11 @@ impl Log {
     /// the place of the error on.
     pub fn compact(
         &self,
-        dirty: &Dirty,
-        settings: &Settings,
+        dirty: &DirtyRange,
+        settings: &CompactionSettings,
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<Compacted, Error> {
+        pace: PaceCallback<'_>,
+    ) -> Result<CompactionStats, Error> {
         CompactionPass::run(self, dirty, settings, now, pace)
     }
 

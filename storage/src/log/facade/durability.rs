@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    directory::Frame,
+    directory::CommitFrame,
     error::Error,
     log::{
         Log, flush::FlushGuard, journal_cursor::JournaledRecords, producer_snapshots::SnapshotFile,
@@ -21,7 +21,7 @@ impl Log {
     /// Whether `flush.messages` or `flush.ms` requires a flush.
     pub fn flush_due(&self, now: i64) -> bool {
         let config = self.config();
-        if !config.flushes() {
+        if !config.has_flush_policy() {
             return false;
         }
         let view = self.view();
@@ -48,15 +48,13 @@ impl Log {
     }
 
     /// Makes the producer state durable up to the start offset, which may then go into its checkpoint.
-    // RENAME: sync_start_offset
-    pub(crate) fn sync_start(&self) -> Result<(), Error> {
+    pub(crate) fn sync_start_offset(&self) -> Result<(), Error> {
         retention::sync_start_offset(self)
     }
 
     /// Puts the log back on its directory's list of pending logs if it still has work for a timer, and returns whether it has. The caller
     /// has taken it off that list.
-    // RENAME: relist_if_pending
-    pub(crate) fn stays_pending(&self) -> bool {
+    pub(crate) fn relist_if_pending(&self) -> bool {
         self.writer().is_ok_and(|mut writer| writer.relist_if_pending())
     }
 }
@@ -66,7 +64,7 @@ impl Log {
     /// Adds the bytes that are not durable yet to a frame. Returns `None` if the log's own files must be flushed instead.
     pub(crate) fn copy_to_journal(
         &self,
-        frame: &mut Frame,
+        frame: &mut CommitFrame,
         frame_bytes_max: u64,
         generation: u64,
     ) -> Option<JournaledRecords> {
@@ -84,8 +82,7 @@ impl Log {
     }
 
     /// Makes the log independent of the journal until its next flush.
-    // RENAME: leave_journal
-    pub(crate) fn leave_journal_now(&self) -> Result<(), Error> {
+    pub(crate) fn leave_journal(&self) -> Result<(), Error> {
         FlushGuard::lock(self).leave_journal()
     }
 }
@@ -94,16 +91,15 @@ impl Log {
 impl Log {
     /// Completes the files and makes them durable, so that the next start has nothing to recover. No append may follow.
     pub fn close(&self) -> Result<(), Error> {
-        if self.complete()? {
+        if self.complete_files()? {
             self.sync_files()?;
         }
-        self.closed();
+        self.mark_closed();
         Ok(())
     }
 
     /// Completes the files. Returns `false` if they have not changed since the log was opened.
-    // RENAME: complete_files
-    pub(crate) fn complete(&self) -> Result<bool, Error> {
+    pub(crate) fn complete_files(&self) -> Result<bool, Error> {
         self.writer()?.complete_files()
     }
 
@@ -115,8 +111,7 @@ impl Log {
     }
 
     /// Records that the whole log is on the disk, by its own syncs or by one of the file system.
-    // RENAME: mark_closed
-    pub(crate) fn closed(&self) {
+    pub(crate) fn mark_closed(&self) {
         let mut view = self.view_mut();
         view.close();
         let end_offset = view.end_offset();

@@ -5,10 +5,10 @@ use std::{mem, ops::Range, sync::Arc};
 use protocol::batch::Batch;
 
 use crate::{
-    compaction::Pace,
+    compaction::PaceCallback,
     error::Error,
     log::{
-        Findings, Log, Purges, Replica, Unrepaired,
+        Log, PurgeState, RepairError, RepairSource, SegmentFindings,
         holes::HoleDetector,
         repair::{LogDownload, SegmentRepair},
         scrub::SegmentScrub,
@@ -31,9 +31,8 @@ impl Log {
     }
 
     /// Has the segment with this base offset scrubbed soon.
-    // RENAME: mark_suspect
-    pub fn suspect(&self, base_offset: i64) {
-        self.folder.suspect(base_offset);
+    pub fn mark_suspect(&self, base_offset: i64) {
+        self.folder.mark_suspect(base_offset);
     }
 
     /// Returns the base offsets of the segments in which a reader has met damage since the last call.
@@ -43,24 +42,23 @@ impl Log {
 
     /// Checks the segment with this base offset. It reads past the page cache, and an unreadable sector counts as damage. Returns `None` if
     /// `pace` has stopped it, or if the segment has left the log or was truncated.
-    // RENAME: scrub_segment
-    pub fn check(
+    pub fn scrub_segment(
         &self,
         base_offset: i64,
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<Option<Findings>, Error> {
+        pace: PaceCallback<'_>,
+    ) -> Result<Option<SegmentFindings>, Error> {
         SegmentScrub::new(self, base_offset, now).run(pace)
     }
 
     /// Replaces the damage that a scrub has found. Waits for the disk, for the replicas and for a compaction in progress.
     pub fn repair(
         &self,
-        findings: &Findings,
-        replicas: &[&dyn Replica],
+        findings: &SegmentFindings,
+        replicas: &[&dyn RepairSource],
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<(), Unrepaired> {
+        pace: PaceCallback<'_>,
+    ) -> Result<(), RepairError> {
         SegmentRepair::new(self, findings, replicas, now).run(pace)
     }
 
@@ -100,13 +98,12 @@ impl Log {
 #[doc(hidden)]
 impl Log {
     /// Returns the extent of this log's purges. The first call may read a file.
-    pub fn purges(&self) -> Result<Purges, Error> {
+    pub fn purges(&self) -> Result<PurgeState, Error> {
         self.marks.purges(self)
     }
 
     /// Whether the log may keep records that the leader has deleted, if it goes on over a gap at this offset.
-    // RENAME: would_miss_purge
-    pub fn would_miss(&self, leader: Purges, gap: i64) -> Result<bool, Error> {
+    pub fn would_miss_purge(&self, leader: PurgeState, gap: i64) -> Result<bool, Error> {
         let is_covered = self.marks.get()?.is_complete_copy_for(leader);
         Ok(gap < leader.end_offset && !is_covered)
     }
@@ -118,10 +115,9 @@ impl Log {
 
     /// Must precede the append of batches that have a gap, or to a log that is [behind its source](Self::is_behind_its_source). The
     /// `leader` has reported its purges after it has sent the batches. Apache Kafka reports none. Waits for the disk.
-    // RENAME: note_leader_purges
-    pub fn note_leader(
+    pub fn note_leader_purges(
         &self,
-        leader: Option<Purges>,
+        leader: Option<PurgeState>,
         batches: &[Batch],
         high_watermark: i64,
     ) -> Result<(), Error> {
@@ -130,7 +126,7 @@ impl Log {
 
     /// Marks an empty log as a complete copy of the `leader`, and returns whether it is empty. The log may then take only batches that the
     /// leader sends from now on.
-    pub fn copy_if_empty(&self, leader: Purges) -> Result<bool, Error> {
+    pub fn copy_if_empty(&self, leader: PurgeState) -> Result<bool, Error> {
         let is_empty = self.start_offset() == self.end_offset();
         if is_empty {
             self.marks.update(&self.config(), |marks| {
@@ -147,26 +143,25 @@ impl Log {
     /// `replica` is that leader, and has reported its purges before this call.
     pub fn copy_in_place(
         &self,
-        replica: &dyn Replica,
-        leader: Purges,
+        replica: &dyn RepairSource,
+        leader: PurgeState,
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<(), Unrepaired> {
+        pace: PaceCallback<'_>,
+    ) -> Result<(), RepairError> {
         if leader.cleaned_end < self.end_offset() {
-            return self.copy_anew(replica, now, pace).map(drop);
+            return self.copy_at_once(replica, now, pace).map(drop);
         }
         LogDownload::begin(self, replica, now)?.replace_one_by_one(leader, pace)
     }
 
     /// Works like [`Self::copy_in_place`], from any ISR member and in one step. The replica keeps its tombstones while it is read. Returns
     /// the end offset of the copy.
-    // RENAME: copy_at_once
-    pub fn copy_anew(
+    pub fn copy_at_once(
         &self,
-        replica: &dyn Replica,
+        replica: &dyn RepairSource,
         now: i64,
-        pace: Pace<'_>,
-    ) -> Result<i64, Unrepaired> {
+        pace: PaceCallback<'_>,
+    ) -> Result<i64, RepairError> {
         LogDownload::begin(self, replica, now)?.replace_at_once(pace)
     }
 }

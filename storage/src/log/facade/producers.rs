@@ -1,13 +1,13 @@
 //! The methods for idempotent producers and their transactions.
 
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, BatchHeader};
 
 use crate::{
-    aborted::Aborted,
-    directory::space::Purpose,
+    aborted::AbortedTxn,
+    directory::space::WritePurpose,
     error::Error,
     log::{Log, backlog::Backlog, read::LogReader},
-    producers::{Ongoing, Producer, Producers, VerificationGuard},
+    producers::{OngoingTxn, ProducerStateEntry, ProducerTable, VerificationGuard},
 };
 
 /// The producer state.
@@ -27,7 +27,7 @@ impl Log {
     }
 
     /// The state of each producer, with its id.
-    pub fn producers(&self, now: i64) -> Result<Vec<(i64, Producer)>, Error> {
+    pub fn producers(&self, now: i64) -> Result<Vec<(i64, ProducerStateEntry)>, Error> {
         let mut writer = self.writer()?;
         Ok(writer.producers(now)?.iter().map(|(id, producer)| (id, producer.clone())).collect())
     }
@@ -40,7 +40,7 @@ impl Log {
 
     /// A copy of the producer state, for a log that copies this one.
     #[doc(hidden)]
-    pub fn producer_state(&self, now: i64) -> Result<Producers, Error> {
+    pub fn producer_state(&self, now: i64) -> Result<ProducerTable, Error> {
         self.writer()?.producers(now).cloned()
     }
 
@@ -55,7 +55,8 @@ impl Log {
     pub fn expire_producers(&self, now: i64) -> Result<(), Error> {
         let mut writer = self.writer()?;
         let file_system = self.folder.volume.file_system.as_ref();
-        let has_room = file_system.is_none_or(|file_system| file_system.fits(Purpose::Produce, 0));
+        let has_room =
+            file_system.is_none_or(|file_system| file_system.fits(WritePurpose::Produce, 0));
         if writer.expire_producers(now) && has_room {
             // After a crash, the producers of all batches since the last snapshot count as active.
             writer.write_snapshot()?;
@@ -74,7 +75,7 @@ impl Log {
     #[doc(hidden)]
     pub fn begin_backlog(
         &self,
-        original: Option<&Producers>,
+        original: Option<&ProducerTable>,
         end_offset: i64,
     ) -> Result<(), Error> {
         let backlog = Backlog::new(original, end_offset);
@@ -84,8 +85,7 @@ impl Log {
 
     /// Takes over the verification guards, announced batches and purges of `original`, which this complete copy is about to replace.
     #[doc(hidden)]
-    // RENAME: take_over_from
-    pub fn succeed(&self, original: &Log, now: i64) -> Result<(), Error> {
+    pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
         let in_flight = original.producer_state(now)?.in_flight;
         self.writer()?.producers(now)?.in_flight = in_flight;
         let original_marks = original.marks.get()?;
@@ -118,7 +118,7 @@ impl Log {
     /// producer is appended before this one.
     pub fn announce(
         &self,
-        header: &Header,
+        header: &BatchHeader,
         bumps: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
@@ -143,12 +143,12 @@ impl Log {
     }
 
     /// The oldest open transaction. This reads nothing from disk, so it is also `None` while the producer state is not loaded.
-    pub fn oldest_transaction(&self) -> Option<Ongoing> {
+    pub fn oldest_transaction(&self) -> Option<OngoingTxn> {
         self.producer_summary.oldest_transaction()
     }
 
     /// Returns the aborted transactions with records in `from..to`.
-    pub fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<Aborted>, Error> {
+    pub fn aborted(&self, from: i64, to: i64, now: i64) -> Result<Vec<AbortedTxn>, Error> {
         LogReader::new(self).aborted(from, to, now)
     }
 }

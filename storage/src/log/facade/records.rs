@@ -5,24 +5,29 @@ use std::{fmt, io};
 use protocol::batch::Batch;
 
 use crate::{
-    aborted::Aborted,
-    directory::space::Purpose,
+    aborted::AbortedTxn,
+    directory::space::WritePurpose,
     error::Error,
     log::{
-        Appended, Log, Slice, TimestampOffset,
+        Log, LogAppendInfo, LogSlice, TimestampOffset,
         append::{Appender, space_needed},
         page_cache,
         read::LogReader,
         slice::ReadLimits,
     },
-    producers::{Checks, Origin},
+    producers::{AppendChecks, AppendOrigin},
 };
 
 /// Appends.
 impl Log {
     /// Appends a producer's batch as the leader. The batch gets the next offset and this leader epoch.
-    pub fn append(&self, batch: &Batch, leader_epoch: i32, now: i64) -> Result<Appended, Error> {
-        self.append_from(batch, leader_epoch, Origin::Client, now)
+    pub fn append(
+        &self,
+        batch: &Batch,
+        leader_epoch: i32,
+        now: i64,
+    ) -> Result<LogAppendInfo, Error> {
+        self.append_from(batch, leader_epoch, AppendOrigin::Client, now)
     }
 
     /// Appends like [`Self::append`], with the checks that `origin` requires.
@@ -30,24 +35,24 @@ impl Log {
         &self,
         batch: &Batch,
         leader_epoch: i32,
-        origin: impl Into<Checks>,
+        origin: impl Into<AppendChecks>,
         now: i64,
-    ) -> Result<Appended, Error> {
+    ) -> Result<LogAppendInfo, Error> {
         let append =
             || Appender::new(self, now).append_as_leader(batch, leader_epoch, origin.into());
-        self.folder.volume.timed(append)
+        self.folder.volume.time_append(append)
     }
 
     /// Appends batches that already have offsets and leader epochs, as a follower does. A batch larger than `segment.bytes` gets a segment
     /// of its own, because the leader has accepted it under a larger limit.
-    pub fn append_assigned(&self, batches: &[Batch], now: i64) -> Result<Appended, Error> {
-        self.folder.volume.timed(|| Appender::new(self, now).append_as_follower(batches))
+    pub fn append_assigned(&self, batches: &[Batch], now: i64) -> Result<LogAppendInfo, Error> {
+        self.folder.volume.time_append(|| Appender::new(self, now).append_as_follower(batches))
     }
 
     /// Whether the file system has room for these batches, if the records of clients count as `purpose`. Markers and internal topics may
     /// fill it further.
     #[doc(hidden)]
-    pub fn has_room_for(&self, batches: &[Batch], purpose: Purpose) -> bool {
+    pub fn has_room_for(&self, batches: &[Batch], purpose: WritePurpose) -> bool {
         let needed = space_needed(self.class, batches.iter().map(Batch::header), purpose);
         match (&self.folder.volume.file_system, needed) {
             (Some(file_system), Some((purpose, size))) => file_system.fits(purpose, size),
@@ -61,7 +66,7 @@ impl Log {
     #[cold]
     pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
         let why = format!("an invariant is broken, which is a bug in sordini: {what}");
-        self.folder.volume.fail("write", &self.folder.path(""), io::Error::other(why))
+        self.folder.volume.go_offline("write", &self.folder.path(""), io::Error::other(why))
     }
 }
 
@@ -79,7 +84,7 @@ impl Log {
         max_bytes: usize,
         min_one: bool,
         end: i64,
-    ) -> Result<Slice, Error> {
+    ) -> Result<LogSlice, Error> {
         LogReader::new(self).read(offset, ReadLimits { max_bytes, min_one, end_offset: end })
     }
 
@@ -92,14 +97,14 @@ impl Log {
         min_one: bool,
         end: i64,
         now: i64,
-    ) -> Result<(Slice, Vec<Aborted>), Error> {
+    ) -> Result<(LogSlice, Vec<AbortedTxn>), Error> {
         let limits = ReadLimits { max_bytes, min_one, end_offset: end };
         LogReader::new(self).read_committed(offset, limits, now)
     }
 
     /// Fails as a read at `offset` would, if the offset is out of range or the directory is offline. It touches no segment.
     pub fn check_readable(&self, offset: i64) -> Result<(), Error> {
-        self.folder.volume.check()?;
+        self.folder.volume.check_online()?;
         self.view().check_in_range(offset)
     }
 

@@ -17,16 +17,16 @@ use std::{
 use protocol::batch::Batch;
 
 use super::{
-    Replica, Unrepaired, close_segment, offset_after,
+    RepairError, RepairSource, close_segment, offset_after,
     segment_copy::{SegmentCopy, check_room},
 };
 use crate::{
-    aborted::Aborts,
-    compaction::Pace,
-    epochs::Epochs,
+    aborted::AbortedTxnCollector,
+    compaction::PaceCallback,
+    epochs::LeaderEpochCache,
     error::Error,
-    log::{Log, Purges, removal_guard::RemovalGuard, swap::SourceSegments},
-    producers::Producers,
+    log::{Log, PurgeState, removal_guard::RemovalGuard, swap::SourceSegments},
+    producers::ProducerTable,
     segment::Segment,
 };
 
@@ -36,7 +36,7 @@ const CHUNK: usize = 1 << 20;
 /// One attempt to copy a log. It excludes compaction while it exists.
 pub(in crate::log) struct LogDownload<'a> {
     log: &'a Log,
-    replica: &'a dyn Replica,
+    replica: &'a dyn RepairSource,
     /// The closed segments of the log when the attempt began.
     sources: Vec<Arc<Segment>>,
     offsets: Range<i64>,
@@ -46,7 +46,7 @@ pub(in crate::log) struct LogDownload<'a> {
     fetched: VecDeque<Batch>,
     fetch_offset: i64,
     /// The transactions of all batches so far.
-    aborts: Aborts,
+    aborts: AbortedTxnCollector,
     now: i64,
     _no_compaction: MutexGuard<'a, ()>,
 }
@@ -54,14 +54,14 @@ pub(in crate::log) struct LogDownload<'a> {
 impl<'a> LogDownload<'a> {
     pub(in crate::log) fn begin(
         log: &'a Log,
-        replica: &'a dyn Replica,
+        replica: &'a dyn RepairSource,
         now: i64,
-    ) -> Result<Self, Unrepaired> {
+    ) -> Result<Self, RepairError> {
         let no_compaction = log.compaction.lock();
         let truncation_count = log.truncations();
         close_segment(log, i64::MAX, now)?;
         let mut sources = Vec::from_iter(log.view().segments().values().cloned());
-        let end = sources.pop().ok_or(Unrepaired::Stale)?.base_offset;
+        let end = sources.pop().ok_or(RepairError::Stale)?.base_offset;
         let start = log.local_start_offset();
         Ok(Self {
             log,
@@ -71,7 +71,7 @@ impl<'a> LogDownload<'a> {
             truncation_count,
             fetched: VecDeque::new(),
             fetch_offset: start,
-            aborts: Aborts::after(Producers::default()),
+            aborts: AbortedTxnCollector::after(ProducerTable::default()),
             now,
             _no_compaction: no_compaction,
         })
@@ -80,9 +80,9 @@ impl<'a> LogDownload<'a> {
     /// Replaces one segment after the other, from where an earlier attempt has ended. The replica is the `leader`.
     pub(in crate::log) fn replace_one_by_one(
         mut self,
-        leader: Purges,
-        pace: Pace<'_>,
-    ) -> Result<(), Unrepaired> {
+        leader: PurgeState,
+        pace: PaceCallback<'_>,
+    ) -> Result<(), RepairError> {
         let log = self.log;
         let sources = mem::take(&mut self.sources);
         let end = self.offsets.end;
@@ -104,7 +104,10 @@ impl<'a> LogDownload<'a> {
     }
 
     /// Replaces all closed segments in one swap. Returns the end offset of the copy.
-    pub(in crate::log) fn replace_at_once(mut self, pace: Pace<'_>) -> Result<i64, Unrepaired> {
+    pub(in crate::log) fn replace_at_once(
+        mut self,
+        pace: PaceCallback<'_>,
+    ) -> Result<i64, RepairError> {
         let Self { log, replica, offsets: Range { start, end }, .. } = self;
         let sources = mem::take(&mut self.sources);
         if sources.is_empty() {
@@ -124,7 +127,7 @@ impl<'a> LogDownload<'a> {
     /// Learns the open transactions from a segment that needs no copy.
     fn replay_transactions(&mut self, segment: &Segment) -> Result<(), Error> {
         segment.walk(0, segment.size(), CHUNK, |walk| {
-            while let Some((position, header)) = walk.next_whole()? {
+            while let Some((position, header)) = walk.next_skipping_damage()? {
                 if self.offsets.start <= header.last_offset() {
                     self.aborts.add(&header, || walk.batch(position, header.size))?;
                 }
@@ -139,26 +142,26 @@ impl<'a> LogDownload<'a> {
         &mut self,
         segments: &[Arc<Segment>],
         end: i64,
-        pace: Pace<'_>,
-        before_swap: impl FnOnce() -> Result<(), Unrepaired>,
-    ) -> Result<(), Unrepaired> {
+        pace: PaceCallback<'_>,
+        before_swap: impl FnOnce() -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
         let Self { log, truncation_count, .. } = *self;
         let first_base_offset = segments.first().map_or(end, |first| first.base_offset);
         let offsets = self.offsets.start.max(first_base_offset)..end;
         self.fetch_offset = self.fetch_offset.max(offsets.start);
-        let aborts = Aborts::after(mem::take(&mut self.aborts.producers));
+        let aborts = AbortedTxnCollector::after(mem::take(&mut self.aborts.producers));
         let sources = SourceSegments { log, segments, truncation_count };
         let mut copy = SegmentCopy::begin(sources, offsets.clone(), aborts, self.now, pace)?;
         let epochs = log.view().epochs().clone();
-        let mut copied_epochs = Epochs::default();
+        let mut copied_epochs = LeaderEpochCache::default();
         let mut is_checkpoint_wrong = false;
         while let Some(batch) = self.next_before(end)? {
             let header = batch.header();
-            if !epochs.allow(header) {
-                return Err(Unrepaired::NoCopy);
+            if !epochs.allows(header) {
+                return Err(RepairError::NoCopy);
             }
             copied_epochs.assign(header.leader_epoch, header.base_offset);
-            is_checkpoint_wrong |= epochs.contradict(header);
+            is_checkpoint_wrong |= epochs.contradicts(header);
             copy.push(header, &batch)?;
         }
         before_swap()?;
@@ -170,11 +173,11 @@ impl<'a> LogDownload<'a> {
     }
 
     /// Returns the replica's next batch, if that begins before `end`.
-    fn next_before(&mut self, end: i64) -> Result<Option<Batch>, Unrepaired> {
+    fn next_before(&mut self, end: i64) -> Result<Option<Batch>, RepairError> {
         if self.fetched.is_empty() && self.fetch_offset < end {
             let batches = self.replica.fetch_range(self.fetch_offset..self.offsets.end);
             // A replica that is damaged too counts as unavailable, because it may be repaired soon.
-            self.fetched = batches.or(Err(Unrepaired::Unavailable))?.into();
+            self.fetched = batches.or(Err(RepairError::Unavailable))?.into();
             self.fetch_offset = offset_after(self.fetched.back(), self.fetch_offset)?;
         }
         match self.fetched.front() {

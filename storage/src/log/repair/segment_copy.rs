@@ -2,21 +2,21 @@
 
 use std::{io::IoSlice, mem, ops::Range, sync::Arc};
 
-use protocol::batch::{Batch, HEADER_SIZE, Header};
+use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
-use super::Unrepaired;
+use super::RepairError;
 use crate::{
-    aborted::Aborts,
-    compaction::{Flow, Pace},
-    directory::space::Purpose,
+    aborted::AbortedTxnCollector,
+    compaction::{PaceCallback, PaceDecision},
+    directory::space::WritePurpose,
     error::Error,
     log::{
         Log,
         scrub::STEP_BYTES,
         swap::{self, SourceSegments},
     },
-    producers::Producers,
-    segment::{Active, Segment},
+    producers::ProducerTable,
+    segment::{ActiveSegment, Segment},
 };
 
 /// A copy is rolled before it exceeds this size, because positions in an index have 31 bits.
@@ -30,15 +30,15 @@ pub(super) struct SegmentCopy<'a, 'b> {
     ahead: &'a [Arc<Segment>],
     /// The new segments. The last is that of `active`.
     segments: Vec<Arc<Segment>>,
-    active: Active,
+    active: ActiveSegment,
     next_offset: i64,
     offsets: Range<i64>,
     /// The batches for the next write.
-    headers: Vec<Header>,
+    headers: Vec<BatchHeader>,
     bytes: Vec<u8>,
-    aborts: Aborts,
+    aborts: AbortedTxnCollector,
     now: i64,
-    pace: Pace<'b>,
+    pace: PaceCallback<'b>,
 }
 
 impl<'a, 'b> SegmentCopy<'a, 'b> {
@@ -47,15 +47,16 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
     pub(super) fn begin(
         sources: SourceSegments<'a>,
         offsets: Range<i64>,
-        aborts: Aborts,
+        aborts: AbortedTxnCollector,
         now: i64,
-        pace: Pace<'b>,
-    ) -> Result<Self, Unrepaired> {
+        pace: PaceCallback<'b>,
+    ) -> Result<Self, RepairError> {
         let log = sources.log;
-        let (first, ahead) = sources.segments.split_first().ok_or(Unrepaired::Stale)?;
+        let (first, ahead) = sources.segments.split_first().ok_or(RepairError::Stale)?;
         check_room(log, sources.segments.iter().map(|source| source.size()).sum())?;
         swap::prepare(log, offsets.end)?;
-        let active = Active::create_cleaned(&log.folder, first.base_offset, &log.config(), now)?;
+        let active =
+            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &log.config(), now)?;
         Ok(Self {
             sources,
             ahead,
@@ -72,13 +73,13 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
     }
 
     /// Appends the batch with the base offset and the leader epoch of `header`, unless it lies before the offsets of the copy.
-    pub(super) fn push(&mut self, header: &Header, batch: &Batch) -> Result<(), Unrepaired> {
+    pub(super) fn push(&mut self, header: &BatchHeader, batch: &Batch) -> Result<(), RepairError> {
         if header.last_offset() < self.offsets.start {
             return Ok(());
         }
         self.advance_to(header.last_offset())?;
         if header.base_offset < self.next_offset || self.offsets.end < header.next_offset() {
-            return Err(Unrepaired::NoCopy);
+            return Err(RepairError::NoCopy);
         }
         if SEGMENT_BYTES_MAX < self.active.size + (self.bytes.len() + header.size) as u64 {
             self.roll(header.base_offset)?;
@@ -92,19 +93,19 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
     }
 
     /// Replaces the sources, unless they have changed. Returns the producer state at the end of the copy.
-    pub(super) fn finish(mut self) -> Result<Producers, Unrepaired> {
+    pub(super) fn finish(mut self) -> Result<ProducerTable, RepairError> {
         self.advance_to(i64::MAX)?;
         self.seal()?;
         let copies = mem::take(&mut self.segments);
         if !self.sources.swap(&copies, self.now)? {
-            return Err(Unrepaired::Stale);
+            return Err(RepairError::Stale);
         }
         self.sources.log.damage.note_repair();
         Ok(mem::take(&mut self.aborts.producers))
     }
 
     /// Begins a new segment for each source that begins at or before `offset`.
-    fn advance_to(&mut self, offset: i64) -> Result<(), Unrepaired> {
+    fn advance_to(&mut self, offset: i64) -> Result<(), RepairError> {
         while let [next, ahead @ ..] = self.ahead
             && next.base_offset <= offset
         {
@@ -114,9 +115,9 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         Ok(())
     }
 
-    fn roll(&mut self, base_offset: i64) -> Result<(), Unrepaired> {
+    fn roll(&mut self, base_offset: i64) -> Result<(), RepairError> {
         self.seal()?;
-        self.active = Active::create_cleaned(
+        self.active = ActiveSegment::create_cleaned(
             &self.sources.log.folder,
             base_offset,
             &self.sources.log.config(),
@@ -127,7 +128,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         Ok(())
     }
 
-    fn seal(&mut self) -> Result<(), Unrepaired> {
+    fn seal(&mut self) -> Result<(), RepairError> {
         self.write()?;
         self.active.segment.set_aborted(&self.aborts.take())?;
         self.active.segment.set_size(self.active.size);
@@ -135,10 +136,12 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         Ok(self.active.segment.sync(true)?)
     }
 
-    fn write(&mut self) -> Result<(), Unrepaired> {
+    fn write(&mut self) -> Result<(), RepairError> {
         check_room(self.sources.log, self.bytes.len() as u64)?;
-        if (self.pace)(self.bytes.len()) == Flow::Stop || self.sources.log.folder.is_abandoned() {
-            return Err(Unrepaired::Stale);
+        if (self.pace)(self.bytes.len()) == PaceDecision::Stop
+            || self.sources.log.folder.is_abandoned()
+        {
+            return Err(RepairError::Stale);
         }
         self.active.append(
             &mut [IoSlice::new(&self.bytes)],
@@ -162,7 +165,11 @@ impl Drop for SegmentCopy<'_, '_> {
 /// Fails unless the file system has room for a copy of `size` bytes.
 pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
     let volume = &log.folder.volume;
-    if volume.file_system.as_ref().is_none_or(|file_system| file_system.fits(Purpose::Move, size)) {
+    if volume
+        .file_system
+        .as_ref()
+        .is_none_or(|file_system| file_system.fits(WritePurpose::Move, size))
+    {
         Ok(())
     } else {
         Err(Error::no_room(&volume.root))

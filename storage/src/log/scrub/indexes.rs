@@ -4,13 +4,13 @@
 
 use std::collections::VecDeque;
 
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use crate::{
-    aborted::Aborted,
+    aborted::AbortedTxn,
     error::Error,
-    files::Handle,
-    index::{Entry, OffsetEntry, TimeEntry},
+    files::FileHandle,
+    index::{IndexEntry, OffsetEntry, TimeEntry},
     log::holes::SegmentEnd,
     segment::{NO_TIMESTAMP, Segment},
 };
@@ -37,8 +37,8 @@ impl IndexCheck {
         Ok(Self {
             base_offset: segment.base_offset,
             is_closed,
-            offsets: entries(segment, &segment.offsets.handle)?,
-            times: entries(segment, &segment.times.handle)?,
+            offsets: entries(segment, &segment.offset_index.handle)?,
+            times: entries(segment, &segment.time_index.handle)?,
             has_position: false,
             max_timestamp: NO_TIMESTAMP,
             max_indexed_timestamp: NO_TIMESTAMP,
@@ -48,7 +48,7 @@ impl IndexCheck {
         })
     }
 
-    pub(super) fn add(&mut self, position: u64, header: &Header) {
+    pub(super) fn add(&mut self, position: u64, header: &BatchHeader) {
         let [first, last] =
             [header.base_offset, header.last_offset()].map(|offset| offset - self.base_offset);
         self.has_gaps |= self.next_offset < header.base_offset
@@ -88,7 +88,7 @@ impl IndexCheck {
 
     /// Returns an index that contradicts the batches. Those of the active segment may lag behind the batches that have passed, or be
     /// ahead of them.
-    pub(super) fn damaged_index<'a>(&self, segment: &'a Segment) -> Option<&'a Handle> {
+    pub(super) fn damaged_index<'a>(&self, segment: &'a Segment) -> Option<&'a FileHandle> {
         let is_ahead = |offset: i32| {
             self.size < segment.size() && self.next_offset - self.base_offset <= offset.into()
         };
@@ -96,13 +96,13 @@ impl IndexCheck {
             unmatched.map_or(!self.is_closed, |first| first.is_none_or(is_ahead))
         };
         if !is_right(self.offsets.as_ref().map(|entries| Some(entries.front()?.relative_offset))) {
-            return Some(&segment.offsets.handle);
+            return Some(&segment.offset_index.handle);
         }
         // Retention takes the last entry for the segment's largest timestamp.
         let is_complete = !self.is_closed || self.max_indexed_timestamp == self.max_timestamp;
         let is_right = is_complete
             && is_right(self.times.as_ref().map(|entries| Some(entries.front()?.relative_offset)));
-        (!is_right).then_some(&segment.times.handle)
+        (!is_right).then_some(&segment.time_index.handle)
     }
 }
 
@@ -111,12 +111,12 @@ impl IndexCheck {
 /// The index may know of records that are gone: those before `first_base_offset`, and any if the log `is_compacted`.
 pub(super) fn has_all_aborted(
     segment: &Segment,
-    derived: &[Aborted],
+    derived: &[AbortedTxn],
     first_base_offset: i64,
     is_compacted: bool,
 ) -> Result<bool, Error> {
     let index = segment.read_aborted()?;
-    let is_indexed = |aborted: &Aborted| match index
+    let is_indexed = |aborted: &AbortedTxn| match index
         .entries
         .binary_search_by_key(&aborted.last_offset, |entry| entry.last_offset)
     {
@@ -141,11 +141,14 @@ pub(super) fn has_all_aborted(
     Ok(is_right)
 }
 
-fn entries<E: Entry>(segment: &Segment, file: &Handle) -> Result<Option<VecDeque<E>>, Error> {
-    let Ok(size) = segment.place.disk().size(&file.path(&segment.place)) else {
+fn entries<E: IndexEntry>(
+    segment: &Segment,
+    file: &FileHandle,
+) -> Result<Option<VecDeque<E>>, Error> {
+    let Ok(size) = segment.folder.disk().size(&file.path(&segment.folder)) else {
         return Ok(None);
     };
     let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
-    let size = file.read_past_cache(&segment.place, &mut bytes, 0)?;
+    let size = file.read_past_cache(&segment.folder, &mut bytes, 0)?;
     Ok(size.map(|size| bytes[..size].chunks_exact(E::SIZE).filter_map(E::decode).collect()))
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use protocol::batch::HEADER_SIZE;
 
-use super::{Slice, size_of_range};
+use super::{LogSlice, size_of_range};
 use crate::error::Error;
 
 /// A slice ends at its next gap when it has this many. Each gap costs the response some memory and a system call.
@@ -20,7 +20,7 @@ const SKIPPED_MAX: usize = 4096;
 const CHUNK: usize = 16 << 10;
 
 #[doc(hidden)]
-impl Slice {
+impl LogSlice {
     /// The offset after the empty batches with which the slice begins, if there are any. They may go on beyond the slice's end.
     pub fn offset_after_empty_batches(&self) -> Result<Option<i64>, Error> {
         if !self.begins_empty {
@@ -54,7 +54,7 @@ impl Slice {
 
     /// Returns the [sound](Self::sound) slice without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has no others, the
     /// last one stays.
-    pub fn without_empty_batches(self) -> Result<Slice, Error> {
+    pub fn without_empty_batches(self) -> Result<LogSlice, Error> {
         let mut slice = self.sound()?;
         let range = slice.range();
         let mut gaps: Vec<Range<u64>> = Vec::new();

@@ -1,4 +1,4 @@
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use super::*;
 
@@ -25,8 +25,8 @@ fn append(accumulator: &mut Accumulator<usize>, count: usize) -> usize {
     (0..count).map_while(|_| one()).count()
 }
 
-fn header<N>(pending: &OpenBatch<N>) -> Header {
-    Header::parse(&pending.bytes()).unwrap()
+fn header<N>(pending: &OpenBatch<N>) -> BatchHeader {
+    BatchHeader::parse(&pending.bytes()).unwrap()
 }
 
 fn refusal(code: ErrorCode) -> Result<(), Arc<Error>> {
@@ -117,13 +117,13 @@ fn a_batch_fails_with_its_last_error_when_retries_or_time_are_used_up() {
 struct Log {
     values: Vec<u32>,
     /// The last five batches of the producer.
-    recent: VecDeque<Header>,
+    recent: VecDeque<BatchHeader>,
 }
 
 impl Log {
     fn append(&mut self, batch: &Batch) -> Result<(), Arc<Error>> {
         let header = *batch.header();
-        let place = |it: &Header| (it.producer_epoch, it.base_sequence);
+        let place = |it: &BatchHeader| (it.producer_epoch, it.base_sequence);
         if self.recent.iter().any(|it| place(it) == place(&header)) {
             return Ok(());
         }

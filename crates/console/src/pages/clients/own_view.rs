@@ -8,7 +8,7 @@ use super::diagnosis::Cause;
 use crate::{
     context::Cx,
     pages::words::known,
-    reports::telemetry::{Instance, Report, SUMMARIZED},
+    reports::telemetry::{Instance, SUMMARIZED, TelemetryReport},
     ui::{self, Level, Table, fmt, link},
 };
 
@@ -52,7 +52,7 @@ pub(super) struct OwnView {
 
 impl OwnView {
     /// If an instance has changed its broker, its newest push counts.
-    pub(super) fn new(reports: Vec<(i32, Report)>) -> Self {
+    pub(super) fn new(reports: Vec<(i32, TelemetryReport)>) -> Self {
         let mut view = Self::default();
         for (node, report) in reports {
             view.instances.extend(report.instances);
@@ -226,8 +226,14 @@ mod tests {
         };
         let outdated = instance(1, &[("producer_record_error_total", 9.0)]);
         let view = OwnView::new(vec![
-            (1, Report { instances: vec![outdated], request_ms: [(host, 10.0)].into() }),
-            (2, Report { instances: vec![instance(2, values)], ..Report::default() }),
+            (1, TelemetryReport { instances: vec![outdated], request_ms: [(host, 10.0)].into() }),
+            (
+                2,
+                TelemetryReport {
+                    instances: vec![instance(2, values)],
+                    ..TelemetryReport::default()
+                },
+            ),
         ]);
         let causes = view.causes(false).into_iter();
         texts(&Vec::from_iter(causes.map(|it| finding(it.level, it.sentence)))).join(" ")

@@ -18,7 +18,7 @@ use crate::{
     reports::{
         connections::Throttling,
         events::Kind,
-        refusals::{Error, PAUSE_MAX_MS, Refused, Resource, Series, Severity},
+        refusals::{Error, PAUSE_MAX_MS, RefusedRequest, Resource, Series, Severity},
     },
     ui::{Level, Table, fmt, link},
 };
@@ -33,7 +33,7 @@ const COMMITS_MIN: usize = 4;
 const SAME_REQUEST_MS: i64 = 5000;
 
 /// A series of refusals, and the broker that has recorded it.
-pub(super) type BrokerRefusals = (i32, Series<Refused>);
+pub(super) type BrokerRefusals = (i32, Series<RefusedRequest>);
 
 /// One cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of the
 /// client's `events` tells more about it.
@@ -46,7 +46,7 @@ pub(super) fn causes(
     for key in refusals.iter().filter_map(|(_, it)| recent_commit(it, now)) {
         *commits.entry(key).or_default() += 1;
     }
-    let mut merged: BTreeMap<_, Series<Refused>> = BTreeMap::new();
+    let mut merged: BTreeMap<_, Series<RefusedRequest>> = BTreeMap::new();
     for (_, series) in refusals {
         let repeats = recent_commit(series, now).and_then(|key| commits.get(&key));
         let is_trouble = is_trouble(series, now) || Some(&COMMITS_MIN) <= repeats;
@@ -97,7 +97,7 @@ pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Markup {
         .render()
 }
 
-fn is_trouble(series: &Series<Refused>, now: i64) -> bool {
+fn is_trouble(series: &Series<RefusedRequest>, now: i64) -> bool {
     match series.item.severity {
         Severity::Expected => false,
         Severity::Transient => {
@@ -109,7 +109,7 @@ fn is_trouble(series: &Series<Refused>, now: i64) -> bool {
 }
 
 /// Returns the key that a refused commit shares with its repeats. A client may commit so rarely that each refusal is its own series.
-fn recent_commit(series: &Series<Refused>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
+fn recent_commit(series: &Series<RefusedRequest>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
     let it = &series.item;
     let is_commit = matches!(it.error.of_kafka(), Some((ApiKey::OffsetCommit, _)));
     let is_recent = now.saturating_sub(series.last_ms) < RECENT_MS;
@@ -120,7 +120,7 @@ fn recent_commit(series: &Series<Refused>, now: i64) -> Option<(Error, &Resource
     ))
 }
 
-fn explains((_, event): &events::BrokerEvent, series: &Series<Refused>) -> bool {
+fn explains((_, event): &events::BrokerEvent, series: &Series<RefusedRequest>) -> bool {
     use ErrorCode as E;
     let Some((_, code)) = series.item.error.of_kafka() else {
         return false;
@@ -143,7 +143,7 @@ fn explains((_, event): &events::BrokerEvent, series: &Series<Refused>) -> bool 
         }
 }
 
-fn cause(series: &Series<Refused>, now: i64) -> Cause {
+fn cause(series: &Series<RefusedRequest>, now: i64) -> Cause {
     let (level, label) = if now.saturating_sub(series.last_ms) < RECENT_MS {
         label(&series.item)
     } else {
@@ -160,7 +160,7 @@ fn cause(series: &Series<Refused>, now: i64) -> Cause {
 }
 
 /// Critical is what keeps an application from writing or reading.
-fn label(refused: &Refused) -> (Level, &'static str) {
+fn label(refused: &RefusedRequest) -> (Level, &'static str) {
     use ApiKey as A;
     use Level::{Critical, Warning};
     match (refused.error, refused.error.of_kafka()) {
@@ -199,7 +199,7 @@ fn label(refused: &Refused) -> (Level, &'static str) {
     }
 }
 
-fn sentence(refused: &Refused) -> Markup {
+fn sentence(refused: &RefusedRequest) -> Markup {
     let (request, error) = names(refused.error);
     html! {
         (subject(&refused.client))
@@ -277,7 +277,7 @@ mod tests {
     const NOW: i64 = 1_000_000;
 
     fn series(code: ErrorCode, severity: Severity, first_ms: i64, last_ms: i64) -> BrokerRefusals {
-        let item = Refused {
+        let item = RefusedRequest {
             client: Client {
                 id: "shop".to_owned(),
                 principal: "User:alice".to_owned(),

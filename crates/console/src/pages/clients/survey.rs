@@ -117,7 +117,7 @@ impl Survey {
                 client.or_default().refusals.push((node, series));
             }
         }
-        let mut views: BTreeMap<Key, Vec<(i32, telemetry::Report)>> = BTreeMap::new();
+        let mut views: BTreeMap<Key, Vec<(i32, telemetry::TelemetryReport)>> = BTreeMap::new();
         for (node, report) in pushed.reports {
             incomplete.extend((0 < report.unlisted).then_some(node));
             for (key, report) in report.clients {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 use network::clock;
-use protocol::{batch::Builder, error::ErrorCode, partitioner};
+use protocol::{batch::BatchBuilder, error::ErrorCode, partitioner};
 use security::acl::Operation;
 
 use super::{
@@ -58,7 +58,7 @@ impl Record {
 
     fn batch(&self) -> Result<Bytes, Failure> {
         let headers: Vec<_> = self.headers.iter().map(|it| (&it.0[..], it.1.as_deref())).collect();
-        let mut builder = Builder::new();
+        let mut builder = BatchBuilder::new();
         builder.push(clock::now(), self.key.as_deref(), self.value.as_deref(), &headers);
         let batch = builder.build().map(|it| it.bytes().clone());
         batch.ok_or_else(|| bad_request("The record is too large for a batch."))

@@ -18,8 +18,8 @@ use crate::{
     reports::{
         Query, Refusal,
         records::{
-            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, ScanNested, Scanned, Span,
-            Surplus,
+            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, ScanNested, ScanReport,
+            Span, Surplus,
         },
     },
     ui::{self, Failure},
@@ -200,7 +200,7 @@ impl Search {
             };
             queries.push((leader, partitions, query));
         }
-        let mut all = Scanned::default();
+        let mut all = ScanReport::default();
         for scanned in self.scan(queries).await? {
             all.hits.extend(scanned.hits);
             all.spans.extend(scanned.spans);
@@ -328,7 +328,10 @@ impl Search {
     }
 
     /// An earlier release knows no decoders, so they are sent only if the user has chosen one.
-    async fn scan(&mut self, queries: Vec<(i32, Vec<i32>, Scan)>) -> Result<Vec<Scanned>, Failure> {
+    async fn scan(
+        &mut self,
+        queries: Vec<(i32, Vec<i32>, Scan)>,
+    ) -> Result<Vec<ScanReport>, Failure> {
         let chosen = |param| {
             DECODERS
                 .iter()

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use crate::{
     pages::words::{counted, finding, naming},
-    reports::status::Affected,
+    reports::status::AffectedPartitions,
     ui::{self, Finding, Level},
 };
 
@@ -25,7 +25,7 @@ pub(crate) enum State {
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) partitions: usize,
-    pub(crate) troubled: BTreeMap<State, Affected>,
+    pub(crate) troubled: BTreeMap<State, AffectedPartitions>,
     pub(crate) by_node: BTreeMap<i32, Share>,
 }
 
@@ -140,7 +140,7 @@ impl Health {
 
     /// Worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        let sentence = |(state, affected): (&State, &Affected)| {
+        let sentence = |(state, affected): (&State, &AffectedPartitions)| {
             let why = match state {
                 State::Offline => " Without a leader, no client can read or write.",
                 State::UnderMinIsr => " The ISR is smaller than min.insync.replicas.",

@@ -14,7 +14,7 @@ use crate::{
     pages::words::count,
     reports::{
         Refusal,
-        connections::{Connections, Report},
+        connections::{ConnectionReport, Connections},
     },
     ui::{self, Descending, Failure, Page, Table, fmt, link},
 };
@@ -133,7 +133,7 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
         .render()
 }
 
-fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<Report>) -> Markup {
+fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Markup {
     let mut rows = Vec::new();
     for (node, report) in &writers.reports {
         for connection in &report.connections {

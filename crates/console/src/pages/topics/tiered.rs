@@ -6,7 +6,7 @@ use super::{frame, leaders_logs};
 use crate::{
     context::Cx,
     pages::words::{known, nodes},
-    reports::topics::{Log, Logs, RemoteSegment, RemoteSegments, SEGMENTS_MAX, Tiered},
+    reports::topics::{Log, Logs, RemoteSegment, RemoteSegments, SEGMENTS_MAX, TieringStatus},
     ui::{self, Failure, Level, Page, Table, fmt},
 };
 
@@ -47,7 +47,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// A row is a log, its tiered part and its leader.
-fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, Tiered, i32)>) -> Markup {
+fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Markup {
     Table::new(cx, "", rows)
         .column("Partition", |(log, ..)| {
             let index = log.index.to_string();

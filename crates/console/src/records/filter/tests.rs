@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use proptest::proptest;
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use registry::{
     framing::{SchemaId, prefix},
     schema::{Format, Schema},
@@ -33,7 +33,7 @@ fn encoded(id: i32, indexes: &[u32], json: &str) -> Vec<u8> {
 }
 
 fn with_record<T>(value: Option<&[u8]>, look: impl FnOnce(&Candidate<'_>) -> T) -> T {
-    let mut builder = Builder::new();
+    let mut builder = BatchBuilder::new();
     builder.push(0, Some(b"k 1"), value, &[(b"trace.id", Some(b"7f"))]);
     let records = builder.build().unwrap().records(usize::MAX).unwrap();
     let look_up = |_, id| schema(id);

@@ -1,11 +1,11 @@
 use std::{cell::Cell, sync::Arc};
 
 use proptest::{collection::vec, prelude::any, prop_assert_eq, proptest};
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 use registry::schema::{Format, Schema};
 
 use super::*;
-use crate::reports::records::Scanned;
+use crate::reports::records::ScanReport;
 
 fn query(filter: &str, order: Order, hits_max: usize) -> Scan {
     Scan {
@@ -19,7 +19,7 @@ fn query(filter: &str, order: Order, hits_max: usize) -> Scan {
     }
 }
 
-fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) -> Found {
+fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) -> ScanResult {
     let long = |_, _| Ok(Arc::new(Schema::parse(Format::Avro, "\"long\"", &[]).unwrap()));
     let scanner = Scanner {
         query,
@@ -31,7 +31,7 @@ fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) ->
 }
 
 fn batch(base_offset: i64, codec: Compression, values: &[&[u8]]) -> Batch {
-    let mut builder = Builder::new().base_offset(base_offset).compression(codec, None);
+    let mut builder = BatchBuilder::new().base_offset(base_offset).compression(codec, None);
     for (at, value) in (0..).zip(values) {
         // Timestamps go up and down.
         builder.push((base_offset + at) * 7 % 5, None, Some(value), &[]);
@@ -88,7 +88,7 @@ proptest! {
             let read = log.iter().filter(|it| from <= it.header().last_offset()).take(batches_per_read);
             let bytes = read.flat_map(|it| it.bytes().to_vec()).collect();
             let found = scan(&query, span, bytes, &|| calls.replace(calls.get() + 1).is_multiple_of(calls_per_step));
-            let mut scanned = Scanned { hits: found.hits, spans: vec![found.span], ..Scanned::default() };
+            let mut scanned = ScanReport { hits: found.hits, spans: vec![found.span], ..ScanReport::default() };
             scanned.trim(order, hits_max, Surplus::Keep);
             offsets.extend(scanned.hits.iter().map(|it| it.offset));
             span = scanned.spans[0];

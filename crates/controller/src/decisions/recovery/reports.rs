@@ -18,8 +18,7 @@ pub type Key = (Uuid, i32);
 
 /// The log of a partition without a leader. Its end cannot change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: ReplicaLogReport
-pub struct Report {
+pub struct ReplicaLogReport {
     /// The partition's leader epoch in the broker's metadata.
     pub leader_epoch: i32,
     /// `None` if the log is gone, and no failed directory may have it.
@@ -29,7 +28,7 @@ pub struct Report {
 /// The logs that one heartbeat reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerReport {
-    pub logs: BTreeMap<Key, Report>,
+    pub logs: BTreeMap<Key, ReplicaLogReport>,
     /// The partition epoch in which the broker has synced each log that [awaits that](awaits_sync).
     pub synced: BTreeMap<Key, i32>,
 }
@@ -62,7 +61,7 @@ impl Reports {
 
     /// The logs that broker `id` will lead as soon as they have the start offsets in the result.
     pub fn deletions(&self, image: &ClusterImage, id: i32) -> BrokerReport {
-        let deletion = |(key, report): (&Key, &Report)| {
+        let deletion = |(key, report): (&Key, &ReplicaLogReport)| {
             let (topic, index, partition) = find(image, key).filter(|(.., it)| !it.has_leader())?;
             let Err(Wait::Deletion { best, start_offset }) =
                 self.compare(image, topic, index, partition).leader()
@@ -117,7 +116,7 @@ impl Reports {
         for &id in replicas.filter(|id| image.brokers.contains_key(id)) {
             let report = self.of(image, id).and_then(|it| it.logs.get(&(topic.id, index)));
             match report.filter(|it| it.leader_epoch == partition.leader_epoch) {
-                Some(Report { log: Some(log), .. }) => logs.push((id, log)),
+                Some(ReplicaLogReport { log: Some(log), .. }) => logs.push((id, log)),
                 Some(_) => lost.push(id),
                 None => missing.push(id),
             }
@@ -161,7 +160,7 @@ impl BrokerReport {
         let log = || {
             let (key, leader_epoch) = get_entry(&mut logs)?;
             let log = LogEnd::decode(&mut logs, &mut offsets)?;
-            Some((key, Report { leader_epoch, log }))
+            Some((key, ReplicaLogReport { leader_epoch, log }))
         };
         Some(Self {
             logs: std::iter::from_fn(log).collect(),

@@ -398,7 +398,7 @@ fn a_later_epoch_beats_the_last_member_only_if_it_is_known_as_committed() {
 
 #[test]
 fn fields_round_trip_and_a_truncated_one_is_harmless() {
-    let report = |log| Report { leader_epoch: 50, log };
+    let report = |log| ReplicaLogReport { leader_epoch: 50, log };
     let epochs = (0..50).map(|epoch| (epoch, i64::from(epoch))).collect();
     let id = Uuid::from_u128(7);
     let mut log = LogEnd::new(60, epochs);

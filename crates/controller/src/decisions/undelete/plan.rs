@@ -17,7 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::{Configs, NO_LEADER, Removal};
+use cluster::{Configs, NO_LEADER, TopicRemoval};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -90,8 +90,7 @@ pub struct TransactionEnding {
 
 /// One log directory's copies of a deleted topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-// RENAME: DeletedCopiesReport
-pub struct Report {
+pub struct DeletedCopiesReport {
     pub holder: Holder,
     pub deletion: Deletion,
     pub kept_until: i64,
@@ -153,7 +152,7 @@ impl LogCopy {
 }
 
 impl Deletion {
-    pub fn of(removal: &Removal) -> Self {
+    pub fn of(removal: &TopicRemoval) -> Self {
         let partitions = removal.topic.partitions.iter().map(|(index, info)| {
             let state = LastState {
                 replicas: info.replicas.clone(),
@@ -186,11 +185,15 @@ impl Deletion {
 
 /// Chooses the replicas of every partition. Brokers that are not in `responding` may have copies too. A partition without a complete
 /// copy gets the best remaining one, and a [`Choice::loss`].
-pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Vec<Choice> {
-    let is_same_deletion = |it: &&Report| {
+pub fn choose(
+    deletion: &Deletion,
+    reports: &[DeletedCopiesReport],
+    responding: &[i32],
+) -> Vec<Choice> {
+    let is_same_deletion = |it: &&DeletedCopiesReport| {
         (it.deletion.topic_id, it.deletion.offset) == (deletion.topic_id, deletion.offset)
     };
-    let reports: Vec<&Report> = reports.iter().filter(is_same_deletion).collect();
+    let reports: Vec<&DeletedCopiesReport> = reports.iter().filter(is_same_deletion).collect();
     let choose = |(index, state): (&i32, &LastState)| {
         choose_complete(*index, state, &reports, responding)
             .unwrap_or_else(|why| choose_remains(*index, state, &reports, &why))
@@ -199,7 +202,12 @@ pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Ve
 }
 
 /// Chooses the best readable copy. `why` is the reason that no copy is complete.
-fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str) -> Choice {
+fn choose_remains(
+    index: i32,
+    state: &LastState,
+    reports: &[&DeletedCopiesReport],
+    why: &str,
+) -> Choice {
     let own = reports.iter().filter(|it| state.replicas.contains(&it.holder.broker_id));
     let copies: Vec<_> = own.filter_map(|it| Some((*it, it.copies.get(&index)?))).collect();
     let readable = copies.iter().filter_map(|(report, copy)| Some((*report, copy.readable()?)));
@@ -229,7 +237,7 @@ fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str)
 fn choose_complete(
     index: i32,
     state: &LastState,
-    reports: &[&Report],
+    reports: &[&DeletedCopiesReport],
     responding: &[i32],
 ) -> Result<Choice, String> {
     let of_broker = |id: i32| {
@@ -310,10 +318,10 @@ mod tests {
         }
     }
 
-    fn report((broker_id, epoch, end_offset, high_watermark): Known) -> Report {
+    fn report((broker_id, epoch, end_offset, high_watermark): Known) -> DeletedCopiesReport {
         let copy =
             LogCopy { last_epoch: Some(epoch), end_offset, high_watermark, ..LogCopy::default() };
-        Report {
+        DeletedCopiesReport {
             holder: Holder { broker_id, broker_epoch: 1, directory: Uuid::nil() },
             deletion: deletion(50),
             kept_until: 0,
@@ -322,7 +330,7 @@ mod tests {
         }
     }
 
-    fn chosen(reports: &[Report]) -> Result<(Vec<i32>, Option<i32>), String> {
+    fn chosen(reports: &[DeletedCopiesReport]) -> Result<(Vec<i32>, Option<i32>), String> {
         let choice = choose(&deletion(50), reports, &[1, 2, 4]).remove(0);
         choice.loss.map_or(Ok(()), Err)?;
         Ok((choice.isr.iter().map(|it| it.broker_id).collect(), choice.absent_leader))
@@ -339,7 +347,7 @@ mod tests {
             (&[(1, 6, 7, 7), (3, 6, 8, 7)], &[3], Some(2)),
         ];
         for (copies, isr, absent) in cases {
-            let reports: Vec<Report> = copies.iter().copied().map(report).collect();
+            let reports: Vec<DeletedCopiesReport> = copies.iter().copied().map(report).collect();
             assert_eq!(chosen(&reports), Ok((isr.to_vec(), absent)), "{copies:?}");
         }
     }

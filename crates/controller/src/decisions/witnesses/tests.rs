@@ -162,7 +162,7 @@ fn a_controller_that_was_paused_has_no_evidence() {
 #[test]
 fn a_report_counts_only_from_a_neighbour_about_the_registered_process_until_it_is_withdrawn() {
     let image = cluster(5, |_| ());
-    let count = |witnesses: [i32; 2], report: Report, last: &[Report]| {
+    let count = |witnesses: [i32; 2], report: WitnessReport, last: &[WitnessReport]| {
         let mut evidence = Evidence::default();
         for now in [0, 300, 600] {
             for witness in witnesses {
@@ -172,7 +172,7 @@ fn a_report_counts_only_from_a_neighbour_about_the_registered_process_until_it_i
         evidence.take(&image, witnesses[0], last, 600);
         evidence.verdicts(&image, APART, 600).len()
     };
-    let earlier = Report { broker_epoch: EPOCH - 1, ..report(2) };
+    let earlier = WitnessReport { broker_epoch: EPOCH - 1, ..report(2) };
     assert_eq!(count([1, 3], report(2), &[report(2)]), 1);
     assert_eq!(count([1, 3], report(2), &[]), 0);
     assert_eq!(count([4, 5], report(2), &[report(2)]), 0);
@@ -203,15 +203,15 @@ fn witnesses_are_in_other_racks() {
 #[test]
 fn only_complete_reports_are_decoded() {
     let reports = [1, 2, 3].map(report);
-    let field = Report::encode(reports);
+    let field = WitnessReport::encode(reports);
     for size in 0..=field.len() {
         let count = (size / (field.len() / 3)).min(2);
-        assert_eq!(Report::decode(&field[..size]), reports[..count]);
+        assert_eq!(WitnessReport::decode(&field[..size]), reports[..count]);
     }
 }
 
-fn report(broker_id: i32) -> Report {
-    Report { broker_id, broker_epoch: EPOCH, silent_ms: SILENCE_MS }
+fn report(broker_id: i32) -> WitnessReport {
+    WitnessReport { broker_id, broker_epoch: EPOCH, silent_ms: SILENCE_MS }
 }
 
 fn ids(image: &ClusterImage, id: i32) -> Vec<i32> {
@@ -264,7 +264,7 @@ fn simulate(
         is_connected: bool,
         due_at: i64,
         wait: Option<Wait>,
-        report: Option<Report>,
+        report: Option<WitnessReport>,
     }
     let brokers = image.brokers.keys();
     let brokers = brokers.map(|id| (*id, BTreeMap::<i32, Probe>::new(), None, 0));
@@ -294,8 +294,8 @@ fn simulate(
                 } else if probe.due_at <= now && probe.is_connected {
                     let silent_ms = probe.wait.get_or_insert(Wait::begin(now)).look(now);
                     probe.due_at = now + LOOK_INTERVAL_MS as i64;
-                    probe.report =
-                        (OVERDUE_MS <= silent_ms).then_some(Report { silent_ms, ..report(*other) });
+                    probe.report = (OVERDUE_MS <= silent_ms)
+                        .then_some(WitnessReport { silent_ms, ..report(*other) });
                 }
                 if probe.report != before {
                     *heartbeat_at = now;
@@ -305,7 +305,7 @@ fn simulate(
                 continue;
             }
             *heartbeat_at = now + HEARTBEAT_INTERVAL_MS;
-            let reports: Vec<Report> = probes.values().filter_map(|it| it.report).collect();
+            let reports: Vec<WitnessReport> = probes.values().filter_map(|it| it.report).collect();
             for suspect in evidence.take(&image, *id, &reports, now) {
                 if reaches(controller, suspect.id) {
                     evidence.note_heartbeat(suspect.id, now);

@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use storage::{
     disk::Disk,
     error::Error as DiskError,
-    journal::{Journal, Place},
+    journal::{Journal, RecordLocation},
 };
 
 use super::{Base, damaged, record::Record};
@@ -39,12 +39,12 @@ pub(super) struct Content {
 /// An entry's position in the file, and its term.
 #[derive(Debug, Clone, Copy)]
 struct StoredEntry {
-    place: Place,
+    place: RecordLocation,
     term: u64,
 }
 
 impl Content {
-    fn replay(&mut self, record: Record, place: Place) -> Result<(), Error> {
+    fn replay(&mut self, record: Record, place: RecordLocation) -> Result<(), Error> {
         match record {
             Record::Owner(owner) => self.owner = owner,
             Record::Vote(vote) => self.vote = Some(vote),

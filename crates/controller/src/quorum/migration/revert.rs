@@ -10,9 +10,10 @@ use cluster::{ClusterImage, METADATA_VERSION};
 use network::clock::now;
 use openraft::EntryPayload;
 use protocol::batch::Batch;
-use storage::{directory::Directory, disk::Disk, properties::Identity};
+use storage::{directory::Directory, disk::Disk, properties::NodeIdentity};
 
 use super::quorum_state::{self, QuorumState};
+pub use crate::released::quorum_migration_revert::*;
 use crate::{
     error::Error,
     metadata::{
@@ -38,8 +39,7 @@ pub(crate) const HISTORY: History = History { bytes: u64::MAX, ms: -1 };
 
 /// The outcome of [`revert`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME: RevertOutcome released
-pub enum Reverted {
+pub enum RevertOutcome {
     /// The log was Apache Kafka's already.
     Unchanged,
     /// The log now ends at `end_offset`, with a record of `epoch`.
@@ -56,9 +56,9 @@ pub enum Reverted {
 pub fn revert(
     disk: Arc<dyn Disk>,
     log_dir: &Path,
-    identity: &Identity,
+    identity: &NodeIdentity,
     newest_metadata_version: i16,
-) -> Result<Reverted, Error> {
+) -> Result<RevertOutcome, Error> {
     if storage::directory::is_in_use(&*disk, log_dir) {
         let dir = log_dir.to_owned();
         return Err(storage::error::Error::InUse { dir }.into());
@@ -73,7 +73,7 @@ pub fn revert(
                 dir.display()
             )));
         }
-        return Ok(Reverted::Unchanged);
+        return Ok(RevertOutcome::Unchanged);
     }
     let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
     let reverted = revert_in(&directory, &disk, identity, newest_metadata_version);
@@ -87,12 +87,12 @@ pub fn revert(
 fn revert_in(
     directory: &Directory,
     disk: &Arc<dyn Disk>,
-    identity: &Identity,
+    identity: &NodeIdentity,
     newest_metadata_version: i16,
-) -> Result<Reverted, Error> {
+) -> Result<RevertOutcome, Error> {
     let log = open_log(directory, disk.clone(), &storage::config::Config::default(), HISTORY)?;
     let marker = directory.path().join(LOG_NAME).join(REVERTING);
-    let mut reverted = Reverted::Unchanged;
+    let mut reverted = RevertOutcome::Unchanged;
     if let Some((journal, _)) = RaftLog::open(disk.clone(), log.dir())? {
         check_owner(&journal, &log, &owner(identity.node_id, &identity.cluster_id))?;
         let is_resumed = disk.size(&marker).is_ok();
@@ -106,7 +106,7 @@ fn revert_in(
             let marked = storage::checkpoint::replace(&**disk, &marker, &[]);
             marked.map_err(|err| Error::io("write", &marker, err))?;
             write(&log, &journal, &batches, identity.node_id)?;
-            reverted = Reverted::Written { end_offset: image.offset + 1, epoch: image.epoch };
+            reverted = RevertOutcome::Written { end_offset: image.offset + 1, epoch: image.epoch };
         }
         quorum_state::unseal(log.disk(), log.dir())?;
         journal.remove()?;
@@ -123,7 +123,7 @@ fn revert_in(
 fn missing_batches(
     log: &Arc<MetadataLog>,
     journal: &RaftLog,
-    identity: &Identity,
+    identity: &NodeIdentity,
 ) -> Result<(ClusterImage, Vec<(Batch, i32)>), Error> {
     let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&identity.cluster_id))));
     let state = State::open(images, log.clone(), journal.clone(), true)?;

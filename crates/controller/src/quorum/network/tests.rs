@@ -1,13 +1,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use network::stream::Security;
+use network::stream::ConnectionSecurity;
 use openraft::{
     EntryPayload,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
 };
 use protocol::{
-    batch::Builder,
+    batch::BatchBuilder,
     extensions::key::{
         QUORUM_APPEND_ENTRIES, QUORUM_CONTROL, QUORUM_INSTALL_SNAPSHOT, QUORUM_VOTE,
     },
@@ -333,9 +333,14 @@ async fn error_after(responses: Vec<Bytes>) -> String {
     let address = listener.local_addr().unwrap().to_string();
     let addresses = [(1, address), (2, String::new()), (3, String::new())];
     let cluster_id = Some(CLUSTER.to_owned());
-    let voters =
-        Voters::new(2, cluster_id, addresses.into(), Timeouts::default(), &Security::default())
-            .unwrap();
+    let voters = Voters::new(
+        2,
+        cluster_id,
+        addresses.into(),
+        Timeouts::default(),
+        &ConnectionSecurity::default(),
+    )
+    .unwrap();
     voters.peers.get(1).unwrap().set_program(Some(Software::Sordini));
     let served = async {
         let (mut socket, _) = listener.accept().await.unwrap();
@@ -407,7 +412,7 @@ fn the_diagnosis_names_the_voters_that_an_election_waits_for() {
 fn second_of_three(cluster_id: Option<&str>) -> Voters {
     let addresses = (1..=3).map(|id| (id, "127.0.0.1:0".to_owned()));
     let timeouts = Timeouts::default();
-    let security = Security::default();
+    let security = ConnectionSecurity::default();
     let cluster_id = cluster_id.map(str::to_owned);
     Voters::new(2, cluster_id, addresses.collect(), timeouts, &security).unwrap()
 }
@@ -469,7 +474,7 @@ fn chunk() -> SnapshotChunk {
 }
 
 fn requests() -> Vec<Request> {
-    let mut batch = Builder::new();
+    let mut batch = BatchBuilder::new();
     batch.push(0, None, Some(b"record"), &[]);
     let batch = batch.build().expect("one record").bytes().clone();
     let entry = |term, index, payload| Entry { log_id: log_id(term, index), payload };

@@ -11,7 +11,7 @@ use cluster::{ClusterImage, METADATA_VERSION};
 use openraft::EntryPayload;
 use protocol::batch::Batch;
 use storage::{
-    directory::{self, State},
+    directory::{self, FolderState},
     disk,
 };
 
@@ -214,7 +214,7 @@ struct Scratch(PathBuf);
 
 impl Scratch {
     fn new() -> Result<Scratch, Error> {
-        let path = std::env::temp_dir().join(State::Deleted.name_of("sordini-recover"));
+        let path = std::env::temp_dir().join(FolderState::Deleted.name_of("sordini-recover"));
         let created = fs::DirBuilder::new().mode(0o700).create(&path);
         created.map_err(|err| Error::io("create", &path, err))?;
         Ok(Scratch(path))

@@ -25,7 +25,7 @@ use crate::{
         Effects, Group, GroupCoordinator,
         protocols::{self, MEMBER_ID_REQUIRED},
         rebalance::Cause,
-        request::{Response, Sent},
+        request::{ClientRequest, Response},
     },
 };
 
@@ -37,7 +37,7 @@ const NEW_MEMBER_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 const SKIP_ASSIGNMENT: i16 = 9;
 
 /// A request, and the client that has sent it.
-type Join = Sent<JoinGroupRequest>;
+type Join = ClientRequest<JoinGroupRequest>;
 
 impl GroupCoordinator {
     pub(in crate::group) fn join(

@@ -19,7 +19,7 @@ use crate::{
     group::{
         Effects, Group, GroupCoordinator,
         rebalance::{Cause, Culprit},
-        request::{Response, Sent},
+        request::{ClientRequest, Response},
     },
 };
 
@@ -29,7 +29,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn leave(
         &mut self,
         ticket: Ticket,
-        leave: Sent<LeaveGroupRequest>,
+        leave: ClientRequest<LeaveGroupRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
         let group_id = &*leave.body.group_id.0;

@@ -13,7 +13,7 @@ use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        request::{Response, Sent},
+        request::{ClientRequest, Response},
     },
 };
 
@@ -21,7 +21,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn sync(
         &mut self,
         ticket: Ticket,
-        sync: Sent<SyncGroupRequest>,
+        sync: ClientRequest<SyncGroupRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
         let group_id = &*sync.body.group_id.0;
@@ -39,7 +39,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn heartbeat(
         &mut self,
         ticket: Ticket,
-        heartbeat: Sent<HeartbeatRequest>,
+        heartbeat: ClientRequest<HeartbeatRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
         let group_id = &*heartbeat.body.group_id.0;

@@ -15,7 +15,7 @@ use crate::{
     Effects, Env, Machine, Origin, Outcome, Ticket,
     group::{
         GroupCoordinator,
-        request::{Client, Request, Sent},
+        request::{Client, ClientRequest, Request},
     },
 };
 
@@ -150,14 +150,14 @@ impl Bench {
     }
 }
 
-fn from<T>(client_id: &str, version: i16, body: T) -> Sent<T> {
+fn from<T>(client_id: &str, version: i16, body: T) -> ClientRequest<T> {
     let client = Client {
         version,
         id: Arc::from(client_id),
         address: [127, 0, 0, 1].into(),
         access: Default::default(),
     };
-    Sent { client, body }
+    ClientRequest { client, body }
 }
 
 /// Ids that a [`Bench`] makes count from 1.

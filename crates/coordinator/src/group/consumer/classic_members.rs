@@ -33,7 +33,7 @@ use crate::{
         embedded::Subscription,
         protocols::{self, CONSUMER, MEMBER_ID_REQUIRED},
         refusal::{Refusal, check_instance, find_member, refusal, unknown_instance},
-        request::{Client, Response, Sent},
+        request::{Client, ClientRequest, Response},
     },
 };
 
@@ -41,7 +41,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn join_consumer_group(
         &mut self,
         ticket: Ticket,
-        join: Sent<JoinGroupRequest>,
+        join: ClientRequest<JoinGroupRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
         let Some((group_id, group)) = self.consumer_group(&join.body.group_id) else {
@@ -64,10 +64,10 @@ impl GroupCoordinator {
     fn join_step(
         &mut self,
         group_id: &Arc<str>,
-        join: &Sent<JoinGroupRequest>,
+        join: &ClientRequest<JoinGroupRequest>,
         env: &mut Env<'_>,
     ) -> Result<(JoinGroupResponse, Effects), Refusal> {
-        let Sent { client, body: join } = join;
+        let ClientRequest { client, body: join } = join;
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return Err(refusal(ErrorCode::UnknownMemberId, ""));
         };
@@ -233,7 +233,7 @@ impl GroupCoordinator {
     pub(in crate::group) fn leave_consumer_group(
         &mut self,
         ticket: Ticket,
-        leave: Sent<LeaveGroupRequest>,
+        leave: ClientRequest<LeaveGroupRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
         let leave = leave.body;

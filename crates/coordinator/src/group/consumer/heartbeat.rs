@@ -36,7 +36,7 @@ use crate::{
             Refusal, check_instance, is_full, not_found, refusal, unknown_instance, unknown_member,
             unreleased,
         },
-        request::{Client, ConsumerHeartbeat, Response, Sent},
+        request::{Client, ClientRequest, ConsumerHeartbeat, Response},
     },
 };
 
@@ -75,7 +75,7 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let ConsumerHeartbeat { sent, regex } = heartbeat;
-        let Sent { client, mut body } = sent;
+        let ClientRequest { client, mut body } = sent;
         let outcome = validate(&body, client.version, &env.config.groups).and_then(|()| {
             if body.member_id.is_empty() {
                 body.member_id = StrBytes::from_string(new_member_id(env));

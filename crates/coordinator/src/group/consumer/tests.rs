@@ -47,7 +47,7 @@ use crate::{
     group::{
         Committer, Effects, Group, GroupCoordinator, Task, compacted,
         embedded::{self, encode_assignment},
-        request::{Client, ConsumerHeartbeat, Request, Response, Sent},
+        request::{Client, ClientRequest, ConsumerHeartbeat, Request, Response},
     },
 };
 
@@ -573,7 +573,7 @@ fn keep(world: &mut World, member_id: &str, epoch: &str, words: &[&str]) -> Stri
         .with_generation_id_or_member_epoch(epoch.parse().expect("an epoch"))
         .with_topics(topics.collect());
     let client = client(9);
-    let response = world.call(Request::Commit(Sent { client, body }));
+    let response = world.call(Request::Commit(ClientRequest { client, body }));
     outcome(response.map(|_| ()))
 }
 
@@ -621,7 +621,7 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
         });
         topics.collect()
     });
-    let request = Sent { client: client(1), body: request };
+    let request = ClientRequest { client: client(1), body: request };
     let response = match world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
         Ok(Response::ConsumerHeartbeat(response)) => response,
         Ok(other) => panic!("not the response to a heartbeat: {other:?}"),
@@ -712,7 +712,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                     .with_name(text(protocol))
                     .with_metadata(Bytes::from(metadata)),
             ];
-            let body = Sent { client: client(9), body: join };
+            let body = ClientRequest { client: client(9), body: join };
             let response = world.call_and_wait(Request::Join(body));
             response.map_or("waits".to_owned(), shown)
         }
@@ -732,20 +732,20 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_protocol_type(Some(text("consumer")))
                 .with_protocol_name(Some(text("range")))
                 .with_assignments(assignments.collect());
-            shown(world.call(Request::Sync(Sent { client: client(5), body })))
+            shown(world.call(Request::Sync(ClientRequest { client: client(5), body })))
         }
         ["beat", generation] => {
             let body = HeartbeatRequest::default()
                 .with_group_id(group_id)
                 .with_generation_id(generation.parse().expect("a generation"))
                 .with_member_id(text(member_id));
-            shown(world.call(Request::Heartbeat(Sent { client: client(4), body })))
+            shown(world.call(Request::Heartbeat(ClientRequest { client: client(4), body })))
         }
         ["leave"] => {
             let member = MemberIdentity::default().with_member_id(text(member_id));
             let body =
                 LeaveGroupRequest::default().with_group_id(group_id).with_members(vec![member]);
-            shown(world.call(Request::Leave(Sent { client: client(5), body })))
+            shown(world.call(Request::Leave(ClientRequest { client: client(5), body })))
         }
         _ => panic!("unknown command: {words:?}"),
     }
@@ -1763,7 +1763,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
         request.subscribed_topic_names = Some(names.collect());
         consumer.to_say = false;
     }
-    let request = Sent { client: client(1), body: request };
+    let request = ClientRequest { client: client(1), body: request };
     let Ok(Response::ConsumerHeartbeat(response)) =
         world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
     else {
@@ -1844,7 +1844,7 @@ proptest! {
                         .with_member_id(text(&format!("m{at}")))
                         .with_member_epoch(-1);
                     consumers[at] = Consumer { subscription: at % 3, ..Consumer::default() };
-                    let leave = Sent { client: client(1), body: leave };
+                    let leave = ClientRequest { client: client(1), body: leave };
                     let _ = world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(leave)));
                 }
                 13 => world.reload(),

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::super::{
     Committer, Effects, Group, GroupCoordinator,
-    request::{Response, Sent},
+    request::{ClientRequest, Response},
 };
 use crate::{Env, Producer, Ticket};
 
@@ -63,10 +63,10 @@ impl GroupCoordinator {
     pub(in crate::group) fn commit(
         &mut self,
         ticket: Ticket,
-        commit: Sent<OffsetCommitRequest>,
+        commit: ClientRequest<OffsetCommitRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Sent { client, body } = commit;
+        let ClientRequest { client, body } = commit;
         let group_id = body.group_id.0;
         let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
             for topic in &body.topics {
@@ -127,10 +127,10 @@ impl GroupCoordinator {
     pub(in crate::group) fn commit_in_transaction(
         &mut self,
         ticket: Ticket,
-        commit: Sent<TxnOffsetCommitRequest>,
+        commit: ClientRequest<TxnOffsetCommitRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Sent { client, body } = commit;
+        let ClientRequest { client, body } = commit;
         let group_id = body.group_id;
         let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
             for topic in &body.topics {

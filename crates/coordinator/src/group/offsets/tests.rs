@@ -39,7 +39,7 @@ use crate::{
     Effects, Env, Machine, Origin, Producer, Ticket,
     group::{
         GroupCoordinator,
-        request::{Client, DeleteGroups, FetchOffsets, Request, Response, Sent},
+        request::{Client, ClientRequest, DeleteGroups, FetchOffsets, Request, Response},
     },
 };
 
@@ -448,14 +448,14 @@ fn replay(machine: &mut GroupCoordinator, entry: Entry, offset: i64) {
     }
 }
 
-fn from<T>(version: i16, body: T) -> Sent<T> {
+fn from<T>(version: i16, body: T) -> ClientRequest<T> {
     let client = Client {
         version,
         id: Arc::from("client"),
         address: [127, 0, 0, 1].into(),
         access: Default::default(),
     };
-    Sent { client, body }
+    ClientRequest { client, body }
 }
 
 fn name(topic: &str) -> TopicName {

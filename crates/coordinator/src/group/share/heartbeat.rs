@@ -27,7 +27,7 @@ use crate::{
             Refusal, check_not_blank, invalid, is_full, not_found, not_of_kind, refusal,
             unknown_member,
         },
-        request::{Client, Response, Sent},
+        request::{Client, ClientRequest, Response},
     },
 };
 
@@ -39,10 +39,10 @@ impl GroupCoordinator {
     pub(in crate::group) fn share_heartbeat(
         &mut self,
         ticket: Ticket,
-        heartbeat: Sent<ShareGroupHeartbeatRequest>,
+        heartbeat: ClientRequest<ShareGroupHeartbeatRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Sent { client, body } = heartbeat;
+        let ClientRequest { client, body } = heartbeat;
         let outcome = validate(&body).and_then(|()| match body.member_epoch {
             LEAVES => self.share_leave(&body, env),
             _ => self.share_step(&client, &body, env),

@@ -26,7 +26,7 @@ use crate::{
     Env, Machine, Origin, Ticket,
     group::{
         Effects, Group, GroupCoordinator, Task, compacted,
-        request::{Client, Request, Response, Sent},
+        request::{Client, ClientRequest, Request, Response},
     },
 };
 
@@ -158,7 +158,7 @@ impl World {
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             access: Default::default(),
         };
-        let response = self.call(Request::ShareHeartbeat(Sent { client, body }));
+        let response = self.call(Request::ShareHeartbeat(ClientRequest { client, body }));
         let Ok(Response::ShareHeartbeat(response)) = response else {
             panic!("{response:?}");
         };

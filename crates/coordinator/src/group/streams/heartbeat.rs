@@ -36,7 +36,7 @@ use crate::{
             Refusal, check_instance, find_member, is_full, not_found, not_of_kind,
             unknown_instance, unknown_member, unreleased,
         },
-        request::{Client, Response, Sent},
+        request::{Client, ClientRequest, Response},
     },
 };
 
@@ -69,10 +69,10 @@ impl GroupCoordinator {
     pub(in crate::group) fn streams_heartbeat(
         &mut self,
         ticket: Ticket,
-        heartbeat: Sent<StreamsGroupHeartbeatRequest>,
+        heartbeat: ClientRequest<StreamsGroupHeartbeatRequest>,
         env: &mut Env<'_>,
     ) -> Effects {
-        let Sent { client, body } = heartbeat;
+        let ClientRequest { client, body } = heartbeat;
         let outcome = validate(&body).and_then(|()| match body.member_epoch {
             LEFT | AWAY => self.streams_leave(&body),
             _ => self.streams_step(&client, &body, env),

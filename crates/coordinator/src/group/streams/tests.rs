@@ -29,7 +29,7 @@ use crate::{
     Env, Machine, Origin, Ticket,
     group::{
         Committer, Effects, Group, GroupCoordinator, compacted,
-        request::{Client, DeleteGroups, DescribeStreamsGroups, Request, Response, Sent},
+        request::{Client, ClientRequest, DeleteGroups, DescribeStreamsGroups, Request, Response},
     },
 };
 
@@ -140,7 +140,7 @@ impl World {
     fn heartbeat(&mut self, request: StreamsGroupHeartbeatRequest) -> Heartbeat {
         let client = client(1);
         let body = request;
-        match self.call(Request::StreamsHeartbeat(Sent { client, body })) {
+        match self.call(Request::StreamsHeartbeat(ClientRequest { client, body })) {
             Response::StreamsHeartbeat(heartbeat) => heartbeat,
             other => panic!("{other:?}"),
         }
@@ -582,7 +582,7 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
     let classic = || {
         let client = client(4);
         let body = join.clone();
-        Request::Join(Sent { client, body })
+        Request::Join(ClientRequest { client, body })
     };
     // Version 4 issues a member id first, so the group has no members yet.
     world.call(classic());

@@ -92,8 +92,7 @@ impl Extensions {
 
 impl Token {
     /// Reads an issuer's response to a [`Grant`].
-    // RENAME: from_response released
-    pub fn of_answer(response: &str, now_ms: i64) -> Result<Self, String> {
+    pub fn from_response(response: &str, now_ms: i64) -> Result<Self, String> {
         let response: Value = serde_json::from_str(response).unwrap_or_default();
         // Kafka takes the second too.
         let text =
@@ -212,7 +211,7 @@ mod tests {
     fn a_response_without_a_living_token_is_a_failure() {
         let response = |token: &str| serde_json::json!({"access_token": token}).to_string();
         let endless = unsecured_token("a", 0, i64::MAX);
-        assert!(Token::of_answer(&response(&endless), 5000).is_ok());
+        assert!(Token::from_response(&response(&endless), 5000).is_ok());
         for (response, why) in [
             ("<html>".to_owned(), "no access_token"),
             (response("opaque"), "no JWT"),
@@ -220,7 +219,7 @@ mod tests {
             (response("e30.e30."), "no claim exp"),
             (response(&unsecured_token("a", 0, 5000)), "has expired"),
         ] {
-            let failure = Token::of_answer(&response, 5000).expect_err(why);
+            let failure = Token::from_response(&response, 5000).expect_err(why);
             assert!(failure.contains(why), "{failure}");
         }
     }

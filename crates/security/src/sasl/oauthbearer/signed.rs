@@ -12,8 +12,7 @@ const CANDIDATES_MAX: usize = 8;
 
 /// The claims that a token must have, besides being signed with one of the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME: SignedValidator released
-pub struct Signed {
+pub struct SignedValidator {
     /// `None`: whatever it says.
     pub audience: Option<Vec<String>>,
     pub issuer: Option<String>,
@@ -35,7 +34,7 @@ fn invalid(reason: &str) -> NotAccepted {
     NotAccepted::Invalid(Invalid::new(reason))
 }
 
-impl Signed {
+impl SignedValidator {
     pub fn validate(&self, token: &str, keys: &Keys, now_ms: i64) -> Result<Claims, NotAccepted> {
         let malformed = || invalid("the token is not signed, or no token at all");
         let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
@@ -138,8 +137,8 @@ mod tests {
         encode(&header, claims, key).expect("a token")
     }
 
-    fn rules() -> Signed {
-        Signed {
+    fn rules() -> SignedValidator {
+        SignedValidator {
             audience: Some(vec!["kafka".to_owned()]),
             issuer: Some("https://issuer".to_owned()),
             user_claim: "sub".to_owned(),

@@ -22,7 +22,7 @@ use crate::{
     batches::batch_of,
     group::{
         GroupCoordinator,
-        request::{Client, ConsumerHeartbeat, DeleteGroups, Request, Sent},
+        request::{Client, ClientRequest, ConsumerHeartbeat, DeleteGroups, Request},
     },
 };
 
@@ -345,7 +345,7 @@ fn check(group: &str, log: &str, steps: &str) {
                     }
                 }
                 let client = Client { id: "cid".into(), ..super::client(1) };
-                let heartbeat = Sent { client, body: request };
+                let heartbeat = ClientRequest { client, body: request };
                 world
                     .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(heartbeat)))
                     .expect("a response");

@@ -1,0 +1,14 @@
+//! Released names that the product no longer uses. Only programs outside this workspace do.
+
+impl crate::metrics::Api {
+    #[deprecated = "use `count_error_code`"]
+    pub fn answered(&self, code: i16, times: u64) {
+        self.count_error_code(code, times);
+    }
+}
+
+pub(crate) mod config {
+    pub use config::{
+        ConfigRefusal as Refused, IgnoredValue as Ignored, ReplicaFetchConfig as Fetching,
+    };
+}
