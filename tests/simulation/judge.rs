@@ -67,6 +67,8 @@ struct History {
     groups_with_loss: BTreeSet<&'static str>,
     /// The same for one of their batches.
     producers_with_loss: BTreeSet<(Partition, Option<i64>)>,
+    /// The offsets of the markers that no disk has any more, each with the name of its partition.
+    lost_markers: BTreeSet<(String, i64)>,
     group: groups::Group,
     exceptions: BTreeMap<Exception, usize>,
 }

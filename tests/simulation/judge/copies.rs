@@ -202,9 +202,10 @@ impl Copies {
 }
 
 impl History {
-    fn destroy(&mut self, partition: &str, batch: &Batch, exception: Exception) {
+    pub(super) fn destroy(&mut self, partition: &str, batch: &Batch, exception: Exception) {
         if batch.header().is_control() {
             self.groups_with_loss.extend(self.groups.get(&batch.header().producer_id));
+            self.lost_markers.insert((partition.to_owned(), batch.header().base_offset));
         } else if is_internal(partition) {
             let text = String::from_utf8_lossy(batch.bytes());
             self.groups_with_loss

@@ -10,7 +10,7 @@ use std::{
 
 use simulator::now;
 
-use super::{Exception, Judge, RecordId};
+use super::{Exception, Judge, Record, RecordId};
 use crate::{
     clients::MEMBERS,
     setup::{PLAIN, Partition},
@@ -134,11 +134,17 @@ impl Judge {
         // Offsets that are given out again may lie below the group's start offset.
         let partitions =
             Vec::from_iter(Partition::of(&[PLAIN]).into_iter().filter(|it| !history.has_loss(*it)));
+        // A member acknowledges the offset of a marker too, so the group may have passed the record that replaces a lost one.
+        let replaces_marker = |it: &Record| {
+            it.offset
+                .is_some_and(|at| history.lost_markers.contains(&(it.partition.to_string(), at)))
+        };
         let mut records = history.records.iter().enumerate();
         let undelivered = records.find(|(id, it)| {
             it.promised_at.is_some_and(|at| at < before)
                 && partitions.contains(&it.partition)
                 && !history.group.delivered.contains(id)
+                && !replaces_marker(it)
         });
         undelivered.map(|(id, _)| id).filter(|_| !history.groups_with_loss.contains(MEMBERS))
     }

@@ -1,5 +1,7 @@
 //! The judge finds each kind of broken promise.
 
+use protocol::batch::Builder;
+
 use super::*;
 use crate::setup::PLAIN;
 
@@ -113,6 +115,24 @@ fn a_record_that_the_share_group_skips_is_found() {
     let judge = two_records(None);
     judge.deliver(PARTITION, &[0], Duration::MAX);
     assert_eq!(judge.undelivered_record(Duration::MAX), Some(1));
+}
+
+/// A power cut takes only the marker at the end of the log, which the share group has passed.
+#[test]
+fn the_share_group_may_skip_only_the_record_that_replaces_a_lost_marker() {
+    let judge = Judge::default();
+    let mut marker = Builder::new().base_offset(5).producer(7, 0, -1).control();
+    marker.push(0, Some(&[0, 0, 0, 1][..]), Some(&[0; 6][..]), &[]);
+    judge.history().destroy(&PARTITION.to_string(), &marker.build().unwrap(), Exception::EveryDisk);
+
+    judge.acknowledge(judge.send(PARTITION, None, None, 2), Some(5));
+    assert_eq!(judge.undelivered_record(Duration::MAX), Some(1));
+    judge.deliver(PARTITION, &[1], Duration::MAX);
+    assert_eq!(judge.undelivered_record(Duration::MAX), None);
+
+    let other = Partition { index: 1, ..PARTITION };
+    judge.acknowledge(judge.send(other, None, None, 1), Some(5));
+    assert_eq!(judge.undelivered_record(Duration::MAX), Some(2));
 }
 
 fn committed_at_5() -> Judge {
