@@ -555,20 +555,21 @@ async fn begin(
         let stored = persister::call_with_retries(shares, request).await;
         stored.map_err(member_code)?;
     }
-    if log.end_offset() < start {
-        warn!(
-            target: LOG,
-            partition = %share.partition.name(),
-            group_id = &*share.key.group_id,
-            start,
-            end = log.end_offset(),
-            "a share group is beyond the end of the log, and skips new records until there: reset its offsets"
-        );
-    }
     let batches = state.batches.iter().filter_map(persister::stored);
     let batches: Vec<StoredRange> = batches.collect();
     let mut records = SharePartition::restore(start, &batches);
     records.log_starts(log.start_offset());
+    // The stored start offset does not include the outcomes of the last write.
+    if log.end_offset() < records.end() {
+        warn!(
+            target: LOG,
+            partition = %share.partition.name(),
+            group_id = &*share.key.group_id,
+            group_offset = records.end(),
+            end = log.end_offset(),
+            "a share group is beyond the end of the log, and skips new records until there: reset its offsets"
+        );
+    }
     Ok(LoadedShare { state_epoch: state.state_epoch, records })
 }
 

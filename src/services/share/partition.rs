@@ -219,8 +219,7 @@ impl SharePartition {
     }
 
     /// The first offset that was never acquired.
-    #[cfg(test)]
-    fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.end
     }
 
