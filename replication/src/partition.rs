@@ -32,7 +32,6 @@ mod leader_purge;
 mod leadership;
 pub mod leading;
 pub mod marker;
-pub(crate) mod ranks;
 mod read;
 pub mod readers;
 mod repair_state;
@@ -52,7 +51,7 @@ use storage::{
     config::Config as LogConfig,
     directory::Directory,
     error::Error as StorageError,
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     log::{Log, ShutdownKind},
 };
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 //! Looking a partition up takes no lock. Images are applied one at a time. That opens, creates and renames logs, so it must run on a
 //! thread that may wait for the disk.
 //!
-//! [`Partitions`] is a facade. Each of its parts owns its data and its lock, and `ranks` has the order of those locks.
+//! [`Partitions`] is a facade. Each of its parts owns its data and its lock, and [`ranks`] has the order of those locks.
 
 mod config_resolver;
 mod deleted_logs;
@@ -16,7 +16,6 @@ mod log_restorer;
 mod log_retirement;
 mod moved_logs;
 mod pending_assignments;
-mod ranks;
 mod recovery_reports;
 mod registration_note;
 mod relocation;

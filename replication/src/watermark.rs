@@ -8,10 +8,8 @@ use std::sync::{
     atomic::{AtomicI64, AtomicUsize, Ordering},
 };
 
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 use tokio::sync::Notify;
-
-use crate::partition::ranks;
 
 /// An offset that only advances, except by [`Watermark::reset`].
 #[derive(Debug)]

@@ -1,9 +1,11 @@
-//! Locks that have a rank in the broker's one order of locks.
+//! Locks that have a rank in the broker's one order of locks, which [`ranks`] lists.
 //!
 //! A thread takes locks in ascending order of their ranks, so no two threads can wait for each other. A debug build asserts that, and so
 //! every test and every seed of the simulation checks it. In a release build these types are the standard library's locks.
 //!
 //! The locks ignore poisoning, so that a panic in one thread does not spread to the others.
+
+pub mod ranks;
 
 use std::{
     ops::{Deref, DerefMut},

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! One thread writes at a time, and holds the writer's lock during its calls into the page cache. A read finds its batches in the view,
-//! whose lock is held for arithmetic only. `lock_ranks` lists all locks in their order.
+//! whose lock is held for arithmetic only. [`ranks`] lists all locks in their order.
 //!
 //! [`Log`] only delegates, and `facade` has its methods by subject. The state is divided into parts:
 //!
@@ -39,7 +39,6 @@ mod flush;
 mod holes;
 mod journal_cursor;
 mod kept_copies;
-mod lock_ranks;
 mod page_cache;
 mod producer_snapshots;
 mod producer_state;
@@ -103,7 +102,7 @@ use crate::{
     disk::Disk,
     error::Error,
     files::LogFolder,
-    lock_order::{RankedGuard, RankedMutex, RankedRwLock},
+    lock_order::{RankedGuard, RankedMutex, RankedRwLock, ranks},
     recovery::{self, RecoveredLog},
 };
 pub use crate::{
@@ -120,19 +119,19 @@ pub struct Log {
     /// The log's entry for its directory's list of pending logs. It dangles unless the log is in a directory.
     weak_self: Weak<Log>,
     class: LogClass,
-    config: RankedRwLock<Arc<Config>, { lock_ranks::CONFIG }>,
+    config: RankedRwLock<Arc<Config>, { ranks::CONFIG }>,
 
-    writer: RankedMutex<WriterState, { lock_ranks::WRITER }>,
-    view: RankedRwLock<LogView, { lock_ranks::VIEW }>,
+    writer: RankedMutex<WriterState, { ranks::WRITER }>,
+    view: RankedRwLock<LogView, { ranks::VIEW }>,
     tail_demand: TailDemand,
     producer_summary: ProducerSummary,
     epoch_file: EpochFile,
 
-    flush_lock: RankedMutex<(), { lock_ranks::FLUSH }>,
+    flush_lock: RankedMutex<(), { ranks::FLUSH }>,
     unflushed: UnflushedBytes,
     journal_cursor: JournalCursor,
 
-    removal_lock: RankedMutex<(), { lock_ranks::REMOVAL }>,
+    removal_lock: RankedMutex<(), { ranks::REMOVAL }>,
     postponement: PostponementNotice,
     kept_copies: KeptCopies,
     compaction: CompactionControl,

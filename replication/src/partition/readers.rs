@@ -9,10 +9,10 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 use tokio::sync::Notify;
 
-use super::{FetchIsolation, Partition, ranks};
+use super::{FetchIsolation, Partition};
 pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.

@@ -5,9 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 
-use super::{LeaderPurge, ranks};
+use super::LeaderPurge;
 
 /// A replica's copy of this one counts as abandoned after this long without a read. It is longer than the timeout of a fetch.
 const READ_PAUSE_MAX_MS: u64 = 60_000;

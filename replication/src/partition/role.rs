@@ -6,9 +6,12 @@
 use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 
 use network::disk_lock::{DiskLock, MutexGuard};
-use storage::{lock_order::RankedGuard, log::Log};
+use storage::{
+    lock_order::{RankedGuard, ranks},
+    log::Log,
+};
 
-use super::{Leadership, PartitionName, leadership::LeadershipView, ranks, watermarks::Watermarks};
+use super::{Leadership, PartitionName, leadership::LeadershipView, watermarks::Watermarks};
 use crate::replica::leader::FollowerTracker;
 
 /// The value of `led_since` while this broker does not lead. It is later than any real epoch.

@@ -17,17 +17,14 @@ use network::clock;
 use storage::{
     directory::{Directory, FolderState},
     error::Error,
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     log::ShutdownKind,
     properties::encode_uuid,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{
-    deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, DeletionNote, LACKS_TIERING},
-    ranks,
-};
+use super::deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, DeletionNote, LACKS_TIERING};
 use crate::partition::LogLocation;
 
 const LOG: &str = "sordini_replication::partitions::deleted";

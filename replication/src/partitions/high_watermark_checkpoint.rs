@@ -5,14 +5,14 @@
 use std::sync::{Arc, Weak};
 
 use storage::{
-    checkpoint::OffsetsByLog, directory::Directory, error::Error, lock_order::RankedMutex,
+    checkpoint::OffsetsByLog,
+    directory::Directory,
+    error::Error,
+    lock_order::{RankedMutex, ranks},
 };
 use tracing::error;
 
-use super::{
-    ranks,
-    replica_table::{ReplicaMap, ReplicaState, ReplicaTable},
-};
+use super::replica_table::{ReplicaMap, ReplicaState, ReplicaTable};
 use crate::partition::Partition;
 
 const LOG: &str = "sordini_replication::partitions";

@@ -11,7 +11,10 @@ use std::{
 };
 
 use cluster::{Broker, ClusterImage, Topic};
-use storage::{directory::Directory, lock_order::RankedMutex};
+use storage::{
+    directory::Directory,
+    lock_order::{RankedMutex, ranks},
+};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -21,7 +24,6 @@ use super::{
     log_opening::{LogOpening, OpenedReplica, set_aside_as_stray},
     log_restorer::RestoredWatermarks,
     log_retirement::LogRetirement,
-    ranks,
     replica_roles::leadership,
     replica_table::{ReplicaMap, ReplicaState, log_name},
     tiered,

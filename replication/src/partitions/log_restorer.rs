@@ -17,7 +17,7 @@ use controller::decisions::undelete::{
 use storage::{
     directory::RestorableLog,
     error::Error,
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     log::{Log, RecoveryInput, ShutdownKind},
 };
 use tracing::{error, info};
@@ -29,7 +29,6 @@ use super::{
     deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, LACKS_TIERING, describe_log},
     log_directories::LogDirectories,
     log_opening::set_aside_as_stray,
-    ranks,
     replica_table::{ReplicaMap, ReplicaState, log_name},
     unclaimed_logs::UnclaimedLogs,
 };

@@ -11,11 +11,11 @@ use std::{path::PathBuf, sync::Arc};
 use cluster::{ClusterImage, PartitionInfo};
 use storage::{
     directory::{Directory, FolderState},
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
 };
 use tracing::{error, info};
 
-use super::{config_resolver::ConfigResolver, deleted_logs::PendingRemoval, ranks};
+use super::{config_resolver::ConfigResolver, deleted_logs::PendingRemoval};
 use crate::partition::{LogLocation, PartitionName};
 
 const LOG: &str = "sordini_replication::partitions::keeping";

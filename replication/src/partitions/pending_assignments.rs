@@ -4,12 +4,11 @@ use std::{collections::HashSet, sync::Arc};
 
 use cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo};
 use controller::decisions::directories::{Assignment, has_directory_ids};
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 use uuid::Uuid;
 
 use super::{
     log_directories::LogDirectories,
-    ranks,
     replica_table::{ReplicaState, ReplicaTable},
 };
 

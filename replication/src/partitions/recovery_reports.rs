@@ -9,13 +9,12 @@ use cluster::{ClusterImage, PartitionInfo, Topic};
 use controller::decisions::recovery::{
     BrokerReport, Key, ReplicaLogReport, awaits_sync, wants_reports,
 };
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
     log_directories::LogDirectories,
-    ranks,
     replica_table::{ReplicaMap, ReplicaState, ReplicaTable},
 };
 use crate::partition::checkpoint_start_offsets;

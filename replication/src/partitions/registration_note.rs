@@ -3,13 +3,15 @@
 //! The note names a broker epoch, and counts only for that epoch. A copy from an earlier process therefore claims nothing.
 
 use cluster::ClusterImage;
-use storage::{directory::StoredRegistration, lock_order::RankedMutex};
+use storage::{
+    directory::StoredRegistration,
+    lock_order::{RankedMutex, ranks},
+};
 use tracing::error;
 use uuid::Uuid;
 
 use super::{
     log_directories::LogDirectories,
-    ranks,
     replica_table::{ReplicaTable, TopicPartitions},
 };
 use crate::partition::PartitionConfig;

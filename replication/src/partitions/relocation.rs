@@ -26,13 +26,13 @@ use protocol::batch::{Batch, BatchError, BatchHeader};
 use storage::{
     directory::{Directory, FolderState, space::WritePurpose},
     error::{Error, ErrorClass},
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     log::Log,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{ranks, relocation_throttle::RelocationThrottle};
+use super::relocation_throttle::RelocationThrottle;
 use crate::partition::{LogLocation, Partition};
 
 /// A move reads and writes this many bytes at a time.

@@ -5,9 +5,8 @@ use std::{
     time::Duration,
 };
 
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 
-use super::ranks;
 use crate::replica::throttle::Throttle;
 
 /// A throttled move sleeps at most this long at a time, because it may be cancelled, or the limit may change.

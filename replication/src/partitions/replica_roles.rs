@@ -5,11 +5,10 @@
 use std::sync::Arc;
 
 use cluster::{ClusterImage, PartitionInfo, ResourceKind};
-use storage::lock_order::RankedMutex;
+use storage::lock_order::{RankedMutex, ranks};
 
 use super::{
     config_resolver::ConfigResolver,
-    ranks,
     registration_note::RegistrationNote,
     replica_table::{ReplicaState, ReplicaTable},
 };

@@ -5,12 +5,12 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use super::{lock_ranks, removal_guard::RemovalGuard};
-use crate::lock_order::{RankedGuard, RankedMutex};
+use super::removal_guard::RemovalGuard;
+use crate::lock_order::{RankedGuard, RankedMutex, ranks};
 
 #[derive(Debug, Default)]
 pub(super) struct CompactionControl {
-    lock: RankedMutex<(), { lock_ranks::COMPACTION }>,
+    lock: RankedMutex<(), { ranks::COMPACTION }>,
     is_ended: AtomicBool,
     keeps_tombstones: AtomicBool,
 }

@@ -2,14 +2,20 @@
 
 use std::{io, path::Path};
 
-use super::{Log, lock_ranks};
-use crate::{checkpoint, disk::Disk, error::Error, lock_order::RankedMutex, recovery::EPOCHS_FILE};
+use super::Log;
+use crate::{
+    checkpoint,
+    disk::Disk,
+    error::Error,
+    lock_order::{RankedMutex, ranks},
+    recovery::EPOCHS_FILE,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct EpochFile {
     /// An append and a flush may both replace the file. Without the lock they would share its temporary file, and older epochs could
     /// replace newer ones.
-    lock: RankedMutex<(), { lock_ranks::EPOCH_FILE }>,
+    lock: RankedMutex<(), { ranks::EPOCH_FILE }>,
 }
 
 impl EpochFile {

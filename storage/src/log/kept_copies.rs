@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use super::lock_ranks;
 use crate::{
     config::Config,
     error::Error,
     files::LogFolder,
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     recovery::copies::{self, CutPart},
     segment::Segment,
 };
@@ -15,7 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct KeptCopies {
     /// The time at which each copy was made, in ms since the epoch, and its file name.
-    files: RankedMutex<Vec<(i64, String)>, { lock_ranks::KEPT_COPIES }>,
+    files: RankedMutex<Vec<(i64, String)>, { ranks::KEPT_COPIES }>,
 }
 
 impl KeptCopies {

@@ -2,16 +2,16 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{Log, lock_ranks};
+use super::Log;
 use crate::{
     error::Error,
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     producers::{OngoingTxn, ProducerTable},
 };
 
 #[derive(Debug)]
 pub(super) struct ProducerSummary {
-    transactions: RankedMutex<UnstableTransactions, { lock_ranks::TRANSACTIONS }>,
+    transactions: RankedMutex<UnstableTransactions, { ranks::TRANSACTIONS }>,
     producer_count: AtomicUsize,
 }
 

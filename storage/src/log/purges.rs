@@ -19,13 +19,13 @@ use std::sync::{
 
 use protocol::batch::Batch;
 
-use super::{Log, folder_name, lock_ranks, next_serial};
+use super::{Log, folder_name, next_serial};
 use crate::{
     checkpoint,
     config::Config,
     error::Error,
     files::{LogFolder, read_small},
-    lock_order::RankedMutex,
+    lock_order::{RankedMutex, ranks},
     recovery::COMPACTION_MARKS_FILE,
 };
 
@@ -65,9 +65,9 @@ const ALL_COPIED: i64 = i64::MAX;
 #[derive(Debug)]
 pub(super) struct MarksFile {
     folder: Arc<LogFolder>,
-    write_lock: RankedMutex<(), { lock_ranks::MARKS_FILE }>,
+    write_lock: RankedMutex<(), { ranks::MARKS_FILE }>,
     /// The marks, once they have been needed.
-    cached: RankedMutex<Option<CompactionMarks>, { lock_ranks::MARKS }>,
+    cached: RankedMutex<Option<CompactionMarks>, { ranks::MARKS }>,
     exists: AtomicBool,
     purge_serial: AtomicU64,
     /// Without a valid file, there may be gaps below this offset.
