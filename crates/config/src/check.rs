@@ -80,7 +80,7 @@ impl Config {
                 topic.min_compaction_lag_ms, topic.max_compaction_lag_ms
             ));
         }
-        let topic = self.resolve(table::TOPIC, proposed);
+        let topic = self.resolve(proposed);
         schema_validation::check(&topic).map_err(ConfigRefusal::InvalidConfig)?;
         tiering::topics::check(&self.settings, &topic).map_err(ConfigRefusal::InvalidConfig)
     }

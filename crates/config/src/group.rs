@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use protocol::compression::Compression;
 
-use crate::{Config, settings::Reader, table};
+use crate::{
+    Config,
+    settings::Reader,
+    table::{self, group_key},
+};
 
 /// The broker's keys for groups and their offsets. A field is named after its key, dots as underscores; times are
 /// in milliseconds.
@@ -119,11 +123,11 @@ pub(super) fn consumer_keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// The effective settings of a group with these overrides. A value that cannot be parsed counts as unset.
     pub fn consumer_group(&self, overrides: &BTreeMap<String, String>) -> ConsumerGroupConfig {
-        let group = self.resolve(table::GROUP, overrides);
+        let group = self.resolve(overrides);
         ConsumerGroupConfig {
-            assignment_interval_ms: group.int("consumer.assignment.interval.ms"),
-            heartbeat_interval_ms: group.int("consumer.heartbeat.interval.ms"),
-            session_timeout_ms: group.int("consumer.session.timeout.ms"),
+            assignment_interval_ms: group.int(group_key!("consumer.assignment.interval.ms")),
+            heartbeat_interval_ms: group.int(group_key!("consumer.heartbeat.interval.ms")),
+            session_timeout_ms: group.int(group_key!("consumer.session.timeout.ms")),
         }
     }
 }

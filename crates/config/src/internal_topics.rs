@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use protocol::topic_name;
 
-use crate::{Config, ConfigRefusal, topic::ResolvedValues};
+use crate::{Config, ConfigRefusal, key::Key, table::topic_key, topic::ResolvedValues};
 
-const POLICY: &str = "cleanup.policy";
-const FLUSH: &str = "flush.messages";
-const UNCLEAN: &str = "unclean.leader.election.enable";
+const POLICY: &Key = topic_key!("cleanup.policy");
+const FLUSH: &Key = topic_key!("flush.messages");
+const RETENTION_BYTES: &Key = topic_key!("retention.bytes");
+const RETENTION_MS: &Key = topic_key!("retention.ms");
+const UNCLEAN: &Key = topic_key!("unclean.leader.election.enable");
 
 type Values = BTreeMap<String, String>;
 
@@ -159,20 +161,20 @@ impl InternalTopic {
         proposed: &Values,
         existing: &Values,
     ) -> Result<(), ConfigRefusal> {
-        let is_changed = |key: &str| proposed.get(key) != existing.get(key);
+        let is_changed = |key: &Key| proposed.get(key.name) != existing.get(key.name);
         // A new topic inherits the broker's value.
-        let is_new = |key: &str| is_changed(key) || existing.is_empty();
-        let is_finite = |key: &str| 0 <= topic.long(key);
+        let is_new = |key: &Key| is_changed(key) || existing.is_empty();
+        let is_finite = |key: &Key| 0 <= topic.long(key);
         let policy = topic.list(POLICY);
         let (key, safe) = match self {
-            Self::RemoteLogMetadata if is_finite("retention.ms") && is_new("retention.ms") => {
-                ("retention.ms", "-1")
+            Self::RemoteLogMetadata if is_finite(RETENTION_MS) && is_new(RETENTION_MS) => {
+                (RETENTION_MS, "-1")
             }
             // Apache Kafka's brokers create the topic without this key.
             Self::RemoteLogMetadata
-                if is_finite("retention.bytes") && is_changed("retention.bytes") =>
+                if is_finite(RETENTION_BYTES) && is_changed(RETENTION_BYTES) =>
             {
-                ("retention.bytes", "-1")
+                (RETENTION_BYTES, "-1")
             }
             Self::RemoteLogMetadata
                 if policy.iter().any(|it| it == "compact") && is_changed(POLICY) =>
@@ -193,6 +195,6 @@ impl InternalTopic {
             Self::Schemas => "the id of a lost schema would be given to another one",
             _ => "if it loses records, segments in remote storage cannot be found",
         };
-        Err(ConfigRefusal::InvalidConfig(format!("{name} must have {key}={safe}: {why}.")))
+        Err(ConfigRefusal::InvalidConfig(format!("{name} must have {}={safe}: {why}.", key.name)))
     }
 }

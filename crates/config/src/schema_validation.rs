@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use protocol::schema_validation::{Check, Strategy, Validation};
 
-use crate::{Config, table, topic::ResolvedValues};
+use crate::{Config, key::Key, table::topic_key, topic::ResolvedValues};
 
 /// Confluent writes the name of the Java class, and Redpanda leaves out its package.
 pub(super) const STRATEGIES: &[&str] = &[
@@ -19,49 +19,61 @@ pub(super) const STRATEGIES: &[&str] = &[
 ];
 
 /// The settings of keys, or of values. A pair is Confluent's name, then Redpanda's.
-struct Names {
-    id: [&'static str; 2],
-    strategy: [&'static str; 2],
-    payload: &'static str,
-    contract: &'static str,
+struct ValidationKeys {
+    id: [&'static Key; 2],
+    strategy: [&'static Key; 2],
+    payload: &'static Key,
+    contract: &'static Key,
 }
 
-const KEY: Names = Names {
-    id: ["confluent.key.schema.validation", "redpanda.key.schema.id.validation"],
-    strategy: ["confluent.key.subject.name.strategy", "redpanda.key.subject.name.strategy"],
-    payload: "sordini.key.payload.validation",
-    contract: "sordini.key.schema.contract",
+const KEY: ValidationKeys = ValidationKeys {
+    id: [
+        topic_key!("confluent.key.schema.validation"),
+        topic_key!("redpanda.key.schema.id.validation"),
+    ],
+    strategy: [
+        topic_key!("confluent.key.subject.name.strategy"),
+        topic_key!("redpanda.key.subject.name.strategy"),
+    ],
+    payload: topic_key!("sordini.key.payload.validation"),
+    contract: topic_key!("sordini.key.schema.contract"),
 };
 
-const VALUE: Names = Names {
-    id: ["confluent.value.schema.validation", "redpanda.value.schema.id.validation"],
-    strategy: ["confluent.value.subject.name.strategy", "redpanda.value.subject.name.strategy"],
-    payload: "sordini.value.payload.validation",
-    contract: "sordini.value.schema.contract",
+const VALUE: ValidationKeys = ValidationKeys {
+    id: [
+        topic_key!("confluent.value.schema.validation"),
+        topic_key!("redpanda.value.schema.id.validation"),
+    ],
+    strategy: [
+        topic_key!("confluent.value.subject.name.strategy"),
+        topic_key!("redpanda.value.subject.name.strategy"),
+    ],
+    payload: topic_key!("sordini.value.payload.validation"),
+    contract: topic_key!("sordini.value.schema.contract"),
 };
 
 #[doc(hidden)]
 impl Config {
     /// The `schema_validation` of [`Config::topic`], without the other settings.
     pub fn schema_validation(&self, overrides: &BTreeMap<String, String>) -> Validation {
-        resolve(&self.resolve(table::TOPIC, overrides))
+        resolve(&self.resolve(overrides))
     }
 
     /// Whether the schemas of a topic's keys, and those of its values, are a contract.
     pub fn schema_contracts(&self, overrides: &BTreeMap<String, String>) -> [bool; 2] {
-        let topic = self.resolve(table::TOPIC, overrides);
+        let topic = self.resolve(overrides);
         // The produce path calls this for each batch, and a default would be parsed each time.
-        [KEY.contract, VALUE.contract].map(|name| topic.is_set(name) && topic.boolean(name))
+        [KEY.contract, VALUE.contract].map(|key| topic.is_set(key) && topic.boolean(key))
     }
 }
 
 pub(super) fn resolve(topic: &ResolvedValues<'_>) -> Validation {
-    let [key, value] = [KEY, VALUE].map(|names| {
-        let includes_payload = topic.boolean(names.payload) || topic.boolean(names.contract);
-        let is_on = includes_payload || names.id.iter().any(|name| topic.boolean(name));
-        let set = names.strategy.into_iter().find(|name| topic.is_set(name));
+    let [key, value] = [KEY, VALUE].map(|keys| {
+        let includes_payload = topic.boolean(keys.payload) || topic.boolean(keys.contract);
+        let is_on = includes_payload || keys.id.iter().any(|key| topic.boolean(key));
+        let set = keys.strategy.into_iter().find(|key| topic.is_set(key));
         is_on.then(|| Check {
-            strategy: strategy(topic, set.unwrap_or(names.strategy[0])),
+            strategy: strategy(topic, set.unwrap_or(keys.strategy[0])),
             includes_payload,
         })
     });
@@ -70,14 +82,14 @@ pub(super) fn resolve(topic: &ResolvedValues<'_>) -> Validation {
 
 /// Refuses two names of one setting with different values, and a contract whose subject other topics' producers could write.
 pub(super) fn check(topic: &ResolvedValues<'_>) -> Result<(), String> {
-    for names in [KEY, VALUE] {
-        agree(topic, names.id, |name| topic.boolean(name))?;
-        agree(topic, names.strategy, |name| strategy(topic, name))?;
-        let mut strategies = names.strategy.into_iter().map(|name| strategy(topic, name));
-        if topic.boolean(names.contract) && strategies.any(|it| it != Strategy::TopicName) {
+    for keys in [KEY, VALUE] {
+        agree(topic, keys.id, |key| topic.boolean(key))?;
+        agree(topic, keys.strategy, |key| strategy(topic, key))?;
+        let mut strategies = keys.strategy.into_iter().map(|key| strategy(topic, key));
+        if topic.boolean(keys.contract) && strategies.any(|it| it != Strategy::TopicName) {
             return Err(format!(
                 "{} needs TopicNameStrategy, because the subjects of the other strategies are not the topic's own",
-                names.contract
+                keys.contract.name
             ));
         }
     }
@@ -86,17 +98,20 @@ pub(super) fn check(topic: &ResolvedValues<'_>) -> Result<(), String> {
 
 fn agree<T: PartialEq>(
     topic: &ResolvedValues<'_>,
-    [one, other]: [&str; 2],
-    value: impl Fn(&str) -> T,
+    [one, other]: [&Key; 2],
+    value: impl Fn(&Key) -> T,
 ) -> Result<(), String> {
     if topic.is_set(one) && topic.is_set(other) && value(one) != value(other) {
-        return Err(format!("{one} and {other} are the same setting, and have different values"));
+        return Err(format!(
+            "{} and {} are the same setting, and have different values",
+            one.name, other.name
+        ));
     }
     Ok(())
 }
 
-fn strategy(topic: &ResolvedValues<'_>, name: &str) -> Strategy {
-    match topic.text(name).rsplit('.').next() {
+fn strategy(topic: &ResolvedValues<'_>, key: &Key) -> Strategy {
+    match topic.text(key).rsplit('.').next() {
         Some("RecordNameStrategy") => Strategy::RecordName,
         Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
         _ => Strategy::TopicName,

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{Config, duration_ms, settings::Reader, table};
+use crate::{
+    Config, duration_ms,
+    settings::Reader,
+    table::{self, group_key},
+};
 
 /// The broker's keys for share groups and their state. A field is named after the end of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,21 +92,26 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// The effective settings of a share group with these overrides. A value that cannot be parsed counts as unset.
     pub fn share_group(&self, overrides: &BTreeMap<String, String>) -> ShareGroupConfig {
-        let group = self.resolve(table::GROUP, overrides);
+        let group = self.resolve(overrides);
         ShareGroupConfig {
-            assignment_interval_ms: group.int("share.assignment.interval.ms"),
-            auto_offset_reset: OffsetReset::parse(&group.text("share.auto.offset.reset")),
-            copies_dead_letters: group.boolean("errors.deadletterqueue.copy.record.enable"),
-            dead_letter_topic: Some(group.text("errors.deadletterqueue.topic.name"))
+            assignment_interval_ms: group.int(group_key!("share.assignment.interval.ms")),
+            auto_offset_reset: OffsetReset::parse(
+                &group.text(group_key!("share.auto.offset.reset")),
+            ),
+            copies_dead_letters: group
+                .boolean(group_key!("errors.deadletterqueue.copy.record.enable")),
+            dead_letter_topic: Some(group.text(group_key!("errors.deadletterqueue.topic.name")))
                 .filter(|name| !name.is_empty()),
-            delivery_count_limit: i16::try_from(group.long("share.delivery.count.limit"))
-                .unwrap_or(i16::MAX),
-            heartbeat_interval_ms: group.int("share.heartbeat.interval.ms"),
-            is_read_committed: group.text("share.isolation.level") == "read_committed",
-            partition_max_record_locks: group.long("share.partition.max.record.locks"),
-            record_lock_duration_ms: group.int("share.record.lock.duration.ms"),
-            renew_acknowledge_enable: group.boolean("share.renew.acknowledge.enable"),
-            session_timeout_ms: group.int("share.session.timeout.ms"),
+            delivery_count_limit: i16::try_from(
+                group.long(group_key!("share.delivery.count.limit")),
+            )
+            .unwrap_or(i16::MAX),
+            heartbeat_interval_ms: group.int(group_key!("share.heartbeat.interval.ms")),
+            is_read_committed: group.text(group_key!("share.isolation.level")) == "read_committed",
+            partition_max_record_locks: group.long(group_key!("share.partition.max.record.locks")),
+            record_lock_duration_ms: group.int(group_key!("share.record.lock.duration.ms")),
+            renew_acknowledge_enable: group.boolean(group_key!("share.renew.acknowledge.enable")),
+            session_timeout_ms: group.int(group_key!("share.session.timeout.ms")),
         }
     }
 }

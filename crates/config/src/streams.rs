@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Config, settings::Reader, table};
+use crate::{
+    Config,
+    settings::Reader,
+    table::{self, group_key},
+};
 
 /// The broker's keys for streams groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,17 +59,20 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 impl Config {
     /// The effective settings of a streams group with these overrides. A value that cannot be parsed counts as unset.
     pub fn streams_group(&self, overrides: &BTreeMap<String, String>) -> StreamsGroupConfig {
-        let group = self.resolve(table::GROUP, overrides);
+        let group = self.resolve(overrides);
         StreamsGroupConfig {
-            acceptable_recovery_lag: group.long("streams.acceptable.recovery.lag"),
-            assignment_interval_ms: group.int("streams.assignment.interval.ms"),
-            heartbeat_interval_ms: group.int("streams.heartbeat.interval.ms"),
-            initial_rebalance_delay_ms: group.int("streams.initial.rebalance.delay.ms"),
-            num_standby_replicas: usize::try_from(group.int("streams.num.standby.replicas"))
-                .unwrap_or(0),
-            rack_aware_assignment_tags: group.list("streams.rack.aware.assignment.tags"),
-            session_timeout_ms: group.int("streams.session.timeout.ms"),
-            task_offset_interval_ms: group.int("streams.task.offset.interval.ms"),
+            acceptable_recovery_lag: group.long(group_key!("streams.acceptable.recovery.lag")),
+            assignment_interval_ms: group.int(group_key!("streams.assignment.interval.ms")),
+            heartbeat_interval_ms: group.int(group_key!("streams.heartbeat.interval.ms")),
+            initial_rebalance_delay_ms: group.int(group_key!("streams.initial.rebalance.delay.ms")),
+            num_standby_replicas: usize::try_from(
+                group.int(group_key!("streams.num.standby.replicas")),
+            )
+            .unwrap_or(0),
+            rack_aware_assignment_tags: group
+                .list(group_key!("streams.rack.aware.assignment.tags")),
+            session_timeout_ms: group.int(group_key!("streams.session.timeout.ms")),
+            task_offset_interval_ms: group.int(group_key!("streams.task.offset.interval.ms")),
         }
     }
 }

@@ -1133,6 +1133,42 @@ pub(super) fn find(table: &'static [Key], name: &str) -> Option<&'static Key> {
     table.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &table[index])
 }
 
+/// Returns the row of a topic's key. A name that is not in the table does not compile.
+macro_rules! topic_key {
+    ($name:literal) => {
+        const { $crate::table::expect_key($crate::table::TOPIC, $name) }
+    };
+}
+
+/// Returns the row of a group's key. A name that is not in the table does not compile.
+macro_rules! group_key {
+    ($name:literal) => {
+        const { $crate::table::expect_key($crate::table::GROUP, $name) }
+    };
+}
+
+pub(super) use {group_key, topic_key};
+
+/// The compiler runs this lookup, so its panic is a compile error.
+pub(super) const fn expect_key(mut table: &'static [Key], name: &str) -> &'static Key {
+    while let [key, rest @ ..] = table {
+        if is_same(key.name.as_bytes(), name.as_bytes()) {
+            return key;
+        }
+        table = rest;
+    }
+    panic!("this name is not in the table of keys")
+}
+
+/// A constant cannot compare slices by `==`.
+const fn is_same(one: &[u8], other: &[u8]) -> bool {
+    match (one, other) {
+        ([], []) => true,
+        ([a, one @ ..], [b, other @ ..]) => *a == *b && is_same(one, other),
+        _ => false,
+    }
+}
+
 /// The broker's keys that say the same in other units, the one that goes first first.
 pub(super) fn broker_synonyms(name: &str) -> &'static [&'static str] {
     const RETENTION: &[&str] =

@@ -9,7 +9,8 @@ use crate::{
     key::{Key, Value},
     schema_validation,
     settings::{Reader, Settings},
-    table, tiering,
+    table::topic_key,
+    tiering,
 };
 
 /// The configuration of a topic. A field is named after its key, dots as underscores.
@@ -44,127 +45,125 @@ impl Config {
     /// The effective settings of a topic with these overrides. An override that cannot be parsed counts as unset: it was checked
     /// when it was set, so only a newer version could have accepted it.
     pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicConfig {
-        let topic = self.resolve(table::TOPIC, overrides);
-        let policy = topic.list("cleanup.policy");
+        let topic = self.resolve(overrides);
+        let policy = topic.list(topic_key!("cleanup.policy"));
         let has = |name: &str| policy.iter().any(|item| item == name);
         let tiering = tiering::topics::resolve(&topic);
         TopicConfig {
             log: storage::config::Config {
                 segment_bytes: topic.segment_bytes(),
-                segment_ms: topic.long("segment.ms"),
-                segment_jitter_ms: topic.long("segment.jitter.ms"),
-                index_interval_bytes: topic.size("index.interval.bytes"),
-                segment_index_bytes: topic.size("segment.index.bytes"),
-                retention_ms: topic.long("retention.ms"),
-                retention_bytes: topic.long("retention.bytes"),
-                flush_messages: topic.long("flush.messages"),
-                flush_ms: topic.long("flush.ms"),
-                file_delete_delay_ms: topic.long("file.delete.delay.ms"),
-                preallocate: topic.boolean("preallocate"),
+                segment_ms: topic.long(topic_key!("segment.ms")),
+                segment_jitter_ms: topic.long(topic_key!("segment.jitter.ms")),
+                index_interval_bytes: topic.size(topic_key!("index.interval.bytes")),
+                segment_index_bytes: topic.size(topic_key!("segment.index.bytes")),
+                retention_ms: topic.long(topic_key!("retention.ms")),
+                retention_bytes: topic.long(topic_key!("retention.bytes")),
+                flush_messages: topic.long(topic_key!("flush.messages")),
+                flush_ms: topic.long(topic_key!("flush.ms")),
+                file_delete_delay_ms: topic.long(topic_key!("file.delete.delay.ms")),
+                preallocate: topic.boolean(topic_key!("preallocate")),
                 delete: has("delete"),
                 // A tiered topic can inherit this policy from a later change of the broker's default.
                 compact: has("compact") && tiering.is_none(),
-                delete_retention_ms: topic.long("delete.retention.ms"),
-                min_compaction_lag_ms: topic.long("min.compaction.lag.ms"),
-                max_compaction_lag_ms: topic.long("max.compaction.lag.ms"),
-                min_cleanable_dirty_ratio: topic.double("min.cleanable.dirty.ratio"),
+                delete_retention_ms: topic.long(topic_key!("delete.retention.ms")),
+                min_compaction_lag_ms: topic.long(topic_key!("min.compaction.lag.ms")),
+                max_compaction_lag_ms: topic.long(topic_key!("max.compaction.lag.ms")),
+                min_cleanable_dirty_ratio: topic.double(topic_key!("min.cleanable.dirty.ratio")),
                 producer_id_expiration_ms: self.producer_id_expiration_ms,
                 tiering: tiering.filter(|_| self.tiering.is_some()),
             },
             compression_type: topic.compression(),
-            max_message_bytes: topic.size("max.message.bytes"),
-            max_decompressed_message_bytes: topic.size("max.decompressed.message.bytes"),
-            message_timestamp_type: match topic.text("message.timestamp.type").as_str() {
+            max_message_bytes: topic.size(topic_key!("max.message.bytes")),
+            max_decompressed_message_bytes: topic
+                .size(topic_key!("max.decompressed.message.bytes")),
+            message_timestamp_type: match topic.text(topic_key!("message.timestamp.type")).as_str()
+            {
                 "LogAppendTime" => TimestampType::LogAppendTime,
                 _ => TimestampType::CreateTime,
             },
-            message_timestamp_before_max_ms: topic.long("message.timestamp.before.max.ms"),
-            message_timestamp_after_max_ms: topic.long("message.timestamp.after.max.ms"),
-            min_insync_replicas: topic.size("min.insync.replicas"),
+            message_timestamp_before_max_ms: topic
+                .long(topic_key!("message.timestamp.before.max.ms")),
+            message_timestamp_after_max_ms: topic
+                .long(topic_key!("message.timestamp.after.max.ms")),
+            min_insync_replicas: topic.size(topic_key!("min.insync.replicas")),
             schema_validation: schema_validation::resolve(&topic),
-            takes_dead_letters: topic.boolean("errors.deadletterqueue.group.enable"),
-            unclean_leader_election_enable: topic.boolean("unclean.leader.election.enable"),
+            takes_dead_letters: topic.boolean(topic_key!("errors.deadletterqueue.group.enable")),
+            unclean_leader_election_enable: topic
+                .boolean(topic_key!("unclean.leader.election.enable")),
         }
     }
 
     pub(super) fn resolve<'a>(
         &'a self,
-        keys: &'static [Key],
         overrides: &'a BTreeMap<String, String>,
     ) -> ResolvedValues<'a> {
-        ResolvedValues::new(keys, &self.settings, overrides)
+        ResolvedValues::new(&self.settings, overrides)
     }
 }
 
 /// The values of one topic or group: its overrides, then the broker's values, then the defaults.
 pub(super) struct ResolvedValues<'a> {
-    keys: &'static [Key],
     settings: &'a Settings,
     overrides: &'a BTreeMap<String, String>,
 }
 
 impl<'a> ResolvedValues<'a> {
-    pub(super) fn new(
-        keys: &'static [Key],
-        settings: &'a Settings,
-        overrides: &'a BTreeMap<String, String>,
-    ) -> Self {
-        Self { keys, settings, overrides }
+    pub(super) fn new(settings: &'a Settings, overrides: &'a BTreeMap<String, String>) -> Self {
+        Self { settings, overrides }
     }
 
     /// Whether the topic or group has a value of its own.
-    pub(super) fn is_set(&self, name: &str) -> bool {
-        self.overrides.contains_key(name)
+    pub(super) fn is_set(&self, key: &Key) -> bool {
+        self.overrides.contains_key(key.name)
     }
 
-    fn value(&self, name: &str) -> Option<Value> {
-        let key = table::find(self.keys, name)?;
-        let own = self.overrides.get(name).and_then(|text| key.parse(text).ok());
+    fn value(&self, key: &Key) -> Option<Value> {
+        let own = self.overrides.get(key.name).and_then(|text| key.parse(text).ok());
         own.or_else(|| key.parse(&inherited(self.settings, key)?).ok())
     }
 
-    pub(super) fn long(&self, name: &str) -> i64 {
-        match self.value(name) {
+    pub(super) fn long(&self, key: &Key) -> i64 {
+        match self.value(key) {
             Some(Value::Integer(number)) => number,
             _ => 0,
         }
     }
 
     /// Saturates.
-    pub(super) fn int(&self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).unwrap_or(i32::MAX)
+    pub(super) fn int(&self, key: &Key) -> i32 {
+        i32::try_from(self.long(key)).unwrap_or(i32::MAX)
     }
 
-    pub(super) fn size<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
-        T::try_from(self.long(name)).unwrap_or_default()
+    pub(super) fn size<T: TryFrom<i64> + Default>(&self, key: &Key) -> T {
+        T::try_from(self.long(key)).unwrap_or_default()
     }
 
     /// The one for tests goes first. Kafka lets it be anything, and so does nothing but refuse records if it is
     /// less than one: as if it were one.
     fn segment_bytes(&self) -> u32 {
-        match self.value("internal.segment.bytes") {
+        match self.value(topic_key!("internal.segment.bytes")) {
             Some(Value::Integer(number)) => u32::try_from(number).unwrap_or(1).max(1),
-            _ => self.size("segment.bytes"),
+            _ => self.size(topic_key!("segment.bytes")),
         }
     }
 
-    fn double(&self, name: &str) -> f64 {
-        match self.value(name) {
+    fn double(&self, key: &Key) -> f64 {
+        match self.value(key) {
             Some(Value::Double(number)) => number,
             _ => 0.0,
         }
     }
 
-    pub(super) fn boolean(&self, name: &str) -> bool {
-        matches!(self.value(name), Some(Value::Boolean(true)))
+    pub(super) fn boolean(&self, key: &Key) -> bool {
+        matches!(self.value(key), Some(Value::Boolean(true)))
     }
 
-    pub(super) fn text(&self, name: &str) -> String {
-        self.value(name).map(|value| value.to_string()).unwrap_or_default()
+    pub(super) fn text(&self, key: &Key) -> String {
+        self.value(key).map(|value| value.to_string()).unwrap_or_default()
     }
 
-    pub(super) fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
+    pub(super) fn list(&self, key: &Key) -> Vec<String> {
+        match self.value(key) {
             Some(Value::List(items)) => items,
             _ => Vec::new(),
         }
@@ -172,16 +171,16 @@ impl<'a> ResolvedValues<'a> {
 
     fn compression(&self) -> Compression {
         use protocol::compression::Compression as Codec;
-        let level = |name| Some(self.size(name));
-        match self.text("compression.type").as_str() {
+        let level = |key| Some(self.size(key));
+        match self.text(topic_key!("compression.type")).as_str() {
             "uncompressed" => Compression::Codec(Codec::None, None),
             "gzip" => Compression::Codec(
                 Codec::Gzip,
-                level("compression.gzip.level").filter(|level| *level != -1),
+                level(topic_key!("compression.gzip.level")).filter(|level| *level != -1),
             ),
             "snappy" => Compression::Codec(Codec::Snappy, None),
-            "lz4" => Compression::Codec(Codec::Lz4, level("compression.lz4.level")),
-            "zstd" => Compression::Codec(Codec::Zstd, level("compression.zstd.level")),
+            "lz4" => Compression::Codec(Codec::Lz4, level(topic_key!("compression.lz4.level"))),
+            "zstd" => Compression::Codec(Codec::Zstd, level(topic_key!("compression.zstd.level"))),
             _ => Compression::Producer,
         }
     }

@@ -6,14 +6,15 @@ use storage::config::Tiering;
 
 use crate::{
     Config, ConfigRefusal, TopicChange,
+    key::Key,
     settings::{Reader, Settings},
-    table,
+    table::topic_key,
     topic::ResolvedValues,
 };
 
-const ENABLE: &str = "remote.storage.enable";
-const COPY_DISABLE: &str = "remote.log.copy.disable";
-const POLICY: &str = "cleanup.policy";
+const ENABLE: &Key = topic_key!("remote.storage.enable");
+const COPY_DISABLE: &Key = topic_key!("remote.log.copy.disable");
+const POLICY: &Key = topic_key!("cleanup.policy");
 
 /// A local retention with this value is the whole retention.
 const AS_RETENTION: i64 = -2;
@@ -32,10 +33,10 @@ impl Config {
         existing: &Values,
     ) -> Result<(), ConfigRefusal> {
         self.check_topic(proposed)?;
-        let [new, old] = [proposed, existing].map(|values| self.resolve(table::TOPIC, values));
+        let [new, old] = [proposed, existing].map(|values| self.resolve(values));
         let is_tiered = new.boolean(ENABLE);
         let was_tiered = old.boolean(ENABLE);
-        if was_tiered && !is_tiered && !new.boolean("remote.log.delete.on.disable") {
+        if was_tiered && !is_tiered && !new.boolean(topic_key!("remote.log.delete.on.disable")) {
             return Err(ConfigRefusal::InvalidConfig(
                 "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
                  turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
@@ -125,17 +126,26 @@ struct Limits {
 impl Limits {
     /// In bytes, and in milliseconds.
     fn of(topic: &ResolvedValues<'_>, prefix: &'static str) -> [Self; 2] {
-        ["bytes", "ms"].map(|unit| Self {
-            prefix,
-            unit,
-            retention: topic.long(&format!("retention.{unit}")),
-            local: topic.long(&format!("local.retention.{unit}")),
-            lag: topic.long(&format!("remote.copy.lag.{unit}")),
-        })
+        [
+            Self {
+                prefix,
+                unit: "bytes",
+                retention: topic.long(topic_key!("retention.bytes")),
+                local: topic.long(topic_key!("local.retention.bytes")),
+                lag: topic.long(topic_key!("remote.copy.lag.bytes")),
+            },
+            Self {
+                prefix,
+                unit: "ms",
+                retention: topic.long(topic_key!("retention.ms")),
+                local: topic.long(topic_key!("local.retention.ms")),
+                lag: topic.long(topic_key!("remote.copy.lag.ms")),
+            },
+        ]
     }
 
     fn of_broker(settings: &Settings) -> [Self; 2] {
-        Self::of(&ResolvedValues::new(table::TOPIC, settings, &Values::new()), "log.")
+        Self::of(&ResolvedValues::new(settings, &Values::new()), "log.")
     }
 
     fn key(&self, name: &str) -> String {
@@ -193,8 +203,9 @@ impl Limits {
             return Ok(());
         }
         Err(format!(
-            "When `{COPY_DISABLE}` is set to true, the `{}` and `{}` must be set to the identical value because there will be no \
+            "When `{}` is set to true, the `{}` and `{}` must be set to the identical value because there will be no \
              more logs copied to the remote storage.",
+            COPY_DISABLE.name,
             self.key("local.retention"),
             self.key("retention")
         ))
