@@ -8,7 +8,8 @@
 //! | from 900 | those under which a thread calls neither a partition nor a log, so that it may take them at any time |
 //!
 //! No thread holds the locks of two partitions, or of two logs, at once. [`COMPACTION`] is the only exception to that and to the order: a move
-//! between log directories holds it while it takes the lower ranks. A holder of those must therefore never wait for it.
+//! between log directories holds it while it takes the lower ranks. A holder of those may therefore wait only for the compaction of a deleted
+//! topic's log, which no move holds.
 //!
 //! A directory's lock of its group commit journal has no rank. It comes between [`FLUSH`] and [`WRITER`].
 
