@@ -1,6 +1,6 @@
 //! A partition's knowledge about the repairs of its log. The scrub's task makes the repairs.
 //!
-//! A follower that receives a gap may have missed a tombstone or a marker in it. If its leader has [purged](storage::log::Purges) one
+//! A follower that receives a gap may have missed a tombstone or a marker in it. If its leader has [purged](storage::log::PurgeState) one
 //! there, the follower requests a copy of the leader's records, and fetches nothing until the copy has ended.
 
 use std::path::{Path, PathBuf};
