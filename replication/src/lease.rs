@@ -1,13 +1,8 @@
 //! A broker's lease: the time until which the controller cannot have fenced it for silence and moved its leaderships (pure).
 //!
-//! A leader acknowledges `acks=1` without its followers only within its lease. Otherwise it waits for the high watermark. That does not
-//! move for a leader that has been replaced, and it moves as usual if only the controllers are unreachable.
-//!
-//! - A session lasts from the last heartbeat that the active controller has received.
-//! - [Witnesses](controller::decisions::witnesses) can end the session after [`SILENCE_MS`]. Their responses to this broker's own probes
-//!   show that they have no reason to. One response is not enough, because the other witness's report alone may convince the controller.
-//!   A broker that is cut off just as its witnesses change may not know them, and then holds its lease for too long.
-//! - A lease that has expired begins again only when the broker has applied the metadata that the controller had at a later heartbeat.
+//! A leader acknowledges `acks=1` without its followers only within its lease. The lease ends with the broker's session, or when its
+//! [witnesses](controller::decisions::witnesses) may have waited for [`SILENCE_MS`]. `docs/internals/fencing.md` explains the rule and its
+//! limits.
 //!
 //! All times are in milliseconds, from a clock that is never set back.
 

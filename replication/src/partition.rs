@@ -2,7 +2,7 @@
 //!
 //! An append checks the leadership and the ISR, writes, and advances the high watermark. Consumers read up to the high watermark, and
 //! [`Partition::committed`] waits for it. Followers read up to the log end offset, and their fetches advance the high watermark
-//! ([`Partition::record_follower_fetch`]). Without followers the high watermark is the log end offset.
+//! ([`Partition::record_follower_fetch`]). Without followers the high watermark is the log end offset, unless it waits for a flush.
 //!
 //! The offsets keep this order: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed_offset <= log_end_offset`.
 //!

@@ -3,7 +3,8 @@
 //! Looking a partition up takes no lock. Images are applied one at a time. That opens, creates and renames logs, so it must run on a
 //! thread that may wait for the disk.
 //!
-//! [`Partitions`] is a facade. Each of its parts owns its data and its lock, and [`ranks`] has the order of those locks.
+//! [`Partitions`] is a facade. Each of its parts owns its data and its lock, which has a rank in the
+//! [order of locks](storage::lock_order).
 
 mod config_resolver;
 mod deleted_logs;

@@ -14,22 +14,10 @@
 //! throttle         limits the rate of throttled replicas                                         pure
 //! ```
 //!
-//! - A follower's Fetch carries its log end offset, which moves the high watermark. An append wakes the followers' waiting fetches at once,
-//!   and their next fetches release the producers that wait with `acks=all`.
-//! - The controller decides the ISR. The leader only proposes changes, by AlterPartition.
-//! - While the ISR is smaller than `min.insync.replicas`, the high watermark stands still, even for records written with `acks=1`. Those
-//!   become visible when enough replicas have them.
-//! - A follower writes the leader's batches unchanged, so the logs are equal byte for byte. Its Fetch carries the leader epoch of its last
-//!   record. If the logs have diverged, the response says where, and the follower truncates before it applies anything else. If that
-//!   removes committed records, a copy of them stays beside the log.
-//! - Every change to a follower's log is checked against the leader epoch of the request that caused it. A response from an earlier leader
-//!   therefore changes nothing, however late it arrives.
-//! - A write that would break an invariant of a log takes the log directory offline instead (`Log::fail_invariant`). No other broker can
-//!   cause such a write.
-//! - Cost grows with traffic, not with the number of partitions. A fetch session lists and reads only the partitions that have changed. A
-//!   partition without followers has none of this state, and its high watermark is its log end offset.
+//! `docs/internals/replication.md` explains the protocol, and why it is safe. `tests/simulation` checks its rules together.
 //!
-//! `tests/simulation` checks these rules together.
+//! A write that would break an invariant of a log takes the log directory offline instead (`Log::fail_invariant`). No other broker can
+//! cause such a write.
 
 pub mod answer; // A released name.
 mod cache_releaser;

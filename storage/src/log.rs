@@ -8,7 +8,7 @@
 //! ```
 //!
 //! One thread writes at a time, and holds the writer's lock during its calls into the page cache. A read finds its batches in the view,
-//! whose lock is held for arithmetic only. [`ranks`] lists all locks in their order.
+//! whose lock is held for arithmetic only. All locks have a rank in the [order of locks](crate::lock_order).
 //!
 //! [`Log`] only delegates, and `facade` has its methods by subject. The state is divided into parts:
 //!

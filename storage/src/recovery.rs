@@ -1,18 +1,10 @@
 //! Opens a log: finds its end, and after a crash its last intact batch.
 //!
-//! How much is checked depends on the last shutdown ([`ShutdownKind`]):
+//! How much is checked depends on the last shutdown ([`ShutdownKind`]). `docs/internals/recovery.md` explains the three cases. Index
+//! entries are written every few hundred kilobytes, so little follows the last one, where the check after a kill begins.
 //!
-//! - *Clean*: the last index entry of the newest segment is read, and the headers after it.
-//! - *Killed*, while the machine stayed up: all writes are still in the page cache, so only the last one can be torn. Index entries are
-//!   written every few hundred kilobytes, and the batches after the last entry are checked.
-//! - *Power lost*, or a sync has failed: any unsynced data may be lost, in any order. Everything below the recovery point was synced. The
-//!   batches above it are checked, and the log is truncated at the first one that is not intact.
-//!
-//! Bytes that are truncated are copied first (`copies`). Damage that no crash can explain is not truncated: it stays in the log, and the
-//! records around it are served (`scan`).
-//!
-//! The scan also rebuilds the index entries and leader epochs that their files may lack. It does not rebuild the producer state, which
-//! [`load_producers`] reads when it is first needed.
+//! `scan` decides what is truncated, and `copies` keeps those bytes. The scan also rebuilds the index entries and leader epochs that their
+//! files may lack. It does not rebuild the producer state, which [`load_producers`] reads when it is first needed.
 
 pub(crate) mod copies;
 mod log_files;

@@ -5,19 +5,11 @@
 //! - The high watermark: the lowest log end offset of the replicas that are not `Out`.
 //! - Proposals for a new ISR. A follower leaves the ISR when it lags for too long, and joins again when it has caught up.
 //!
-//! The controller accepts or rejects a proposal. Until then the high watermark waits for the larger of the two sets.
+//! One proposal is in flight at a time. Until the controller accepts or rejects it, the high watermark waits for the larger of the two
+//! sets. `docs/internals/replication.md` has a diagram of a follower's states.
 //!
-//! ```text
-//!              close to the log end     reached the high watermark
-//!      Out ----------------------> Close --------------------------> Joining
-//!       ^                                                               | accepted
-//!       |            accepted                   lags too long           v
-//!       +------------------------- Leaving <-------------------------- InSync
-//! ```
-//!
-//! One proposal is in flight at a time. The rules are those of Apache Kafka's `Partition.scala`, with one difference. There, each fetch of
-//! an idle follower renews its last caught-up time. Here an append renews it for the followers that were at the log end, so an idle
-//! partition needs no work.
+//! The rules are those of Apache Kafka's `Partition.scala`, with one difference. There, each fetch of an idle follower renews its last
+//! caught-up time. Here an append renews it for the followers that were at the log end, so an idle partition needs no work.
 
 use std::fmt;
 

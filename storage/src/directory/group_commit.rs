@@ -1,15 +1,11 @@
 //! Group commit: one write and one sync make the newest records of many logs durable.
 //!
-//! Segments are written as usual. For logs with `flush.messages` or `flush.ms`, a journal gets a copy of the new bytes of their active
-//! segments. Every start that finds a journal [replays](replay) it before any log is opened. A commit does not move recovery points, so
-//! recovery then rebuilds the indexes and the producer state of those records.
+//! `docs/internals/log.md` explains the design. The code here keeps these rules:
 //!
-//! - The journal has two files, which are used alternately. When one is full, a checkpoint flushes its logs and retires it. If a request is
-//!   too large or finds no room, the log's own files are flushed.
-//! - A log [leaves](Log::leave_journal) the journal before any change other than an append. It is flushed, and an entry revokes its earlier
-//!   ones. A replay therefore undoes no truncation, compaction, move or deletion.
-//! - The files grow by steps of zeros, which commits then overwrite. Syncing an overwrite needs no commit of the file system's own journal.
-//! - The files exist only from the first group commit to the next clean shutdown or start.
+//! - Every start that finds a journal [replays](replay) it before any log is opened.
+//! - A commit does not move recovery points, so recovery rebuilds the indexes and the producer state of the replayed records.
+//! - A file is used again only after a checkpoint has flushed its logs and retired it.
+//! - A log [leaves](Log::leave_journal) the journal before any change other than an append.
 
 mod format;
 pub(super) mod replay;

@@ -1,11 +1,9 @@
 //! The repair of a damaged segment. It is rewritten with new indexes, and with the damaged batches from another replica.
 //!
-//! - Nothing changes until every batch of the copy has passed its checks, and the copy is on the disk.
-//! - Two logs with the same leader epoch at an offset have the same history up to there. Other batches are refused.
-//! - Replicas compact at their own times. A part of one log within another could bring back a deleted key, so a compacted log that
-//!   differs in the damaged range is [downloaded](download) as a whole.
-//! - No replica serves batches below the log start offset. If one of them is damaged, the copy omits them all, and the segment's snapshot
-//!   gets the producer state of another ISR member in their place.
+//! `docs/internals/recovery.md` explains why that is safe, and why a compacted log may have to be [downloaded](download) as a whole.
+//!
+//! No replica serves batches below the log start offset. If one of them is damaged, the copy omits them all, and the segment's snapshot
+//! gets the producer state of another ISR member in their place.
 
 mod download;
 mod segment_copy;

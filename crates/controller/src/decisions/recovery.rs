@@ -1,6 +1,7 @@
 //! Unclean recovery (KIP-966): elects a leader by comparing logs, when no replica is known to have every committed record (pure).
 //!
-//! `docs/durability.md` states the rule. The last known ELR lists the replicas that lead only after a comparison:
+//! `docs/durability.md` states the rule, and `docs/internals/recovery.md` explains it. The last known ELR lists the replicas that lead
+//! only after a comparison:
 //!
 //! - A replica that leaves the ISR and the ELR is put first. It may have records that the others have only in their page caches, so it
 //!   stays until the whole ISR [has synced](awaits_sync).

@@ -1,22 +1,13 @@
 //! Witnesses: the evidence on which a silent broker is fenced before its session expires (pure).
 //!
 //! Brokers that register [`FEATURE`] form a ring. Each one probes its two neighbours, and is their witness. While a probe is overdue,
-//! the witness sends a [`WitnessReport`] in frequent heartbeats. The active controller fences a broker if all of this holds:
+//! the witness sends a [`WitnessReport`] in frequent heartbeats. `docs/internals/fencing.md` explains which reports convince the active
+//! controller, and why.
 //!
-//! - Both witnesses have waited for [`SILENCE_MS`]. One is enough if the broker has no second witness, or if a third broker finds the
-//!   second one silent too.
-//! - A witness runs on another node than the controller. One node cannot tell a silent broker from a bad link to it.
-//! - The controller has had no sign of life from the broker meanwhile. A live broker that is cut off from its witnesses reports them in
-//!   turn, so its heartbeats are frequent too.
-//!
-//! If fencing could lose records, the controller still waits for the session to expire: see
-//! [`fence_witnessed`](super::brokers::fence_witnessed).
-//!
-//! A node that was paused has no evidence, because the response may be unread in its socket. A witness therefore measures with a [`Wait`],
-//! and the controller counts only reports that are repeated.
-//!
-//! The cost per broker does not grow with the cluster. The probes do not depend on the controller, so the evidence is ready when the
-//! successor of a silent controller is elected. Fencing by witnesses does not end the broker's session, so the broker keeps its id.
+//! - A node that was paused has no evidence. A witness therefore measures with a [`Wait`], and only repeated reports count.
+//! - If fencing could lose records, the controller still waits for the session to expire: see
+//!   [`fence_witnessed`](super::brokers::fence_witnessed).
+//! - Fencing by witnesses does not end the broker's session, so the broker keeps its id.
 //!
 //! Times are milliseconds of a monotonic clock.
 
