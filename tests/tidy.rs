@@ -509,7 +509,7 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
 /// The pages for readers, from the repository's root.
 fn pages() -> Vec<PathBuf> {
     let mut pages = Vec::new();
-    for dir in [".", "docs", "examples", "compat-tests", "compat-tests/talk"] {
+    for dir in [".", "docs", "docs/internals", "examples", "compat-tests", "compat-tests/talk"] {
         for entry in fs::read_dir(root().join(dir)).expect("a directory of the repository") {
             let path = entry.expect("an entry").path();
             if path.extension().is_some_and(|extension| extension == "md") {
@@ -585,8 +585,13 @@ fn links_between_pages_lead_to_files_and_headings_that_exist() {
 #[test]
 fn the_paths_in_the_pages_for_contributors_exist() {
     let mut count = 0;
-    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md"] {
-        let text = read(&root().join(page));
+    let is_for_contributors = |page: &String| {
+        ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/internals/"]
+            .iter()
+            .any(|it| page.starts_with(it))
+    };
+    for page in pages().iter().map(|page| name(page)).filter(is_for_contributors) {
+        let text = read(&root().join(&page));
         for word in text.split(|c: char| !is_in_word(c) && !"/.-".contains(c)) {
             let top = word.split_once('/').map_or("", |(top, _)| top);
             if CRATES.contains(&top) || ["src", "tests", "crates", "packaging"].contains(&top) {

@@ -1,4 +1,4 @@
-//! A deterministic simulation of whole nodes, on the kernel of the crate `simulator`. `ARCHITECTURE.md` says how to use it.
+//! A deterministic simulation of whole nodes, on the kernel of the crate `simulator`. `docs/internals/simulation.md` says how to use it.
 //!
 //! ```text
 //! seeds      runs each seed in a process of its own
