@@ -84,7 +84,8 @@ def mounted_config() -> None:
     broker = Container("-v", f"{os.getcwd()}/secrets:/bitnami/kafka/config/certs:ro", "-p", "9092:9092", "-eKAFKA_CFG_LISTENERS=SSL://:9092",
                        "-eKAFKA_CFG_ADVERTISED_LISTENERS=SSL://localhost:9092", "-eKAFKA_CFG_INTER_BROKER_LISTENER_NAME=SSL",
                        "-eKAFKA_CFG_SSL_KEYSTORE_LOCATION=/opt/bitnami/kafka/config/certs/kafka.keystore.jks",
-                       "-eKAFKA_CFG_SSL_KEYSTORE_PASSWORD=store-secret", "-eKAFKA_CFG_SSL_TRUSTSTORE_PASSWORD=store-secret").serving()
+                       "-eKAFKA_CFG_SSL_KEYSTORE_PASSWORD=store-secret", "-eKAFKA_CFG_SSL_TRUSTSTORE_PASSWORD=store-secret",
+                       "-eKAFKA_TLS_CLIENT_AUTH=none").serving()
     holds(kcat("-L", "-Xsecurity.protocol=SSL", "-Xssl.ca.location=secrets/ca.pem"), "1 brokers")
     same(broker.stop(), 0)
 
