@@ -14,7 +14,9 @@ use super::{
 };
 use crate::{
     common::{
+        batch,
         roaming::{are_in_sync, leader},
+        share::{ACCEPT, Member},
         wait::{until, until_equal},
     },
     disk::Volume,
@@ -93,6 +95,25 @@ fn a_lone_node_names_the_offsets_of_its_lost_newest_segment() {
         restart(&mut cluster, 1, |_| ());
         pause(Duration::from_secs(1));
         assert_eq!(metric(1, "sordini_scrub_found_total"), Some(0.0));
+    });
+}
+
+#[test]
+fn a_node_warns_of_a_share_group_that_has_accepted_a_lost_record() {
+    simulate(|| {
+        let mut cluster = Cluster::start(ONE);
+        connect(1).create_topic("t", 1);
+        let mut member = Member::open_on(connect(1), "a");
+        member.fetch(0, &[]);
+        connect(1).produce("t", 0, batch(&["0"]));
+        assert_eq!(member.records(), [(0, 0, 1)]);
+        assert_eq!(member.tell(0, &[(0, 0, ACCEPT)]), 0);
+        restart(&mut cluster, 1, |cluster| {
+            let volume = volume(cluster, 1);
+            volume.cut(&volume.files("t-0", "log")[0], Some(0));
+        });
+        Member::open_on(connect(1), "b").fetch(1000, &[]);
+        until_logged(&[1], "group_offset=1 end=0");
     });
 }
 

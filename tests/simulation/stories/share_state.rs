@@ -43,7 +43,6 @@ fn pruning_deletes_no_snapshot_whose_successor_is_only_in_memory() {
         until_equal(|| connect(1).call(6, &find).coordinators[0].error_code, 0);
         let node = cluster.nodes.get_mut(&1).unwrap();
         initialize(topic_id, 1);
-        // A power cut keeps some of what was not synced.
         for epoch in 2..8 {
             node.terminate();
             until(|| node.process().is_none());
