@@ -159,7 +159,7 @@ impl<'a> BatchWalk<'a> {
         Ok(())
     }
 
-    /// Returns the position at which the damage begins that has stopped the walk, and the first position at which the next batch may be.
+    /// Returns the start position of the damage that has stopped the walk, and the first position at which the next batch may be.
     ///
     /// The damage may begin with the previous batch: if a length or a base offset is wrong, only the bytes after that batch look wrong.
     pub(crate) fn find_damage(&mut self) -> Result<(u64, u64), Error> {

@@ -5,7 +5,7 @@
 //! offsets       the newest offset of each key, in bounded memory
 //! transactions  the aborted batches, and the markers that are still needed  pure
 //! filter        the records that stay in a batch                            pure
-//! source        a segment's batches, read in chunks
+//! batch_reader  a segment's batches, read in chunks
 //! ```
 //!
 //! A compaction makes two passes. The first reads the records since the last compaction, and notes the newest offset of each key. The

@@ -247,9 +247,9 @@ impl Directory {
         self.id
     }
 
-    /// Whether a lost disk may have had this directory's id. That is so if [`format`] gave the id, and no broker had served from the
-    /// directory when it was opened. Logs that the cluster expects here are then lost, although no checkpoint [remembers](Self::remembers)
-    /// them.
+    /// Whether a lost disk may have had this directory's id. That is so if the id was passed to [`format`] instead of being random, and no
+    /// broker had served from the directory when it was opened. Logs that the cluster expects here are then lost, although no checkpoint
+    /// [remembers](Self::remembers) them.
     pub fn may_be_replacement(&self) -> bool {
         self.may_be_replacement
     }
@@ -260,7 +260,8 @@ impl Directory {
         self.ignores_case
     }
 
-    /// Notes that the broker serves, so that the cluster knows which logs this directory lacks.
+    /// Notes that the broker has begun to serve. The cluster knows by now which logs this directory lacks, so the next start no longer
+    /// treats it as a [replacement](Self::may_be_replacement).
     pub fn note_serving(&self) -> Result<(), Error> {
         if !self.may_be_replacement {
             return Ok(());
@@ -304,7 +305,7 @@ impl Directory {
         self.volume.check_io("stat", &self.volume.root, space)
     }
 
-    /// Returns the account of the free space, which can be read without a system call. The directories of a running node have one.
+    /// Returns the tracker of the free space, which can be read without a system call. The directories of a running node have one.
     #[doc(hidden)]
     pub fn file_system(&self) -> Option<&Arc<space::FileSystem>> {
         self.volume.file_system.as_ref()
@@ -486,7 +487,7 @@ impl Directory {
         self.volume.check_online()?;
         self.volume.leave_journal(name)?;
         self.volume.forget(name);
-        // The name may lead to the folder of another topic.
+        // On a file system that ignores case, the name may lead to the folder of another topic.
         if self.ignores_case && self.logs()?.iter().all(|folder| folder.name != name) {
             return Ok(None);
         }

@@ -127,12 +127,13 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn device(&self, _path: &Path) -> Option<u64> {
         None
     }
-    /// Returns the account of the path's free space. Without one, no write is refused before it fails.
+    /// Returns the object that tracks the free space of the path's file system. Without one, no write is refused before it fails.
     #[doc(hidden)]
     fn file_system(&self, _path: &Path) -> Option<Arc<FileSystem>> {
         None
     }
-    /// Returns the class of the log with this name, for [`Self::file_system`].
+    /// Returns the class of the log with this name, which decides how much of a nearly full [file system](Self::file_system) the log may
+    /// use.
     #[doc(hidden)]
     fn class_of(&self, _log: &str) -> LogClass {
         LogClass::Records
@@ -330,7 +331,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Direct I/O reads whole blocks into aligned memory.
+/// Reads with direct I/O, which requires whole blocks and aligned memory.
 fn read_direct(path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     const BLOCK: usize = 4096;
     let skipped = usize::try_from(position % BLOCK as u64).unwrap_or(0);

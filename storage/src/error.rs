@@ -7,11 +7,11 @@ use std::{
 
 pub use crate::released::error::*;
 
-/// This reason and the next belong to an [`Error::Corrupt`] that has lost no record.
+/// This reason and [`WRONG_ABORTED`] describe an [`Error::Corrupt`] in which no record is lost.
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
 pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksum";
 
-/// The reason of an [`Error::Corrupt`] that the scrub may yet explain by a compaction.
+/// The reason of an [`Error::Corrupt`] for a gap between two segments. The scrub may yet find that a compaction has caused the gap.
 pub(crate) const HOLE: &str = "the records between here and the next segment are missing";
 
 /// Why a log operation failed.
@@ -62,7 +62,8 @@ pub enum Error {
     #[error("{reason}")]
     InvalidRecord { reason: &'static str },
 
-    /// Bytes that were read back fail their check. Recovery truncates the log here, and anywhere else the error is fatal for the segment.
+    /// Bytes that were read back fail their check. Recovery truncates the log here if a crash explains the damage. Otherwise these records
+    /// cannot be read until the segment is repaired.
     #[error("{path} is damaged at {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: &'static str },
 

@@ -1,7 +1,8 @@
 //! The files of logs, and a cache that limits how many of them are open.
 //!
-//! A partition has four files for each segment, and a broker has ten thousand partitions, most of them idle. Files are therefore opened on
-//! use, and closed when the cache is full. A [`FileHandle`] names a file, and remembers its descriptor as long as the cache keeps it.
+//! A partition has up to five files for each segment, and a broker has ten thousand partitions, most of them idle. Files are therefore
+//! opened on use, and closed when the cache is full. A [`FileHandle`] names a file, and remembers its descriptor as long as the cache keeps
+//! it.
 
 use std::{
     collections::{BTreeSet, VecDeque},

@@ -231,7 +231,7 @@ impl Log {
             LogWriter::lock_unchecked(&log).report_start_offset();
         }
         if epochs_changed {
-            // If this process is killed, the next recovery does not scan as far back.
+            // The rebuilt epochs are written now, because after a kill the next recovery would not scan far enough back to find them again.
             log.writer()?.write_epochs()?;
         }
         if is_damaged {
@@ -277,7 +277,7 @@ impl Log {
     pub fn set_config(&self, config: Config) {
         let switches_tiering = self.config().tiering.is_some() != config.tiering.is_some();
         if switches_tiering && config.tiering.is_some() {
-            // This precedes the switch, so that no thread takes the higher start offset for that of a tiered log.
+            // This precedes the switch, so that no thread sees a tiered log with the start offset of its local part.
             TieredLog::new(self).restore_start_offset();
         }
         *self.config.write() = Arc::new(config);

@@ -504,7 +504,8 @@ impl ProducerTable {
         }
     }
 
-    /// Whether a replica needs this header, which is below the last stable offset, to treat the producer's next batches as this state does.
+    /// Whether compaction must keep this batch's header, so that a replica that replays the log checks the producer's next batches as this
+    /// state does. The batch must be below the last stable offset.
     pub(crate) fn depends_on(&self, header: &BatchHeader) -> bool {
         let Some(producer) = self.get(header.producer_id) else {
             return false;
@@ -593,8 +594,8 @@ fn is_retry(
     // librdkafka and franz-go reuse the sequences of a batch that was in doubt when they aborted.
     let first_offset = producer.current_txn_first_offset;
     let is_same_transaction = first_offset.is_some_and(|first| first <= original.last_offset);
-    // A coordinator that has lost the end of its log gives out an epoch again. Older clients may give a retry new timestamps, so only
-    // those of transaction version 2 are told apart by them.
+    // A coordinator that has lost the end of its log gives out an epoch again. Only the timestamp then tells a new batch from a retry. It
+    // is compared only in transaction version 2, because older clients may give a retry new timestamps.
     let keeps_time = bumps && header.timestamp_type() == TimestampType::CreateTime;
     is_same_transaction && (!keeps_time || original.timestamp == header.max_timestamp)
 }

@@ -68,13 +68,15 @@ pub(crate) struct RecoveredLog {
     pub(crate) epochs: LeaderEpochCache,
     /// The epochs differ from those in the checkpoint.
     pub(crate) epochs_changed: bool,
+    /// The offsets of the producer snapshots that were kept.
     pub(crate) snapshots: BTreeSet<i64>,
     /// The sealed segments whose indexes were rebuilt, and are not synced yet.
     pub(crate) rewritten: Vec<Arc<Segment>>,
-    /// The copies of the records that this recovery and earlier ones have truncated, each with its creation time in ms and its name.
+    /// The files in which this recovery and earlier ones have saved truncated records: the creation time in ms, and the file name.
     pub(crate) copies: Vec<(i64, String)>,
     /// The log has damaged records, which were kept.
     pub(crate) is_damaged: bool,
+    /// Whether the log has a [`COMPACTION_MARKS_FILE`].
     pub(crate) has_marks: bool,
 }
 
@@ -224,7 +226,7 @@ pub(crate) fn open(
     };
     let first = segments.keys().next().copied().unwrap_or(end_offset);
     let start_offset = match config.tiering {
-        // Taking the first segment for the start would make the cluster delete the remote segments before it.
+        // If the log start offset were raised to the first local segment, the cluster would delete the remote segments before it.
         Some(_) => start.log_start_offset,
         None => start.log_start_offset.max(first),
     };
@@ -239,7 +241,7 @@ pub(crate) fn open(
     if start.log_start_offset > first || config.tiering.is_some() {
         epochs.truncate_from_start(start_offset);
     }
-    // After a power cut, a snapshot above the recovery point may know more than has survived. It may list a transaction as ended whose
+    // After a power cut, a snapshot above the recovery point may reflect writes that were lost. It may list a transaction as ended whose
     // marker is in the log, but whose entry in the index is lost.
     let snapshots_end = match start.shutdown {
         ShutdownKind::Clean | ShutdownKind::Killed => end_offset,
@@ -288,7 +290,8 @@ fn repair_aborted_index(
 
 /// Completes the indexes of aborted transactions where the offset index is missing, as Apache Kafka does: `rm *index` removes both.
 ///
-/// This must precede the scan, which rebuilds the offset indexes. Loading the producers later covers all that follows the newest snapshot.
+/// This must precede the scan, which rebuilds the offset indexes. The segments after the newest snapshot need no work here: their indexes
+/// are completed when the producer state is loaded.
 fn rebuild_aborted_indexes(
     folder: &LogFolder,
     segments: &BTreeMap<i64, Arc<Segment>>,
@@ -298,7 +301,7 @@ fn rebuild_aborted_indexes(
 ) -> Result<(), Error> {
     let newest = files.snapshots.last().copied().unwrap_or(0);
     let lacks_index = |base_offset| !files.has(base_offset, FileKind::OffsetIndex);
-    // A file of checksums would have shown the loss.
+    // A segment with checksums for its `.txnindex` is skipped, because those would have revealed a lost index.
     let mut doubtful = segments.range(..newest).filter(|(base_offset, it)| {
         0 < it.size()
             && lacks_index(**base_offset)
@@ -348,8 +351,8 @@ fn read_epochs(folder: &LogFolder) -> Result<Option<LeaderEpochCache>, Error> {
     }
 }
 
-/// Returns the epochs from `start_offset` on. The checkpoint may begin at a later offset, if the start offset had moved there but had not
-/// reached its own checkpoint when the process crashed.
+/// Returns the epochs from `start_offset` on. Those before the first entry of `known` are read from the batches. They are missing if the
+/// process crashed after a new log start offset had shortened the epoch checkpoint, but before that offset was checkpointed.
 fn complete_epochs(
     segments: &BTreeMap<i64, Arc<Segment>>,
     start_offset: i64,

@@ -73,12 +73,13 @@ pub(crate) struct Segment {
     writeback_end: AtomicU64,
     /// A hash of the segment's path. It keeps segments that were created together from rolling or being written back together.
     path_hash: u64,
+    /// The byte ranges of the log file whose batches must be checked before they are sent.
     pub(crate) unchecked: UncheckedRanges,
     /// One of the batches that this process has written or checked has no records.
     has_empty_batch: AtomicBool,
     /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
     pub(crate) huge_damaged: Mutex<(u64, usize)>,
-    /// The last check has found damage in the segment.
+    /// The last scrub has found damage in the segment.
     pub(crate) is_damaged: AtomicBool,
     /// Producer state was loaded from the segment's batches.
     pub(crate) was_replayed: AtomicBool,
@@ -173,7 +174,7 @@ impl Segment {
                     continue;
                 }
                 Ok(batch) => {
-                    // A wrong length or count in the previous batch would look like a gap.
+                    // A wrong length or record count in the previous batch would look like a gap in the offsets, so its CRC is checked.
                     if let Some((at, size)) = before.take()
                         && batch.is_none_or(|(_, header)| offset < header.base_offset)
                         && self.unchecked.touches(&(at..at + 1))
@@ -451,8 +452,8 @@ impl Segment {
         Ok(header.filter(|header| end <= at && header.last_offset() <= bound).map(|_| bound))
     }
 
-    /// Syncs the log file, and the index of aborted transactions, which a scan cannot rebuild. With `indexes`, it also syncs the other
-    /// indexes, which is needed before recovery trusts those of a sealed segment.
+    /// Syncs the log file, and the index of aborted transactions, which the recovery scan cannot rebuild. With `indexes`, it also syncs the
+    /// other indexes, which is needed before recovery trusts those of a sealed segment.
     pub(crate) fn sync(&self, indexes: bool) -> Result<(), Error> {
         self.sync_file(&self.log)?;
         self.sync_aborted()?;
@@ -471,8 +472,8 @@ impl Segment {
         }
     }
 
-    /// Syncs the index of aborted transactions, if it has changed. Nothing else knows where a transaction began that was aborted below the
-    /// recovery point: no scan reads that far back, and producer snapshots have only open transactions.
+    /// Syncs the index of aborted transactions, if it has changed. Only this index has the first offset of a transaction that was aborted
+    /// below the recovery point: recovery does not read that far back, and producer snapshots list only open transactions.
     pub(crate) fn sync_aborted(&self) -> Result<(), Error> {
         if self.txns_changed.swap(false, Ordering::AcqRel) {
             self.sync_file(&self.txn_index)?;

@@ -110,7 +110,7 @@ impl BatchWalk<'_> {
         })))
     }
 
-    /// Whether the last batch overlaps the next one, and would fit before it.
+    /// Whether damage has raised the base offset of the last batch: it overlaps the next batch, but would fit into the gap before that.
     pub(crate) fn has_raised_offsets(&mut self, last: &BatchHeader) -> Result<bool, Error> {
         if last.base_offset <= self.floor {
             return Ok(false);

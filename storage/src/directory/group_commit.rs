@@ -4,7 +4,8 @@
 //!
 //! - Every start that finds a journal [replays](replay) it before any log is opened.
 //! - A commit does not move recovery points, so recovery rebuilds the indexes and the producer state of the replayed records.
-//! - A file is used again only after a checkpoint has flushed its logs and retired it.
+//! - The journal alternates between two files. Each use of a file is a *generation*. A file is used again only after a checkpoint has
+//!   flushed its logs and retired it.
 //! - A log [leaves](Log::leave_journal) the journal before any change other than an append.
 
 mod format;
@@ -35,8 +36,8 @@ use crate::{
 /// little compared with writing them twice.
 pub(crate) const JOURNAL_ENTRY_BYTES_MAX: u64 = 256 << 10;
 
-/// A file's size limit is the size of the file system divided by this number, within the next two bounds. A frame may be as large as a
-/// file, and is held in memory.
+/// A journal file's size limit is the size of the file system divided by this number, clamped to [`FILE_BYTES_MIN`] and [`FILE_BYTES_MAX`].
+/// The frame that one commit writes may be as large as a file, and is held in memory.
 const FILE_SIZE_DIVISOR: u64 = 256;
 const FILE_BYTES_MIN: u64 = 32 << 10;
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -112,7 +113,7 @@ impl Volume {
         self.journal.retired.load(Ordering::Acquire) < generation
     }
 
-    /// Durably voids the entries of a log, whose own files have all their bytes.
+    /// Writes and syncs a frame that makes a replay ignore the log's earlier entries. The log must have been flushed.
     pub(crate) fn revoke(&self, log: &Log) -> Result<(), Error> {
         let mut files = self.journal.files();
         files.logs.retain(|other| !std::ptr::eq(&**other, log));
@@ -122,6 +123,7 @@ impl Volume {
         self.write_frame(&mut files, 1)
     }
 
+    /// Flushes the logs of a full journal file, and then retires the file by zeroing its first block.
     pub(super) fn checkpoint(
         &self,
         JournalCheckpoint { generation, file, logs }: JournalCheckpoint,

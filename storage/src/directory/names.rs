@@ -77,7 +77,7 @@ pub(super) fn is_live(name: &str) -> bool {
 fn state_of_suffix(name: &str) -> Option<FolderState> {
     let (live, rest) = name.rsplit_once('.')?;
     let (unique, suffix) = rest.split_at_checked(UNIQUE_DIGITS)?;
-    // A name of the greatest length may have lost its partition.
+    // A name of the maximum length may have been shortened, and so lack its partition number.
     let is_log = unique.bytes().all(|it| it.is_ascii_hexdigit())
         && (is_partition(live) || name.len() == NAME_MAX);
     [FolderState::Deleted, FolderState::Future, FolderState::Stray]

@@ -206,8 +206,8 @@ impl Volume {
         self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
-    /// Makes sure that the file has a recovery point of at least `offset`, before compaction leaves gaps below it. Recovery takes a gap
-    /// above the recovery point for the effect of a power cut.
+    /// Makes sure that the file has a recovery point of at least `offset`, before compaction leaves gaps below it. Recovery treats a gap
+    /// above the recovery point as the effect of a power cut.
     pub(crate) fn write_recovery_point(&self, name: &str, offset: i64) -> Result<(), Error> {
         self.write_if(RECOVERY, |checkpoint| {
             let written = checkpoint.written.get(name);

@@ -9,7 +9,7 @@
 //! q7LxT2cPRmuB9hKe4sWn1A     a line for each incarnation id; earlier releases take them for topics that do not exist
 //! ```
 //!
-//! A directory without a valid note claims nothing, which is always safe.
+//! A directory without a valid note makes no claim that its records have survived, which is always safe.
 
 use std::collections::BTreeSet;
 

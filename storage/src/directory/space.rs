@@ -362,8 +362,8 @@ impl FileSystem {
         SpaceThresholds::of(self.total.load(Relaxed), self.configured_reserve)
     }
 
-    /// Reads the free space, including the [preallocated](preallocation) bytes. Those make the result a range. Within that range `expected`
-    /// holds, which is the last measurement less the writes since.
+    /// Reads the free space, including the [preallocated](preallocation) bytes. With those, the free space is known only as a range. The
+    /// result is the value in that range that is closest to `expected`, which is the last measurement less the writes since.
     fn read_space(&self, expected: u64) -> io::Result<DiskSpace> {
         let reported = self.reported_space()?;
         let low = SpaceThresholds::of(reported.total, self.configured_reserve).low();

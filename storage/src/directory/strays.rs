@@ -1,4 +1,5 @@
-//! The stray logs of a directory. An operator may remove one at any time, so a missing file is no failure here.
+//! The stray logs of a directory: those that the broker has set aside in folders with the suffix `-stray`. An operator may remove one at
+//! any time, so a missing file is no failure here.
 
 use std::{io, path::PathBuf};
 

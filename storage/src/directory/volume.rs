@@ -28,7 +28,8 @@ use crate::{
     tail_cache::TailCache,
 };
 
-/// The note in the lock file while the next start must not trust the page cache.
+/// The content of the lock file that makes the next start recover as after a power cut. The file otherwise has an id of the running
+/// kernel's page cache, by which a start learns that unsynced writes have survived.
 pub(super) const NO_NOTE: &str = "";
 
 /// The part of a log directory that its logs use.
@@ -43,6 +44,7 @@ pub(crate) struct Volume {
     is_offline: AtomicBool,
     lock: OnceLock<Weak<dyn DirectoryLock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// The callback that runs when a segment is suspected of damage, and needs a scrub.
     pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
     cannot_preallocate: Once,
     pub(super) positions: Mutex<LogPositions>,
@@ -52,7 +54,8 @@ pub(crate) struct Volume {
     pub(super) journal: CommitJournal,
     pub(super) calls: CallCounters,
     logs: Mutex<OpenedLogs>,
-    /// The logs that may have work for a timer. No other lock is taken under this one.
+    /// The logs that may have periodic work to do, such as a flush or the removal of deleted segments. No other lock is taken under this
+    /// one.
     pending: Mutex<Vec<Weak<Log>>>,
 }
 
@@ -66,7 +69,7 @@ impl fmt::Debug for Volume {
 #[derive(Default)]
 pub(super) struct OpenedLogs {
     by_name: HashMap<String, OpenedLog>,
-    /// The number of names that have no suffix.
+    /// The number of live logs, whose folder names have no suffix such as `-delete` or `-future`.
     live_count: usize,
 }
 
@@ -135,7 +138,7 @@ impl Volume {
         }
     }
 
-    /// Sets the directory's lock, whose note is erased when the directory fails.
+    /// Sets the directory's lock, so that a failure can erase the note in the lock file: see [`NO_NOTE`].
     pub(super) fn set_lock(&self, lock: &Arc<dyn DirectoryLock>) {
         // The volume is new, so no lock is set yet.
         let _ = self.lock.set(Arc::downgrade(lock));
@@ -179,7 +182,7 @@ impl Volume {
         let began = Instant::now();
         let appended = append();
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        // Nearly all appends only read, so their cores do not contend for the value.
+        // Nearly all appends only load the maximum, so their cores do not contend for its cache line.
         if self.longest_append_us.load(Ordering::Relaxed) < micros {
             self.longest_append_us.fetch_max(micros, Ordering::Relaxed);
         }

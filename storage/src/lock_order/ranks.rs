@@ -7,9 +7,9 @@
 //! | 100 to 200 | those of one log |
 //! | from 900 | those under which a thread calls neither a partition nor a log, so that it may take them at any time |
 //!
-//! No thread holds the locks of two partitions, or of two logs, at once. [`COMPACTION`] is the only exception to that and to the order: a move
-//! between log directories holds it while it takes the lower ranks. A holder of those may therefore wait only for the compaction of a deleted
-//! topic's log, which no move holds.
+//! No thread holds the locks of two partitions, or of two logs, at once. [`COMPACTION`] is the only exception to that and to the order: a
+//! move between log directories holds it while it takes the lower ranks. A thread that holds a lower rank may therefore wait only for the
+//! compaction of a deleted topic's log, which no move holds.
 //!
 //! A directory's lock of its group commit journal has no rank. It comes between [`FLUSH`] and [`WRITER`].
 
@@ -36,7 +36,7 @@ pub const PENDING_ASSIGNMENTS: Rank = 35;
 /// Guards the deleted logs and topics. It is never held across a file system call.
 pub const DELETED_LOGS: Rank = 40;
 
-/// Guards the logs of moved replicas that have not been taken for confirmation yet.
+/// Guards the logs of replicas that were moved to other brokers, until a task takes them to have their leaders confirm the records.
 pub const MOVED_LOGS: Rank = 41;
 
 /// Guards the partition epochs in which logs were synced after their ISR shrank.

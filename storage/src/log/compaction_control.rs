@@ -26,7 +26,7 @@ impl CompactionControl {
         self.lock.try_lock().map(RankedGuard::into_unranked)
     }
 
-    /// Keeps all later swaps from replacing a segment. The guard shows that no swap is in progress.
+    /// Ends compaction for good: from now on, no compacted copy is swapped in for a segment. The guard shows that no swap is in progress.
     pub(super) fn end(&self, _: &RemovalGuard<'_>) {
         self.is_ended.store(true, Ordering::Relaxed);
     }

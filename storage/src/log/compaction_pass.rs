@@ -47,10 +47,11 @@ pub(super) struct CompactionPass<'a> {
     /// [`Log::truncations`] when the compaction began.
     truncation_count: u64,
     keys: OffsetMap,
+    /// A bitmap of the dirty offsets that are the newest of their key. With it, the copy need not hash the keys of dirty records.
     newest: Option<NewestOffsets>,
     /// The offset below which `keys` has the keys of the dirty records.
     keys_end: i64,
-    /// The end of the last tombstone or marker that a copy lacks.
+    /// The end offset of the last batch from which this pass has removed an expired tombstone or transaction marker.
     purged_end: i64,
     stats: CompactionStats,
 }
@@ -151,7 +152,7 @@ impl<'a> CompactionPass<'a> {
         };
         match pass.compact() {
             Ok(()) => pass.checkpoint_progress()?,
-            // A segment is gone if retention has come first.
+            // Retention may have deleted a segment during the pass.
             Err(Interruption::Stopped | Interruption::Failed(Error::Gone { .. })) => (),
             Err(Interruption::Failed(err)) => return Err(err),
         }
@@ -260,7 +261,7 @@ impl<'a> CompactionPass<'a> {
         Ok(())
     }
 
-    /// Puts the keys of a batch into the map. `tags` is empty, and only lends its memory.
+    /// Puts the keys of a batch into the map. `tags` is an empty scratch buffer for the hashes of the keys.
     fn add_keys(
         &mut self,
         batch: &Batch,
@@ -287,7 +288,7 @@ impl<'a> CompactionPass<'a> {
         Ok(added)
     }
 
-    /// Fails if the map is full before it has one whole batch.
+    /// Fails if the offset map has filled up before the keys of one whole batch were in it.
     fn check_progress(&self) -> Result<(), Error> {
         if self.keys_end <= self.dirty.first_dirty {
             return Err(Error::InvalidRecord {
@@ -314,7 +315,7 @@ impl<'a> CompactionPass<'a> {
         let segment = Arc::clone(&copy.segment);
         if let Err(interruption) = self.copy_group(segments, end_offset, &mut copy, transactions) {
             let removed = segment.remove();
-            // After a failure, the first error tells more than that of the removal.
+            // After a failure, the original error is returned, and an error of the removal is ignored.
             if let Interruption::Stopped = interruption {
                 removed?;
             }

@@ -1,4 +1,5 @@
-//! The methods of [`Log`](super::Log), by subject. Each documents its contract, and hands the work to a part or a job.
+//! The methods of [`Log`](super::Log), by subject. Each documents its contract, and delegates to a part of the log, such as its writer, or
+//! to a type for one operation, such as a truncation.
 
 mod cleanup;
 mod durability;

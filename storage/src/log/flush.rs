@@ -42,7 +42,8 @@ impl<'a> FlushGuard<'a> {
         Ok(end.offset)
     }
 
-    /// Makes the log independent of the journal until its next flush. The caller must not hold the log's later locks.
+    /// Makes the log independent of the journal until its next flush. The caller must hold no lock of the log that
+    /// [ranks](crate::lock_order::ranks) after the flush lock.
     pub(super) fn leave_journal(&self) -> Result<(), Error> {
         let log = self.log;
         log.journal_cursor.bar(&log.writer()?);

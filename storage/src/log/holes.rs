@@ -1,7 +1,7 @@
 //! Records that are missing although all files are well formed, because a segment was emptied, cut between two batches, or removed.
 //!
-//! Compaction leaves gaps too. A gap at the end of a closed segment is a *hole* if no compaction has been there, or if the segment's
-//! indexes know a batch in it. No reader passes a hole, and no compaction or upload takes a segment that has one.
+//! Compaction leaves gaps too. A gap at the end of a closed segment is a *hole* if those offsets were never compacted, or if the segment's
+//! indexes have an entry in it. No read skips a hole, and a segment that has one is neither compacted nor uploaded.
 
 use std::ops::Range;
 
@@ -120,7 +120,8 @@ impl<'a> HoleDetector<'a> {
 
     /// Returns the offsets of the oldest segments, if those were removed while the log was closed.
     ///
-    /// Every deletion shortens the leader epochs first, so they tell where the log has started. Compaction and tiering do not.
+    /// Every deletion of records trims the leader epoch cache first, so its first entry shows where the log should start. That does not
+    /// hold for a compacted or a tiered log.
     fn lost_start(&self) -> Option<Range<i64>> {
         let config = self.log.config();
         if config.compact || config.tiering.is_some() {
@@ -132,7 +133,8 @@ impl<'a> HoleDetector<'a> {
     }
 }
 
-/// Whether an index knows a batch in the gap. Both fields of an entry must say so, or a flipped bit would pass for lost records.
+/// Whether an index has an entry for a batch in the gap. Both fields of the entry must lie beyond the segment's end, or a flipped bit would
+/// pass for lost records.
 fn is_indexed(segment: &Segment, end: SegmentEnd, gap: &Range<i64>) -> Result<bool, Error> {
     let is_in_gap = |relative: i32| gap.contains(&(segment.base_offset + i64::from(relative)));
     let by_position = segment.offset_index.last(&segment.folder)?.is_some_and(|entry| {

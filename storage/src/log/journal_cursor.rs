@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use super::{Log, writer::LogWriter};
 use crate::directory::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX};
 
-/// The position of a log that must not use the journal. A replay only adds bytes to files that exist, so any other change than an append to
-/// the active segment bars the log until its next flush.
+/// The position of a log that must not use the journal. A replay only adds bytes to files that exist, so any change other than an append to
+/// the active segment keeps the log out of the journal until its next flush.
 const BARRED: i64 = -1;
 
 /// The part of a log that the journal has. The position changes under the writer's lock. The journal's thread reads it without that lock,

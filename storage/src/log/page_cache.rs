@@ -1,4 +1,4 @@
-//! The release of the page cache, for a log that is written and not read.
+//! Drops the older bytes of a log from the page cache. It is meant for a log that is written but not read.
 
 use std::{num::NonZero, sync::Arc};
 
@@ -7,6 +7,7 @@ use super::Log;
 /// One call releases this many segments at most. Earlier calls have dealt with older ones.
 const SEGMENTS_MAX: usize = 4;
 
+/// Tells the kernel to drop the log from the page cache, except for its newest `kept_bytes`.
 pub(super) fn release(log: &Log, kept_bytes: u64) {
     let released: Vec<_> = {
         let view = log.view();

@@ -20,8 +20,8 @@ use crate::{
     recovery::{self, SNAPSHOT_SUFFIX},
 };
 
-/// A snapshot is written after this many bytes, if they are at least this many batches. Without a snapshot, loading costs one small read
-/// for each batch.
+/// A snapshot is written after this many appended bytes, if they make up at least [`INTERVAL_BATCHES`] batches. Without a snapshot, loading
+/// costs one small read for each batch.
 const INTERVAL_BYTES: u64 = 4 << 20;
 const INTERVAL_BATCHES: usize = 32;
 
@@ -162,7 +162,7 @@ impl ProducerSnapshots {
     }
 }
 
-/// The file of one snapshot, for the calls that need no writer's lock.
+/// The file of one snapshot. Its methods do not need the writer's lock.
 pub(super) struct SnapshotFile<'a> {
     folder: &'a LogFolder,
     name: String,

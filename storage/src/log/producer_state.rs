@@ -56,7 +56,7 @@ impl ProducerState {
         summary.note_unloaded();
     }
 
-    /// Keeps the verification guards and announced batches of an unloaded state from the next load.
+    /// Drops the verification guards and announced batches of an unloaded state, so that the next load does not restore them.
     pub(super) fn discard_in_flight(&mut self) {
         self.in_flight = None;
     }

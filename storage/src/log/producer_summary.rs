@@ -49,7 +49,7 @@ impl ProducerSummary {
         self.transactions.lock().oldest_open
     }
 
-    /// Loads the producer state of `log` first, unless it is in memory.
+    /// Returns the last stable offset. It first loads the producer state of `log`, unless that is in memory.
     pub(super) fn last_stable_offset(
         &self,
         log: &Log,
@@ -87,7 +87,8 @@ impl ProducerSummary {
         *self.transactions.lock() = UnstableTransactions::default();
     }
 
-    /// Follows a transactional batch. `ended` has the first and last offset of the transaction that the batch has ended, if any.
+    /// Updates the summary after a transactional batch was appended. `ended` has the first and last offset of the transaction that the
+    /// batch has ended, if any.
     pub(super) fn note_transactions(
         &self,
         oldest_open: Option<OngoingTxn>,

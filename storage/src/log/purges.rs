@@ -3,8 +3,8 @@
 //! A compaction removes a tombstone or a transaction marker only after an earlier one has removed the records that it ends. That is a
 //! *purge*. A follower that has those records and never gets the tombstone would keep a deleted key, or serve an aborted record.
 //!
-//! The [`CompactionMarks`] reach the disk before the change that they describe. They are read when they are first needed.
-//! Apache Kafka and 0.4.0 ignore the file, so their compactions count as having purged all that `cleaner-offset-checkpoint` covers.
+//! The [`CompactionMarks`] reach the disk before the change that they describe. They are read when they are first needed. Apache Kafka and
+//! sordini 0.4.0 ignore the file, so their compactions count as having purged all that `cleaner-offset-checkpoint` covers.
 //!
 //! ```text
 //! 0                    the version of this file
@@ -39,7 +39,7 @@ pub struct PurgeState {
     pub serial: u64,
     /// The leader epoch of the offset before `end_offset`.
     pub end_epoch: i32,
-    /// The log has no record that a tombstone or a marker below this offset ends.
+    /// The log is compacted up to this offset: it has no record that a tombstone or a marker below this offset deletes or aborts.
     pub cleaned_end: i64,
     pub latest_epoch: i32,
 }
@@ -125,7 +125,8 @@ impl MarksFile {
         })
     }
 
-    /// Must precede the change that removes records below `end`, and tombstones or markers below `purged_end`.
+    /// Records that compaction may have removed records below `end`, and tombstones or markers below `purged_end`. The call must precede
+    /// the removal.
     pub(super) fn note_compacted(
         &self,
         end: i64,
@@ -140,7 +141,7 @@ impl MarksFile {
         })
     }
 
-    /// Records that none of the records will be missing that are appended from `end` on.
+    /// Lowers the marks after a truncation to `end`, because the records that are appended from there on have not been compacted.
     pub(super) fn note_truncated(&self, end: i64, config: &Config) -> Result<(), Error> {
         self.update(config, |marks| {
             marks.compacted_end = marks.compacted_end.min(end);

@@ -17,7 +17,8 @@ use crate::{
 /// A read fails when compaction or retention has removed its segment this many times in a row.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Finds batches by the log's view. It waits for the writer's lock only to have the producer state loaded.
+/// Finds batches through the readers' [view](super::view) of the log. It waits for the writer's lock only to have the producer state
+/// loaded.
 pub(super) struct LogReader<'a> {
     log: &'a Log,
 }

@@ -20,7 +20,8 @@ impl<'a> RemovalGuard<'a> {
         Self { log, _lock: log.removal_lock.lock() }
     }
 
-    /// Removes stale snapshots, and the deleted segments that are due. A compaction that has just looked at a segment must find its files.
+    /// Removes stale snapshots, and the deleted segments that are due. It needs the guard, because a compaction that has just looked at a
+    /// segment must still find its files.
     pub(super) fn remove_due_files(&self, now: i64) -> Result<(), Error> {
         let mut writer = self.log.writer()?;
         let due = writer.deleted_mut().take_due(now);
@@ -44,7 +45,7 @@ impl<'a> RemovalGuard<'a> {
         Ok(earlier.load(self.log, offset, now)?.encode())
     }
 
-    /// Returns a collector of aborted transactions that knows those which are open where the segment begins.
+    /// Returns a collector of aborted transactions that starts with the transactions that are open at the segment's base offset.
     pub(super) fn aborts_from(
         &self,
         segment: &Segment,

@@ -25,7 +25,8 @@ use crate::{
     producers::ProducerTable,
 };
 
-/// Damage of up to this many bytes is fetched once to choose a replica, and again for the copy. Larger damage is tried by its first batch.
+/// Damage of up to this many bytes is fetched once to choose a replica, and again for the copy. For larger damage, only the first batch is
+/// fetched to choose the replica.
 const TRIAL_BYTES_MAX: u64 = 1 << 20;
 
 /// Another replica of a log, from which a repair fetches records.
@@ -81,7 +82,7 @@ enum Patch<'a> {
     /// The damaged records are below the log start offset, and need no replacement.
     Omit,
     Fetch(&'a dyn RepairSource),
-    /// The same batch, with this header.
+    /// The batch is kept, and gets the base offset and the leader epoch of this header. The CRC covers neither.
     Restamp(BatchHeader),
 }
 
@@ -210,7 +211,7 @@ impl<'a> SegmentRepair<'a> {
         self.log.marks.may_have_gaps(self.findings.base_offset())
     }
 
-    /// Only a member of the ISR is known to have had all deleted batches.
+    /// Fetches the producer state from a member of the ISR, because only such a replica is known to have had all deleted batches.
     fn producer_state_from_isr(&self) -> Result<Option<ProducerTable>, RepairError> {
         let mut result = Ok(None);
         for replica in self.isr() {
@@ -290,7 +291,7 @@ impl<'a> SegmentRepair<'a> {
         let compact = self.log.config().compact;
         let has_gaps = compact && self.may_have_gaps()?;
         if has_gaps && size == 0 {
-            // Nothing tells which of the replica's batches this log had.
+            // A hole has no bytes to compare, so it is unknown which of the replica's batches this log had.
             return Err(RepairError::Compacted);
         }
         let offset = damage.offsets.start.max(self.log.start_offset());
@@ -302,8 +303,8 @@ impl<'a> SegmentRepair<'a> {
         }
     }
 
-    /// Returns the leader epoch for a batch that contradicts the checkpoint. The checkpoint is right unless an ISR member agrees with the
-    /// batch.
+    /// Returns the leader epoch for a batch that contradicts the leader epoch checkpoint. The checkpoint is right unless an ISR member
+    /// agrees with the batch.
     fn resolve_epoch(&self, own: &BatchHeader) -> Result<i32, RepairError> {
         let epoch = own.leader_epoch;
         let offset = own.base_offset;
@@ -385,7 +386,7 @@ fn offset_after(last: Option<&Batch>, fetch_offset: i64) -> Result<i64, RepairEr
         .ok_or(RepairError::Unavailable)
 }
 
-/// Whether the replica leads its readers past all of these offsets.
+/// Whether the replica has a gap at all of these offsets: a fetch of the first one returns a batch beyond them.
 fn skips_offsets(replica: &dyn RepairSource, offsets: &Range<i64>) -> bool {
     let is_beyond = |batch: &Batch| offsets.end <= batch.header().base_offset;
     replica.fetch(offsets.start).is_ok_and(|batches| batches.first().is_some_and(is_beyond))

@@ -1,7 +1,8 @@
 //! The deletion of a log's oldest records, by DeleteRecords and by retention. The rules are in [`crate::retention`].
 //!
-//! Retention waits for the disk without the writer's lock, for which a whole partition waits. That is safe because sealed segments do not
-//! change, and only the holder of the [`RemovalGuard`] takes them away. It does not wait for a flush, which can take many seconds.
+//! Retention does its disk I/O without the writer's lock, because holding that lock would stall the whole partition. That is safe because
+//! sealed segments do not change, and only the holder of the [`RemovalGuard`] takes them away. It does not wait for a flush, which can take
+//! many seconds.
 
 use std::{
     mem,
@@ -87,7 +88,7 @@ impl<'a> RetentionPass<'a> {
         now: i64,
     ) -> Result<usize, Error> {
         log.folder.volume.check_online()?;
-        // A log without readers never computes its last stable offset, which would do this.
+        // Ended transactions are normally forgotten when the last stable offset is computed, which a log without readers never does.
         log.forget_ended_transactions(high_watermark);
         let config = log.config();
         log.kept_copies.remove_expired(&log.folder, &config, now)?;
@@ -214,7 +215,8 @@ impl<'a> RetentionPass<'a> {
             candidates.push(RetentionCandidate {
                 size: *size,
                 largest_timestamp: match segment.largest_timestamp()? {
-                    // The record stays in remote storage until its time comes, and need not fill the disk.
+                    // A record with a future timestamp stays in remote storage until it expires, so the local copy expires by the file's
+                    // modification time.
                     future if self.is_tiered() && self.now < future => segment.modified()?,
                     timestamp => timestamp,
                 },
@@ -239,7 +241,8 @@ impl<'a> RetentionPass<'a> {
             self.now,
         );
         reasons.truncate(count_max);
-        // Nothing tells the size or the age of the records that an emptied segment has lost, so it goes only together with the next one.
+        // The size and the age of the records that an emptied segment has lost are unknown, so it is deleted only together with the next
+        // segment.
         while let Some(last) = reasons.len().checked_sub(1)
             && let (segment, 0) = &self.segments[last]
             && HoleDetector::new(self.log).find(segment, candidates[last].end_offset)?.is_some()
@@ -274,13 +277,13 @@ impl<'a> RetentionPass<'a> {
         SnapshotFile::new(folder, deleted_end).sync()?;
         folder.volume.advance_start(self.log, deleted_end);
         if self.is_tiered() {
-            // From here on the files do not tell the start offset.
+            // The first local segment will no longer show the log start offset, so that offset is checkpointed first.
             folder.volume.write_start_offsets()?;
         }
-        // A power cut could bring segments back. In a tiered log they go one by one, because a gap would hide remote records.
+        // A power cut could bring segments back. A tiered log deletes and syncs them one by one, because a gap would hide remote records.
         for step in deleted.chunks(if self.is_tiered() { 1 } else { deleted.len() }) {
             mark_deleted(folder, step, &mem::take(&mut snapshot_offsets))?;
-            // The sync must come before the checkpoint drops the start offset, which the first segment then tells.
+            // The sync must come before the checkpoint drops the start offset, which a restart then takes from the first segment.
             folder.sync_dir()?;
         }
         self.log.writer()?.report_start_offset();

@@ -1,4 +1,5 @@
-//! The check of a segment and of the files that are derived from it, as the disk has them.
+//! The scrub of one segment: it reads the segment from the disk, bypassing the page cache, and checks its batches and the files that are
+//! derived from them.
 //!
 //! A reader that meets damage only marks its segment as a suspect. The scrub finds out what is damaged, and `repair` replaces it.
 
@@ -57,7 +58,7 @@ impl SegmentFindings {
         self.segment.base_offset
     }
 
-    /// Drops an intact segment from the page cache, where the damage may be that a reader has met.
+    /// Drops the segment from the page cache if it is intact on the disk. The damage that a reader has found may be in the cached copy.
     pub fn release_cache_if_intact(&self) {
         if self.damaged_file.is_none()
             && let Ok(file) = self.segment.log.open(&self.segment.folder)
@@ -82,7 +83,7 @@ impl SegmentFindings {
 /// The losses and repairs of a log since it was opened.
 #[derive(Debug, Default)]
 pub(super) struct DamageCounters {
-    /// The log has ended below its recovery point when it was opened, and the scrub has not counted that yet.
+    /// The log's end offset was below its recovery point when it was opened, and the scrub has not counted that loss yet.
     has_lost_end: AtomicBool,
     repair_count: AtomicU64,
 }
@@ -173,7 +174,7 @@ impl<'a> SegmentScrub<'a> {
         }
         let first_base_offset = log.view().first_base_offset();
         if indexes.has_gaps() && damages.is_empty() {
-            // Another program has compacted this log, or the one that it has copied.
+            // Gaps in the offsets without damage mean that another program has compacted this log, or the replica that it was copied from.
             log.marks.note_compacted(expected.end_offset, 0, &log.config())?;
         }
         if is_closed
@@ -209,7 +210,8 @@ impl<'a> SegmentScrub<'a> {
         }))
     }
 
-    /// An operator may have put a good file in the place of a damaged one. That file is another inode, and may be longer.
+    /// Reopens the files of a damaged segment, because an operator may have replaced them. A replacement is another inode, and may be
+    /// longer.
     fn reopen_if_damaged(&self) {
         let folder = &self.log.folder;
         let _no_removal = RemovalGuard::lock(self.log);
@@ -249,7 +251,8 @@ impl<'a> SegmentScrub<'a> {
     }
 }
 
-/// Returns `None` if the file is missing. That is damage here, and no failure of the directory.
+/// Returns the modification time of the segment's log file, or `None` if the file is missing. A missing file counts as damage, and does not
+/// take the directory offline.
 fn modified_ms(segment: &Segment) -> Option<i64> {
     let folder = &segment.folder;
     folder.disk().modified(&segment.log.path(folder)).ok()

@@ -23,7 +23,7 @@ pub(super) struct ReadLimits {
     pub(super) end_offset: i64,
 }
 
-/// The parts of the view that a read needs, copied so that it can release the view's lock.
+/// The state of the log that a read needs. It is copied from the readers' view of the log, so that no lock is held during the read.
 pub(super) struct ReadPlan {
     pub(super) segment: Arc<Segment>,
     pub(super) segment_size: u64,
@@ -31,7 +31,7 @@ pub(super) struct ReadPlan {
     pub(super) expected: BatchConstraints,
     /// There is nothing to read below the requested end offset.
     pub(super) is_empty: bool,
-    /// The first batch to read, if the tail knows it.
+    /// The first batch to read, if it is among the log's [last few batches](super::tail).
     pub(super) first_batch: Option<BatchLocation>,
     pub(super) cached: Option<CachedWrite>,
     /// The position of the first batch not to be read, if it is known without reading the file.
@@ -106,7 +106,7 @@ impl ReadPlan {
 #[derive(Debug, Clone)]
 pub struct LogSlice {
     segment: Arc<Segment>,
-    /// The segment's last write when the slice was found.
+    /// The tail cache's entry for the segment's last write, at the time when the slice was made.
     cached: Option<CachedWrite>,
     position: u64,
     size: usize,
@@ -139,7 +139,7 @@ impl LogSlice {
         self.size == 0
     }
 
-    /// Returns the slice without the batches from the one with `offset` on. The first batch stays.
+    /// Ends the slice before the batch that contains `offset`. The slice's first batch is always kept.
     #[doc(hidden)]
     pub fn before(self, offset: i64) -> Result<LogSlice, Error> {
         let size = match self.segment.locate(offset, self.segment.size()) {
@@ -154,8 +154,8 @@ impl LogSlice {
 
     /// Returns the slice up to its first corrupt batch, for a caller that sends the bytes without reading them.
     ///
-    /// Unless the slice [is checked](Self::is_checked), this reads all of it. Otherwise it reads the headers of large batches only: one
-    /// costs more than a microsecond, and sending a megabyte costs a hundred.
+    /// Unless the slice [is checked](Self::is_checked), this reads all of it. Otherwise it reads the headers of large batches only: reading
+    /// a header takes more than 1 µs, and sending a megabyte takes only 100 µs.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
@@ -203,7 +203,7 @@ impl LogSlice {
 
     /// Returns the size of the slice up to its first corrupt batch. `held` has the slice's bytes if they have been read, or is empty.
     fn valid_size(&self, held: &[u8]) -> Result<usize, Error> {
-        /// The bytes of one read. The CPU's cache still has so many when their CRC is computed.
+        /// The size of one read, in bytes. It is small enough that the bytes are still in the CPU's cache when their CRC is computed.
         const CHUNK: usize = 128 << 10;
         if held.is_empty() && self.is_checked() && self.has_valid_headers()? {
             return Ok(self.size);

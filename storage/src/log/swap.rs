@@ -1,7 +1,7 @@
 //! The replacement of segments by rewritten copies, for compaction and for repair.
 //!
-//! A copy is called `.cleaned` while it is written, and `.swap` once it is on the disk. Recovery takes the copies when none is called
-//! `.cleaned` any more, so a crash leaves either all old segments or all new ones.
+//! A copy is called `.cleaned` while it is written, and `.swap` once it is on the disk. Recovery uses the copies only if none of them is
+//! still called `.cleaned`, so a crash leaves either all old segments or all new ones.
 
 use std::sync::Arc;
 
@@ -42,7 +42,8 @@ impl SourceSegments<'_> {
         copies.iter().rev().try_for_each(|copy| copy.rename_to(FileStage::Swap))?;
         log.folder.sync_dir()?;
 
-        // The sources need the names of the segments that an earlier swap has deleted.
+        // The sources are about to be renamed to `.deleted`. Segments that an earlier swap has deleted may still have those names, so they
+        // are removed first.
         let namesakes = log.writer()?.deleted_mut().take_early(|offset| has_base(sources, offset));
         namesakes.iter().try_for_each(|segment| segment.remove())?;
         sources.iter().try_for_each(|source| source.mark_deleted())?;

@@ -69,7 +69,7 @@ impl LogState {
     }
 }
 
-/// The side of a log that tiered storage uses.
+/// The operations on a log that tiered storage uses.
 pub(super) struct TieredLog<'a> {
     log: &'a Log,
 }
@@ -217,7 +217,7 @@ impl<'a> TieredLog<'a> {
         }
     }
 
-    /// Follows a change of `remote.storage.enable`. A log that is no longer tiered gives up the records that are only remote.
+    /// Applies a change of `remote.storage.enable`. A log that is no longer tiered gives up the records that are only remote.
     pub(super) fn apply_switch(&self) -> Result<(), Error> {
         if self.log.config().tiering.is_none() {
             self.log.delete_records(self.log.local_start_offset())?;

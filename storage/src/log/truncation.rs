@@ -58,7 +58,7 @@ impl<'a> Truncation<'a> {
         })
     }
 
-    /// Returns the new log end offset.
+    /// Removes the batch that contains `to`, and all later ones. Returns the new log end offset.
     pub(super) fn truncate_to(&mut self, to: i64) -> Result<i64, Error> {
         let log = self.log;
         let removes_records = to < log.end_offset();
@@ -172,7 +172,7 @@ impl<'a> Truncation<'a> {
             stale_snapshots.remove(&new_start);
         }
         if new_start > 0 {
-            // The process may crash before a segment tells the start offset.
+            // The start offset is checkpointed first, because the process may crash before the new segment exists.
             folder.volume.set_start_offset(&log.name(), new_start, 0, new_start);
             folder.volume.write_start_offsets()?;
         }
@@ -202,11 +202,13 @@ impl<'a> Truncation<'a> {
         writer.discount_removed_bytes();
         writer.unsynced_mut().note_folder_change();
         writer.unload_producers(new_start)?;
-        // The log may skip an announced batch, and would then refuse its successors.
+        // The log may skip a producer's first batch that was announced (`ProducerTable::announce`), and would then refuse that producer's
+        // later batches.
         writer.producer_state_mut().discard_in_flight();
         writer.write_epochs()?;
         log.marks.note_truncated(new_start, &log.config())?;
-        // The checkpoints are written at once, because an old start offset above the new end would cost the next appends.
+        // The checkpoints are written at once, because a restart with an old start offset above the new end would delete the records that
+        // are appended next.
         writer.report_start_offset();
         folder.volume.write_positions()
     }

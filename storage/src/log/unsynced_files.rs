@@ -25,7 +25,7 @@ pub(super) struct FlushWork {
 }
 
 impl UnsyncedFiles {
-    /// If recovery `has_changed` the log or cannot trust it, the first flush syncs everything.
+    /// `has_changed` says that recovery has changed the log or cannot trust it. The first flush then syncs everything.
     pub(super) fn new(
         sealed_segments: Vec<Arc<Segment>>,
         has_changed: bool,
@@ -90,7 +90,7 @@ impl UnsyncedFiles {
         self.work.sealed_segments.push(segment);
     }
 
-    /// Spares the next flush the segments that have left the log or are active again.
+    /// Removes segments from the next flush's work, because they have left the log or are active again.
     pub(super) fn forget_segments(&mut self, is_forgotten: impl Fn(&Arc<Segment>) -> bool) {
         self.work.sealed_segments.retain(|segment| !is_forgotten(segment));
     }

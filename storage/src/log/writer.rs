@@ -1,4 +1,4 @@
-//! The writer of a log: the one thread at a time that changes its end.
+//! The writer of a log: the guard that lets one thread at a time append, roll or truncate.
 
 use std::{
     io::IoSlice,
@@ -275,7 +275,7 @@ impl<'a> LogWriter<'a> {
             // write-back has left little to do.
             self.state.active.segment.sync(false)?;
         }
-        // A follower's next batch may come after a gap, which must not pass for a hole.
+        // A follower's next batch may come after a gap, which must not be mistaken for a hole of lost records.
         let is_after_gap = self.state.next_offset < base_offset;
         if config.compact || is_after_gap {
             let compacted_end = if is_after_gap { base_offset } else { 0 };
@@ -353,7 +353,8 @@ impl<'a> LogWriter<'a> {
     /// Gives the directory the start offset for its checkpoint.
     pub(super) fn report_start_offset(&self) {
         let log = self.log;
-        // The checkpoint omits a start offset that the name of the first segment tells. In a tiered log that name tells nothing.
+        // The checkpoint omits a start offset that equals the base offset of the first segment. In a tiered log, the first local segment
+        // does not imply the start offset.
         let implied_start =
             if log.config().tiering.is_some() { 0 } else { log.view().first_base_offset() };
         let volume = &log.folder.volume;
@@ -438,7 +439,8 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// The lock is released first, because removing a file can wait for the disk.
+    /// Removes the files of the snapshots that newer ones have replaced. The lock is released first, because removing a file can wait for
+    /// the disk.
     pub(super) fn unlock_and_remove_stale_snapshots(mut self) -> Result<(), Error> {
         let folder = &self.log.folder;
         let stale_files = self.state.snapshots.take_stale_files();

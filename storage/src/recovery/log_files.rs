@@ -11,10 +11,12 @@ use crate::{
 
 /// The files that a log has once no temporary file is left.
 pub(super) struct LogFiles {
+    /// The base offsets of the `.log` files.
     pub(super) logs: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
     /// The names of the copies of truncated records.
     pub(super) copies: Vec<String>,
+    /// Whether the log has a [`COMPACTION_MARKS_FILE`].
     pub(super) has_marks: bool,
     indexes: BTreeSet<(i64, &'static str)>,
 }
@@ -105,7 +107,8 @@ fn finish_swap(folder: &LogFolder, names: &[String]) -> Result<(), Error> {
         .filter_map(|name| offset(name))
         .min()
         .unwrap_or(i64::MAX);
-    // In this order, the next start decides the same way if the process crashes in between.
+    // The `.swap` files are handled before the `.cleaned` ones, so that the next start decides the same way if the process crashes in
+    // between.
     let mut temporary = Vec::from_iter(names.iter().filter(|name| is_temporary(name)));
     temporary.sort_by_key(|name| (!name.ends_with(SWAP), !name.ends_with(".log.swap"), *name));
     let mut swaps = Vec::new();

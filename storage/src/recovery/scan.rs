@@ -230,11 +230,11 @@ impl RecoveryScan<'_> {
                 let is_torn = match self.start.shutdown {
                     _ if was_flushed => false,
                     ShutdownKind::PowerLost => true,
-                    // Only the last write can be torn.
+                    // After a kill, only the last write can be torn.
                     ShutdownKind::Killed => {
                         next_base.is_none() && !walk.has_intact_batch_from(next)?
                     }
-                    // Only a preallocated end that was never written is truncated.
+                    // After a clean shutdown, only a preallocated end that was never written is truncated.
                     ShutdownKind::Clean => next_base.is_none() && walk.is_blank(position)?,
                 };
                 if is_torn {

@@ -24,8 +24,10 @@ pub(crate) struct ActiveSegment {
     pub(crate) segment: Arc<Segment>,
     pub(crate) size: u64,
     bytes_since_index: u64,
+    /// The bytes that were appended since the buffered index entries were last written to their files.
     bytes_since_spill: u64,
-    /// The entry for the last batch of a compacted log, unless the index has it. Sealing adds it, so that a truncated file can be detected.
+    /// The offset index entry for the last batch of a compacted log, unless the index has it already. Sealing adds it, so that a truncated
+    /// file can be detected.
     last_entry: Option<OffsetEntry>,
     /// The largest timestamp of the first batch, from which the segment's age counts. It is read when it is first needed.
     first_timestamp: Option<i64>,
@@ -163,7 +165,7 @@ impl ActiveSegment {
             // The write may be partial, for example on a full disk. It is undone, so that the file ends with a complete batch for the next
             // reader. If that fails too, recovery truncates the file.
             let is_cut = file.set_size(self.size).is_ok();
-            // The kernel has refused the bytes before it took them, so nothing that was written earlier is in doubt.
+            // A write that fails for lack of space does not endanger earlier writes, so the directory stays online.
             if is_cut && is_out_of_space(err) && folder.volume.file_system.is_some() {
                 return Err(Error::no_room(&folder.volume.root));
             }
@@ -179,7 +181,7 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Accounts for a batch at the end of the file.
+    /// Updates the size, the timestamps and the indexes for a batch at the end of the file.
     pub(crate) fn index(&mut self, header: &BatchHeader, config: &Config) -> Result<(), Error> {
         let segment = &self.segment;
         let folder = &segment.folder;

@@ -19,8 +19,10 @@ pub(in crate::directory) const FILES: [&str; 2] = [".sordini_journal_0", ".sordi
 
 pub(super) const BLOCK: usize = 4096;
 
+/// The number of already durable bytes that an entry repeats, so that a replay can check that it continues the segment.
 const OVERLAP: u64 = 64;
 
+/// The position in a frame from which on its CRC and its size cover it.
 const CHECKED_FROM: usize = 8;
 const FRAME_HEADER: usize = 24;
 const SALT: Range<usize> = 16..FRAME_HEADER;

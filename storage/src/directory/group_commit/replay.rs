@@ -1,6 +1,7 @@
 //! Replays the journal that the previous process has left.
 //!
-//! A journal is replayed however that process seems to have stopped. It is removed only if the segments then have all of its entries.
+//! A journal is replayed after every kind of shutdown, even one that looks clean. It is removed only if the segments then have all of its
+//! entries.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -210,7 +211,7 @@ fn restore(
     if !is_there || shutdown == ShutdownKind::PowerLost {
         let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
         match &volume.file_system {
-            // The node cannot start without these records, so they may take the ballast.
+            // The node cannot start without these records, so they may use the space that the ballast file reserves.
             Some(it) => it.retrying(LogClass::Metadata, entry.bytes.len() as u64, write)?,
             None => write()?,
         }

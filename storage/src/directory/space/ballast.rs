@@ -109,7 +109,7 @@ impl Ballast {
         left.any(|file| self.shrink(file, file.size.saturating_sub(piece)).is_ok())
     }
 
-    /// Syncs the files, because some file systems reuse released blocks only after a commit.
+    /// Syncs the files, because some file systems reuse released blocks only after their own journal has committed.
     pub(super) fn commit(&self) {
         let files = lock(&self.files);
         for ballast_file in files.iter() {

@@ -1,5 +1,5 @@
-//! The disk of a running node. It counts every write against its file system, and repeats a call that has failed for lack of space
-//! after giving up ballast. A sync is never repeated.
+//! The disk of a running node. It counts every write against its file system, and repeats a call that has failed for lack of space after
+//! releasing a piece of the [ballast](super::ballast), a file that reserves space. A sync is never repeated.
 
 use std::{
     fmt,
@@ -104,8 +104,8 @@ impl MeteredDisk {
 }
 
 impl FileSystem {
-    /// Makes a call that needs about `size` bytes, and retries it with released ballast if the disk is full. A failed call must change
-    /// nothing.
+    /// Makes a call that needs about `size` bytes, and retries it with released ballast if the disk is full. `call` must have no effect
+    /// when it fails.
     pub(in crate::directory) fn retrying<T>(
         &self,
         class: LogClass,
@@ -132,7 +132,8 @@ impl FileSystem {
                     if !self.ballast.give_up(piece, kept) {
                         return Err(err);
                     }
-                    // If this piece does not help, another writer is faster than the retry, and would take an equal one too.
+                    // The next piece is twice as large. If this one does not help, another writer has taken the space before the retry, and
+                    // would take a piece of the same size again.
                     piece = piece.saturating_mul(2).min(self.ballast.size());
                     is_uncommitted = true;
                 }

@@ -76,7 +76,8 @@ impl Log {
         Truncation::new(self, now).copy_partial_segment(to)
     }
 
-    /// Truncates like [`Self::truncate`], but renames whole segments to such copies. Returns their paths too.
+    /// Truncates like [`Self::truncate`], but keeps the segments that leave the log, by renaming them to `.cut` files. Returns their paths
+    /// too.
     pub fn truncate_and_keep(&self, to: i64, now: i64) -> Result<(i64, Vec<PathBuf>), Error> {
         let mut truncation = Truncation::keeping_segments(self, now);
         let end_offset = truncation.truncate_to(to)?;

@@ -52,8 +52,8 @@ impl Log {
         retention::sync_start_offset(self)
     }
 
-    /// Puts the log back on its directory's list of pending logs if it still has work for a timer, and returns whether it has. The caller
-    /// has taken it off that list.
+    /// Puts the log back on its directory's list of pending logs if it still has a flush or a removal of files ahead, and returns whether
+    /// it has. The caller has taken it off that list.
     pub(crate) fn relist_if_pending(&self) -> bool {
         self.writer().is_ok_and(|mut writer| writer.relist_if_pending())
     }

@@ -30,7 +30,7 @@ impl Log {
         (is_closed || segment.modified().ok()? < written_before).then_some(segment.base_offset)
     }
 
-    /// Has the segment with this base offset scrubbed soon.
+    /// Requests an early scrub of the segment with this base offset.
     pub fn mark_suspect(&self, base_offset: i64) {
         self.folder.mark_suspect(base_offset);
     }
@@ -71,8 +71,8 @@ impl Log {
 /// Segments that were removed while the log was closed.
 #[doc(hidden)]
 impl Log {
-    /// Makes the oldest records a hole if their segments were removed, so that a repair brings them back. A leader would otherwise have
-    /// its followers delete their copies.
+    /// Treats the oldest records as missing (a hole) if their segment files were removed, so that a repair brings them back. A leader would
+    /// otherwise have its followers delete their copies.
     pub fn restore_lost_start(&self, now: i64) -> Result<(), Error> {
         HoleDetector::new(self).restore_lost_start(now)
     }
@@ -82,12 +82,12 @@ impl Log {
         HoleDetector::new(self).report_lost_start();
     }
 
-    /// Returns `true` once if the log has ended below its recovery point when it was opened.
+    /// Returns `true` once if the log's end offset was below its recovery point when it was opened.
     pub fn take_lost_end(&self) -> bool {
         self.damage.take_lost_end()
     }
 
-    /// Lets readers pass the segments that are missing now, because the operator does without them.
+    /// Lets readers skip the segments that are missing now, because the operator has accepted their loss.
     pub fn accept_lost_segments(&self) -> Result<(), Error> {
         self.delete_records(self.start_offset())?;
         self.marks.note_compacted(self.end_offset(), 0, &self.config())
@@ -102,19 +102,21 @@ impl Log {
         self.marks.purges(self)
     }
 
-    /// Whether the log may keep records that the leader has deleted, if it goes on over a gap at this offset.
+    /// Whether the log may keep records that the leader has deleted, if it accepts batches that leave a gap at the offset `gap`.
     pub fn would_miss_purge(&self, leader: PurgeState, gap: i64) -> Result<bool, Error> {
         let is_covered = self.marks.get()?.is_complete_copy_for(leader);
         Ok(gap < leader.end_offset && !is_covered)
     }
 
-    /// Whether batches without a gap need [`Self::note_leader`] too. They may come from a leader that has compacted less than the last.
+    /// Whether batches without a gap need [`Self::note_leader_purges`] too. That is so while the log ends below the offset up to which an
+    /// earlier leader had compacted, because the current leader may have compacted less.
     pub fn is_behind_its_source(&self) -> Result<bool, Error> {
         Ok(self.end_offset() < self.marks.get()?.source_cleaned_end())
     }
 
-    /// Must precede the append of batches that have a gap, or to a log that is [behind its source](Self::is_behind_its_source). The
-    /// `leader` has reported its purges after it has sent the batches. Apache Kafka reports none. Waits for the disk.
+    /// Records the leader's purges in the compaction marks. It must precede an append of batches that have a gap, and any append to a log
+    /// that is [behind its source](Self::is_behind_its_source). The `leader` must have reported its purges after it sent the batches.
+    /// Apache Kafka reports none. Waits for the disk.
     pub fn note_leader_purges(
         &self,
         leader: Option<PurgeState>,

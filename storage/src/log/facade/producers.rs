@@ -64,7 +64,8 @@ impl Log {
         Ok(())
     }
 
-    /// Whether [`Self::begin_backlog`] should precede these batches, because one below `end_offset` may add an expired producer.
+    /// Whether [`Self::begin_backlog`] should precede these batches, because a batch below `end_offset` may bring back a producer that has
+    /// expired on the leader.
     #[doc(hidden)]
     pub fn is_new_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
         Backlog::is_needed(self, batches, end_offset, now)
@@ -95,8 +96,8 @@ impl Log {
 
 /// Transactions.
 impl Log {
-    /// Returns the guard for a transactional append. `bumps` says that the producer's epoch rises with each transaction. The call then
-    /// fails if the log has a later epoch of the producer, because the transaction is over.
+    /// Returns the guard for a transactional append. `bumps` says that the producer's epoch is bumped with each transaction (transaction
+    /// version 2). The call then fails if the log has a later epoch of the producer, because the transaction is over.
     pub fn verification_guard(
         &self,
         producer_id: i64,

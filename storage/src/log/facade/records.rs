@@ -49,8 +49,8 @@ impl Log {
         self.folder.volume.time_append(|| Appender::new(self, now).append_as_follower(batches))
     }
 
-    /// Whether the file system has room for these batches, if the records of clients count as `purpose`. Markers and internal topics may
-    /// fill it further.
+    /// Whether the file system has room for these batches. `purpose` sets the limit for clients' records. Transaction markers and internal
+    /// topics may fill the file system further.
     #[doc(hidden)]
     pub fn has_room_for(&self, batches: &[Batch], purpose: WritePurpose) -> bool {
         let needed = space_needed(self.class, batches.iter().map(Batch::header), purpose);

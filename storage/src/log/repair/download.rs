@@ -3,8 +3,8 @@
 //! A follower that has missed a [purge](crate::log::purges) replaces one segment after the other. Its leader has compacted all of these
 //! offsets, so the log is valid after each step. The copy needs room for one segment, and goes on where it was interrupted.
 //!
-//! The replica that repairs a damaged log may have compacted less, and so may a leader that has only inherited its purges. A part of
-//! such a log could bring back deleted keys, so all segments are then replaced at once.
+//! The replica that repairs a damaged log may have compacted less, and so may a leader whose purges were made by a replica that it has
+//! copied. A partial copy of such a log could bring back deleted keys, so all segments are then replaced at once.
 
 use std::{
     collections::VecDeque,
@@ -45,7 +45,7 @@ pub(in crate::log) struct LogDownload<'a> {
     /// The batches that are fetched and not yet copied.
     fetched: VecDeque<Batch>,
     fetch_offset: i64,
-    /// The transactions of all batches so far.
+    /// Tracks the open and the aborted transactions of the batches that were copied so far.
     aborts: AbortedTxnCollector,
     now: i64,
     _no_compaction: MutexGuard<'a, ()>,
@@ -77,7 +77,8 @@ impl<'a> LogDownload<'a> {
         })
     }
 
-    /// Replaces one segment after the other, from where an earlier attempt has ended. The replica is the `leader`.
+    /// Replaces one segment after the other, from where an earlier attempt has ended. The replica must be the partition's leader, and
+    /// `leader` is its purge state.
     pub(in crate::log) fn replace_one_by_one(
         mut self,
         leader: PurgeState,

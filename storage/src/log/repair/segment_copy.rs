@@ -42,8 +42,8 @@ pub(super) struct SegmentCopy<'a, 'b> {
 }
 
 impl<'a, 'b> SegmentCopy<'a, 'b> {
-    /// `sources` are closed, and end where `offsets` do. The caller holds the compaction lock, because a compaction's copies
-    /// have the same names.
+    /// Begins a copy that will replace `sources`, which must be sealed segments that end at `offsets.end`. The caller holds the compaction
+    /// lock, because a compaction's copies have the same names.
     pub(super) fn begin(
         sources: SourceSegments<'a>,
         offsets: Range<i64>,
@@ -149,7 +149,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
             &self.sources.log.config(),
         )?;
         self.bytes.clear();
-        // Without write-back, the sync at the end would hold up those of other logs.
+        // Without early write-back, the final sync would be large, and would delay the syncs of other logs.
         self.active.segment.start_writeback();
         Ok(())
     }

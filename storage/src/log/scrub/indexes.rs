@@ -1,6 +1,7 @@
 //! The comparison of a segment's indexes with its batches.
 //!
-//! Which batches have entries depends on restarts and on the broker that wrote them. An index therefore only has to be true.
+//! Which batches have entries depends on restarts and on the broker that wrote them. An index therefore need not have particular entries,
+//! but each entry that it has must match a batch.
 
 use std::collections::VecDeque;
 
@@ -15,15 +16,16 @@ use crate::{
     segment::{NO_TIMESTAMP, Segment},
 };
 
-/// Takes the entries off the indexes as their batches pass. A wrong entry stays.
+/// Matches in-memory copies of the index entries against the batches, in order. An entry is removed when its batch is seen, so a wrong
+/// entry is left over.
 pub(super) struct IndexCheck {
     base_offset: i64,
     is_closed: bool,
     /// The entries that no batch has matched yet, or `None` if the file is missing.
     offsets: Option<VecDeque<OffsetEntry>>,
     times: Option<VecDeque<TimeEntry>>,
-    /// The first of `offsets` has the position of a batch. Apache Kafka 3 gives it the offset of the last record in several
-    /// batches, which is not a batch's last offset after a compaction.
+    /// Whether a batch was seen at the position of the first entry in `offsets`. Its offset may match only a later batch: Apache Kafka 3
+    /// gives an entry the offset of the last record in several batches, which is not a batch's last offset after a compaction.
     has_position: bool,
     max_timestamp: i64,
     max_indexed_timestamp: i64,
@@ -98,7 +100,7 @@ impl IndexCheck {
         if !is_right(self.offsets.as_ref().map(|entries| Some(entries.front()?.relative_offset))) {
             return Some(&segment.offset_index.handle);
         }
-        // Retention takes the last entry for the segment's largest timestamp.
+        // The last entry of a sealed segment must have its largest timestamp, because retention relies on that.
         let is_complete = !self.is_closed || self.max_indexed_timestamp == self.max_timestamp;
         let is_right = is_complete
             && is_right(self.times.as_ref().map(|entries| Some(entries.front()?.relative_offset)));
