@@ -59,7 +59,8 @@ impl Lease {
         if self.revalidate(now) {
             self.heard_at = self.heard_at.max(heard_at);
         } else {
-            // The first renewal stays, because a broker that is always a little behind would never reach the newest offset.
+            // An earlier pending renewal is not replaced, because a broker that is always a little behind would never reach the newest
+            // offset.
             self.renewal.get_or_insert(PendingRenewal { heard_at, offset: grant.offset });
         }
     }

@@ -322,7 +322,7 @@ impl Partition {
         }
     }
 
-    /// Returns whether anything has changed.
+    /// Applies `leadership` unless it is outdated or repeats the current one. Returns whether anything has changed.
     fn apply_leadership(&self, role: &mut RoleGuard<'_>, leadership: Leadership, now: i64) -> bool {
         let current = self.leadership();
         // A repeated decision must not end a proposed ISR change, which the controller may still accept.
@@ -341,7 +341,8 @@ impl Partition {
         true
     }
 
-    /// A replica that leaves the ISR misses committed records from then on, and a follower that joins it has them all.
+    /// Updates whether the end of a tiered log is confirmed. A replica that leaves the ISR misses committed records from then on, and a
+    /// follower that joins it has them all.
     fn update_tiered_end(&self, before: &Leadership, after: &Leadership) {
         let node_id = self.leadership.node_id();
         let was_in_isr = before.isr.contains(&node_id);

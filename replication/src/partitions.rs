@@ -332,7 +332,8 @@ impl Partitions {
         }
     }
 
-    /// Whether `to` has room for the replica, beside the rest of the other moves to its file system. True if no copy would begin.
+    /// Whether `to` has room for the replica, in addition to the bytes that other moves still have to copy to its file system. True if no
+    /// copy would begin.
     pub fn has_room_to_relocate(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
         self.relocations.has_room(partition, to)
     }
@@ -368,7 +369,7 @@ impl Partitions {
         self.roles.unsuspend(&self.table, &self.fetchers, |partition| self.is_hung(partition), now);
     }
 
-    /// Whether the partition's directory hangs, or the target of a move that holds the partition's lock.
+    /// Whether the partition's directory hangs, or a move holds the partition's lock while its target directory hangs.
     fn is_hung(&self, partition: &Partition) -> bool {
         partition.home().directory.is_hung() || self.relocations.is_switching_to_hung(partition)
     }
@@ -442,7 +443,7 @@ impl Partitions {
         self.recovery.build(&self.table)
     }
 
-    /// Watches the ids of the topics that [`Self::reports`] covers. The receiver is woken whenever there may be more to report.
+    /// Watches the ids of the topics that [`Self::recovery_report`] covers. The receiver is woken whenever there may be more to report.
     pub fn watch_reported_topics(&self) -> watch::Receiver<BTreeSet<Uuid>> {
         self.recovery.subscribe()
     }
@@ -452,7 +453,8 @@ impl Partitions {
         self.recovery.sync_after_isr_shrinks(&self.table);
     }
 
-    /// Gives logs the start offsets without which the controller does not elect them. Blocks.
+    /// Advances log start offsets to those in `deletions`, which other replicas have reached. The controller does not elect these replicas
+    /// until then. Blocks.
     pub fn advance_start_offsets(&self, deletions: &BrokerReport) {
         self.recovery.advance_start_offsets(&self.table, deletions);
     }

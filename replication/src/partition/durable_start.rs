@@ -43,7 +43,7 @@ impl DurableStart {
         self.offset.fetch_min(log_start_offset, Relaxed).min(log_start_offset)
     }
 
-    /// Takes over `start`, whose checkpoint has been written. `home` is where the log is now.
+    /// Makes `start` the durable offset, after its checkpoint has been written. `home` is where the log is now.
     pub(super) fn confirm(&self, start: &PendingStart, home: &Arc<LogLocation>) {
         // A truncation in the meantime may have written a lower start offset, also in a directory that the log has moved to.
         if Arc::ptr_eq(&start.home, home) && start.home.log.truncations() == start.truncation_count

@@ -32,8 +32,8 @@ impl Partition {
         self.position_of(&self.log())
     }
 
-    /// Returns the end of the log, for the controller's election. If the partition has no leader, no response of an earlier leader changes
-    /// that end any more.
+    /// Returns the end of the log, which the controller needs to elect a leader. While the partition has no leader, that end is final: a
+    /// late Fetch response from an earlier leader cannot change it.
     pub(crate) fn log_end_report(&self) -> ReplicaLogReport {
         let leadership = self.leadership();
         let log = self.log();
@@ -109,7 +109,8 @@ impl Partition {
         if self.log().flush_due(now) { self.flush(position.offset).await } else { Ok(()) }
     }
 
-    /// Makes the producers of the batches below `end` expire when the leader's `producers` do.
+    /// Prepares for catching up to `end`. The producer ids in those old batches will expire as they do in `producers`, the leader's
+    /// producer state, and do not count as active now.
     pub(crate) fn begin_backlog(
         &self,
         request: &PartitionRequest,
@@ -188,7 +189,7 @@ impl Partition {
             let path = self.home().directory.path().join(self.name.to_string());
             return Err(StorageError::Corrupt { path, position: 0, reason }.into());
         }
-        // The copy is made outside the partition's lock, because changes of leadership wait for that lock.
+        // The records that will be truncated are saved outside the partition's lock, because changes of leadership wait for that lock.
         let copy = if to < self.kept_end() { self.log().copy_before_cut(to, now)? } else { None };
         self.apply_response(request, |log| self.truncate_log(log, to, copy, now))
     }
@@ -254,8 +255,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns the offset below which records may have been acknowledged. A truncation keeps those records in files. A replica outside the
-    /// ISR keeps all records, because its high watermark lags, and the election may have been unclean.
+    /// Returns the offset below which records may have been acknowledged. A truncation saves those records in separate files. A replica
+    /// outside the ISR saves all records, because its high watermark lags, and the election may have been unclean.
     fn kept_end(&self) -> i64 {
         if !self.is_in_isr() {
             return self.log().end_offset();
@@ -279,7 +280,8 @@ impl Partition {
             // The new log end offset is not known yet. Until it is, no checkpoint may count the truncated records as committed.
             self.watermarks.reset_high(log.start_offset());
         }
-        // After a kill the high watermark may be too low. A log that loses all its records is therefore kept too, which costs only renames.
+        // After a kill the high watermark may be too low. The files of a log that loses all its records are therefore saved too, which
+        // costs only renames.
         let (cut, renamed) = if to < kept_end || to <= log.start_offset() {
             log.truncate_and_keep(to, now)?
         } else {

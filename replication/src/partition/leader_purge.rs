@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use storage::log::PurgeState;
 
-/// The purges in a leader's log, with the process of the leader that reports them.
+/// The purges in a leader's log, with the id and the broker epoch of the leader that reports them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderPurge {
     pub leader: i32,

@@ -1,7 +1,8 @@
 //! The leader's side of replication.
 //!
 //! The followers' positions move the high and the low watermark, and lead to proposals for a new ISR, which the controller accepts or
-//! rejects. [`Leader`](crate::replica::leader::Leader) has the rules. The methods here apply them under the partition's lock.
+//! rejects. [`FollowerTracker`](crate::replica::leader::FollowerTracker) has the rules. The methods here apply them under the partition's
+//! lock.
 
 use std::{sync::Arc, time::Instant};
 
@@ -279,14 +280,15 @@ impl Partition {
         self.tiered_end.is_held()
     }
 
-    /// Holds the partition if its log is tiered. `is_replacement` means that the log has been created in place of one that is gone.
+    /// Makes the partition refuse requests as the leader if its log is tiered, until the log's end is confirmed. `is_replacement` means
+    /// that the log has been created in place of one that is gone.
     pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
         if self.log().config().tiering.is_some() {
             self.tiered_end.hold(is_replacement);
         }
     }
 
-    /// Holds a partition again that has been released.
+    /// Makes the partition refuse requests again after [`Self::release_hold`].
     ///
     /// # Errors
     /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.

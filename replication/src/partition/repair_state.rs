@@ -9,7 +9,8 @@ use storage::lock_order::{RankedMutex, ranks};
 
 use super::LeaderPurge;
 
-/// A replica's copy of this one counts as abandoned after this long without a read. It is longer than the timeout of a fetch.
+/// Another replica that copies this log for a repair counts as having given up after this long without a read. This time is longer than the
+/// timeout of a fetch.
 const READ_PAUSE_MAX_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ struct State {
     read_at_ms: i64,
     /// The purge that this follower has missed, while it waits for a copy.
     missed_purge: Option<LeaderPurge>,
-    /// The purge after which the log was last copied. The log itself remembers only the purges that its leader has compacted.
+    /// The purge after which the log was last copied. The log's own compaction marks cover only the range that its leader has compacted.
     copied_after: Option<LeaderPurge>,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct Watermarks {
 }
 
 impl Watermarks {
-    /// No record of `log` counts as committed until the partition has its role.
+    /// Starts the high watermark at the log start offset: no record counts as committed until the replica is a leader or a follower.
     pub(super) fn new(log: &Log) -> Self {
         Self {
             high: Watermark::new(log.start_offset()),

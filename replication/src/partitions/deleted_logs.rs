@@ -162,7 +162,8 @@ impl DeletedLogs {
         }
     }
 
-    /// Keeps the logs of a topic until this time, in memory only. Returns the held logs of each directory.
+    /// Protects the logs of a topic from removal until this time. The hold is not written to disk here. Returns the held logs of each
+    /// directory.
     pub(super) fn hold(&self, topic_id: Uuid, until: i64) -> Vec<DeletedTopic> {
         let mut held = Vec::new();
         for (_, topic) in self.state.lock().topics.range_mut(keys_of(topic_id)) {

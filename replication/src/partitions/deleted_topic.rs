@@ -93,7 +93,7 @@ impl DeletionNote {
 
 /// Describes a log for a note. A compacted log is not compacted any more afterwards.
 pub(super) fn describe_log(log: &Log, high_watermark: i64) -> LogCopy {
-    // Only its size shows that a compacted log has lost a segment.
+    // Only its size shows that a compacted log has lost a segment, so compaction must not change that size any more.
     if log.config().compact {
         log.end_compaction();
     }
@@ -111,7 +111,7 @@ pub(super) fn describe_log(log: &Log, high_watermark: i64) -> LogCopy {
     }
 }
 
-/// A stray log can be undeleted too, but only an operator removes it.
+/// Whether the broker may remove the copy's folder. A stray log can be undeleted too, but only an operator removes it.
 fn is_removable(copy: &LogCopy) -> bool {
     copy.folder.as_ref().is_some_and(|folder| folder.ends_with("-delete"))
 }

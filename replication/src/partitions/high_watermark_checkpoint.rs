@@ -1,6 +1,6 @@
 //! The checkpoint of high watermarks in each log directory, `replication-offset-checkpoint`.
 //!
-//! A checkpoint also records which logs its directory had. The next start takes a log for lost if a checkpoint names it and it is missing.
+//! A checkpoint also records which logs its directory had. The next start considers a log lost if a checkpoint names it and it is missing.
 
 use std::sync::{Arc, Weak};
 

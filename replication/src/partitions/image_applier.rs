@@ -107,7 +107,8 @@ impl ImageApplier {
         };
         // Whether a lost log may be replaced depends on the other brokers too.
         application.run(retries_lost_logs || previous.brokers != image.brokers);
-        // This is one step, because a request that finds a broker's loss forgotten must also find the leaders that have replaced it.
+        // The image is published in one step with forgetting the fetchers' lost connections. A request that no longer sees a leader as
+        // unreachable must also see the leaders that have replaced it.
         self.applied.send_modify(|applied| {
             *applied = Some(Arc::clone(image));
             let unfenced_epoch = |image: &ClusterImage, id| {
@@ -189,7 +190,7 @@ impl<'a> ImageApplication<'a> {
             self.mark_directories_recovered();
             parts.deleted.start_expiry(now, parts.configs.default_delete_delay_ms());
         }
-        // The next start takes a log for lost if a checkpoint names it and it is missing. A single node replaces such a log anyway.
+        // The next start considers a log lost if a checkpoint names it and it is missing. A single node replaces such a log anyway.
         if has_renamed_logs && 1 < image.brokers.len() {
             self.rewrite_checkpoints();
         } else if creates_replicated_logs {
@@ -321,7 +322,8 @@ impl<'a> ImageApplication<'a> {
         .run(self.previous, self.image, &self.closed);
     }
 
-    /// This precedes the renames. Otherwise a new log of the same name would count as lost after a kill between the two steps.
+    /// Removes the closed partitions from the checkpoints. This must precede the renames. Otherwise a new log of the same name would count
+    /// as lost after a kill between the two steps.
     fn remove_closed_from_checkpoints(&self) {
         // High watermarks are written from the published table, so the partitions must leave that first.
         self.parts.table.publish(self.replicas.clone());
@@ -337,7 +339,7 @@ impl<'a> ImageApplication<'a> {
         }
     }
 
-    /// Gives a state to those replicas of a topic whose logs must not be opened or created.
+    /// Marks the replicas of a topic as offline, lost or tiered if their logs must not be opened or created.
     fn mark_offline_replicas(&mut self, topic: &Arc<Topic>) {
         let Self { parts, image, .. } = *self;
         if parts.configs.lacks_tiering_for(image, topic) {

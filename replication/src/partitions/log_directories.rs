@@ -75,7 +75,8 @@ impl LogDirectories {
             let had_log = |directory: Arc<Directory>| {
                 directory.remembers(name)
                     || directory.may_be_replacement() && was_here
-                    // An eligible replica leads without a comparison. After a crash, its log may just not have been created yet.
+                    // An eligible leader replica is elected without a comparison of the logs. After a crash, its log may just not have been
+                    // created yet.
                     || is_eligible && directory.shutdown() == ShutdownKind::Clean
             };
             return self.is_assigned_offline(info) || self.assigned(info).is_some_and(had_log);

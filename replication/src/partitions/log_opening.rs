@@ -57,7 +57,8 @@ impl LogOpening {
         let Self { name, config, leadership, found_in, is_new, ended_transactions, .. } = self;
         let is_ahead = |home: &LogLocation| Some(leadership.leader_epoch) < home.log.latest_epoch();
         let state = match opened {
-            // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
+            // The log has a later leader epoch than the metadata. If it served, leader epochs would be used twice, and replicas could no
+            // longer tell where their logs differ.
             Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
                 error!(target: LOG,
                     partition = %name,

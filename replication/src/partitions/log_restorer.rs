@@ -234,7 +234,7 @@ impl LogRestorer {
         }
     }
 
-    /// Recovers and syncs each copy, and gives it a flaw unless it has all the records that the note describes.
+    /// Recovers and syncs each copy, and marks it as flawed unless it has all the records that the note describes.
     fn check_copies(&self, kept: &mut DeletedTopic, now: i64) {
         let shutdown = std::mem::replace(&mut kept.shutdown, ShutdownKind::Clean);
         if shutdown == ShutdownKind::Clean {

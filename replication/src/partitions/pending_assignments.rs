@@ -76,7 +76,8 @@ impl PendingAssignments {
     fn unreported_directory(&self, state: &ReplicaState, info: &PartitionInfo) -> Option<Uuid> {
         let directory = match state.partition() {
             Some(partition) => partition.home().directory.id(),
-            // The assigned directory works, so only this report lets another replica lead.
+            // The replica has no log although its assigned directory works. Only reporting it as lost lets the controller elect another
+            // replica.
             None if 1 < info.replicas.len() && !self.directories.is_assigned_offline(info) => {
                 LOST_DIRECTORY
             }

@@ -54,7 +54,7 @@ impl RecoveryReports {
         });
     }
 
-    /// Describes the logs of partitions without a leader, and the syncs of the others.
+    /// Reports the log ends of the partitions without a leader. For the others, it reports the partition epoch in which the log was synced.
     pub(super) fn build(&self, table: &ReplicaTable) -> BrokerReport {
         let replicas = table.load();
         let mut report = BrokerReport::default();

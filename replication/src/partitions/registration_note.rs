@@ -1,6 +1,8 @@
-//! The note in each log directory that tells [unclean recovery](controller::decisions::recovery) which topics a power cut leaves intact.
+//! A file in each log directory, called the registration note, that tells [unclean recovery](controller::decisions::recovery) which topics
+//! a power cut leaves intact.
 //!
-//! The note names a broker epoch, and counts only for that epoch. A copy from an earlier process therefore claims nothing.
+//! The note names a broker epoch, and counts only for that epoch. A note that an earlier process has written is therefore not valid for a
+//! later one.
 
 use cluster::ClusterImage;
 use storage::{
@@ -28,7 +30,7 @@ pub(super) struct RegistrationNote {
 struct NoteState {
     /// The note as it was last written. It is `None` until the broker has registered in a cluster with other brokers.
     written: Option<StoredRegistration>,
-    /// More topics may be synced than the note says.
+    /// The note may lack topics that flush every record, so it needs a refresh.
     is_stale: bool,
 }
 
@@ -37,7 +39,7 @@ impl RegistrationNote {
         Self { node_id, directories, state: RankedMutex::default() }
     }
 
-    /// Adds a process that is about to register to the notes on disk.
+    /// Adds this process's incarnation id to the notes on disk, before the broker registers.
     pub(super) fn add_incarnation(&self, id: Uuid) {
         for directory in self.directories.online() {
             if let Err(err) = directory.note_incarnation(id) {
@@ -87,7 +89,8 @@ impl RegistrationNote {
         !self.directories.all().iter().any(|directory| directory.is_hung())
     }
 
-    /// Names the topics with `flush.messages=1`, whose logs were flushed when they got that config. No config may change meanwhile.
+    /// Updates the note so that it lists the topics with `flush.messages=1`, whose logs were flushed when they got that config. No config
+    /// may change meanwhile.
     pub(super) fn refresh(&self, table: &ReplicaTable) {
         let mut state = self.state.lock();
         let is_stale = std::mem::take(&mut state.is_stale);

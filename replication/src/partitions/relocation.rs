@@ -116,7 +116,8 @@ impl Relocations {
         Some(relocation)
     }
 
-    /// Whether `to` has room for the replica, beside the rest of the other moves to its file system. True if no copy would begin.
+    /// Whether `to` has room for the replica, in addition to the bytes that other moves still have to copy to its file system. True if no
+    /// copy would begin.
     pub(super) fn has_room(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
         if Arc::ptr_eq(&partition.home().directory, to) {
             return true;

@@ -107,7 +107,7 @@ impl ReplicaRoles {
 
     /// Brings the synced topics in the registration note up to date. No config changes meanwhile.
     pub(super) fn refresh_note(&self, table: &ReplicaTable) {
-        // The note may say less than is true, so it can wait for a directory that hangs.
+        // A note that lists too few topics is safe, so the refresh is skipped while a directory hangs.
         if self.note.is_writable() {
             let _image = self.image.lock();
             self.note.refresh(table);

@@ -28,7 +28,7 @@ pub(super) struct ReplicaMap {
 pub struct TopicPartitions {
     topic: Arc<Topic>,
     replicas: BTreeMap<i32, ReplicaState>,
-    /// The online partitions of `replicas` by partition index, because each level of that tree costs a batch a cache miss.
+    /// The online partitions of `replicas`, by partition index. A lookup in that tree would cost each batch a cache miss for each level.
     online: Vec<Option<Arc<Partition>>>,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct UnreleasedBytes(AtomicUsize);
 /// Releases the cached pages of one fetcher's logs, one log at a time. The work runs on a blocking thread, and the fetcher never waits for
 /// it.
 pub(super) struct CacheReleaser {
-    /// See [`FetcherSettings::cached_bytes`](super::fetchers::Settings::cached_bytes).
+    /// See [`FetcherSettings::cached_bytes`](super::fetchers::FetcherSettings::cached_bytes).
     cached_bytes: Option<u64>,
     running: Option<JoinHandle<()>>,
 }

@@ -373,8 +373,8 @@ impl Fetcher {
         let mut side_fetch: Option<SideFetch> = None;
         let mut may_side_fetch = true;
         let (mut peer, response) = loop {
-            // No partition is left. The leader's machine may have vanished, and nothing must wait for these connections when it leads
-            // again.
+            // No partition is left, so the connections are closed. The leader's machine may have vanished, and a later fetch must not wait
+            // on a dead connection when that broker leads again.
             if self.session.is_empty() {
                 self.disconnect();
                 return Ok(());
@@ -670,7 +670,8 @@ impl Fetcher {
         }
     }
 
-    /// Transfers the partitions that no response will transfer. No request of the session may be in flight.
+    /// Transfers the partitions in `pending_transfers` to the backlog fetcher. A backlog fetcher also passes on the replicas that have
+    /// joined the ISR, since an idle one gets no response that would transfer it. No request of the session may be in flight.
     fn transfer_pending(&mut self) {
         for (key, progress) in std::mem::take(&mut self.pending_transfers) {
             if self.transfer.assign_to(&self.context, key, &progress, FetcherKind::Backlog) {

@@ -256,8 +256,8 @@ impl FetcherKind {
 pub(super) struct PartitionTransfer(Weak<Mutex<FetchersState>>);
 
 impl PartitionTransfer {
-    /// Assigns the partition to the fetcher of `kind`. The caller must have no Fetch of the partition in flight, because the leader
-    /// believes the position that it receives last.
+    /// Assigns the partition to the fetcher of `kind`. The caller must have no Fetch of the partition in flight, because the leader takes
+    /// the fetch offset that arrives last as the follower's position.
     ///
     /// Returns `false` if `progress` belongs to an outdated assignment. The command for the newer assignment then decides.
     pub(super) fn assign_to(
@@ -341,8 +341,8 @@ impl Fetchers {
         let leadership = partition.leadership();
         let name = partition.name();
         let key = (name.topic_id, name.index);
-        // A replica that was moved away is about to be deleted, so it must not fetch: if the leader has added it again, it would count
-        // those records.
+        // A replica that was moved away is about to be deleted, so it must not fetch: if it has been assigned again meanwhile, the leader
+        // would count records as replicated that are about to be deleted.
         let is_replica = leadership.replicas.contains(&self.context.settings.node_id);
         // A suspended replica that fetches would be added to the ISR again.
         let is_followed =

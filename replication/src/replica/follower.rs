@@ -1,7 +1,7 @@
 //! The follower's side of an incremental fetch session, and the rules for truncating its logs. Pure.
 //!
-//! A [`FollowerSession`](Source) has all partitions that are fetched from one broker over one connection. It tracks where each log ends,
-//! which partitions may be fetched now, and which ones the leader's side of the session has. A request lists only the partitions that have
+//! A [`FollowerSession`] has all partitions that are fetched from one broker over one connection. It tracks where each log ends, which
+//! partitions may be fetched now, and which ones the leader's side of the session has. A request lists only the partitions that have
 //! changed since the previous request. A partition that backs off leaves the session, because the leader would repeat its error at once.
 //!
 //! ```text
@@ -162,7 +162,7 @@ impl FollowerSession {
         }
     }
 
-    /// Builds the session's next request. The caller must then call `on_response` or [`Self::lost`].
+    /// Builds the session's next request. The caller must then call [`Self::on_response`] or [`Self::lost`].
     pub fn next_request(&mut self, now: i64) -> SessionRequest {
         self.wake(now);
         if self.session_epoch == 0 {

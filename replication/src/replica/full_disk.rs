@@ -20,7 +20,7 @@ const DROPPED_BYTES_PER_MS: usize = 4000;
 pub(super) struct FullDiskBackoff {
     /// The size in bytes of each partition's records that did not fit.
     sizes: BTreeMap<PartitionKey, usize>,
-    /// The time at which the bytes dropped so far are within [`DROPPED_BYTES_PER_MS`].
+    /// The time by which [`DROPPED_BYTES_PER_MS`] would have allowed all bytes that were dropped so far.
     within_rate_at: i64,
     checked_at: i64,
 }

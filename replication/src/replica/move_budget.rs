@@ -9,7 +9,7 @@ const BURST_MAX_US: i64 = 250_000;
 /// The rate limit that all moves to this broker share.
 #[derive(Debug, Default)]
 pub(super) struct MoveBudget {
-    /// The time, in µs, at which the bytes copied so far are within the rate.
+    /// The time, in µs, by which the rate limit would have allowed all bytes that were copied so far.
     within_rate_at_us: i64,
 }
 

@@ -132,8 +132,8 @@ impl Fetcher {
 
     /// Checks whether the follower has missed a purge: the removal of tombstones or transaction markers by the leader's log cleaner.
     ///
-    /// Returns the purge if the log must be copied from the leader before it accepts these batches. Otherwise the log records what the
-    /// batches lack.
+    /// Returns the purge if the log must be copied from the leader before it accepts these batches. Otherwise it records the leader's
+    /// purges in the log's compaction marks.
     async fn check_for_missed_purge(
         &self,
         peer: &mut Peer,
