@@ -286,7 +286,7 @@ impl DelayedFetch {
             position.is_err()
         });
         self.add_partitions(changed);
-        // Cached keys move each of the large elements once at most.
+        // The elements are large, and a sort by cached keys moves each of them once at most.
         self.reads.sort_by_cached_key(|read| read.entry.order);
     }
 
@@ -344,7 +344,7 @@ impl DelayedFetch {
             let Some(slice) = read.slice_mut() else {
                 continue;
             };
-            // A range that is only unchecked needs no turn at the disk.
+            // A range that is in the page cache and only needs its CRCs checked does not wait in the disk's queue.
             let is_resident = slice.resident();
             if !(is_resident && slice.is_checked()) {
                 cold.entry(disk.filter(|_| !is_resident)).or_default().push(slice);

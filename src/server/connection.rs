@@ -110,7 +110,7 @@ pub(super) struct Connection {
     listener: Arc<str>,
     role: Role,
     admission: ConnectionAdmission,
-    /// The first request has shown whether the connection is a node's.
+    /// The first request has shown whether the peer is a client or another node, and the connection limits have been applied.
     is_admitted: bool,
     principal: Principal,
     activity: Arc<Activity>,
@@ -118,7 +118,8 @@ pub(super) struct Connection {
     session: Option<Box<SaslSession>>,
     /// The client id of the last request.
     client_id: Option<StrBytes>,
-    /// The part of another node that this client id names. The claim counts only if the principal has CLUSTER_ACTION.
+    /// The component of another node, such as a fetcher, that the client id claims to be. The claim counts only if the principal has
+    /// CLUSTER_ACTION.
     claimed_node: Option<NodeClient>,
     software: Software,
     /// Counts the connection in the metrics of its client's software. It is set when the client first names that software.
@@ -134,9 +135,9 @@ pub(super) struct Connection {
     frame_max: usize,
     /// The id and the epoch of the broker that sends its heartbeats on this connection.
     heartbeat_sender: Option<(i32, i64)>,
-    /// The peer is a [`NodeClient::Witness`].
+    /// The peer is a [`NodeClient::Witness`]: another node that probes whether this broker is alive.
     is_witness: bool,
-    /// The peer is a [`NodeClient::Multiplexer`].
+    /// The peer is a [`NodeClient::Multiplexer`]: another broker whose requests are served concurrently, with responses in any order.
     is_multiplexed: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,

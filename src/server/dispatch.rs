@@ -1,8 +1,8 @@
 //! The table that gives each request its handler.
 //!
-//! A handler takes a typed body and returns a [`FetchOutcome`](crate::api::common::response::Response). Decoding, version checks, quotas,
-//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::versions`
-//! either, so it never arrives.
+//! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
+//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::versions` either,
+//! so it never arrives.
 //!
 //! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
 //! other handler authorizes its own request.

@@ -1,4 +1,5 @@
-//! Writing a response to its socket. A Fetch response has holes, which are filled with ranges of segment files.
+//! Writing a response to its socket. An encoded Fetch response has placeholders for its records, called holes, which are filled with ranges
+//! of segment files.
 //!
 //! A plaintext connection sends the ranges by `sendfile`. A TLS connection reads and encrypts them, a block at a time.
 

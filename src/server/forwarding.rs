@@ -36,7 +36,8 @@ use crate::{
 /// The time that a broker waits for a remote controller beyond the request's timeout, which that controller enforces itself.
 const REMOTE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Whether a node with other controllers has to [`forward`] this request.
+/// Whether this request has to be [forwarded](forward) to the active controller. A node that is its cluster's only controller does not call
+/// this.
 pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &Request) -> bool {
     match (ctx.role, &request.body) {
         (Role::Broker, _) => is_for_controllers(request) && !is_refused_here(broker, ctx, request),
@@ -75,7 +76,7 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
     }
 }
 
-/// Has the active controller serve a client's request. If that controller is remote, it gets `frame` unchanged.
+/// Passes a client's request to the active controller. If that controller is remote, it gets `frame` unchanged.
 ///
 /// The local handler serves the request in two cases. If no controller is active within the request's timeout, the handler refuses every
 /// part of the request. If the request would turn on a payload check that cannot work, the handler refuses that, because a controller would
@@ -195,7 +196,7 @@ pub(super) async fn serve_envelope(
     envelope::pack(frame.await)
 }
 
-/// Has this node's controller serve a request that [`is_for_controllers`]. Returns `None` if another controller is active.
+/// Lets this node's controller serve a request that [`is_for_controllers`]. Returns `None` if another controller is active.
 async fn serve_if_active(
     broker: &Arc<Broker>,
     ctx: Context,

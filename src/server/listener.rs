@@ -44,7 +44,8 @@ impl Listener<ReservedPort> {
         tls: Option<Arc<tls::Server>>,
         config: &Config,
     ) -> io::Result<Self> {
-        // Buffers that are sized for clients would slow nodes down. A client gets its send buffer with its first request.
+        // Socket buffers that are sized for clients would slow down the connections between nodes. The send buffer of a client's connection
+        // is therefore set at its first request.
         let sockets = Sockets {
             send_buffer_bytes: None,
             receive_buffer_bytes: config

@@ -1,7 +1,7 @@
 //! The responses of one connection, in the order of their requests.
 //!
-//! A response is ready, or still pending. A ready response stays queued behind a pending one. The calls of a multiplexer are the exception:
-//! each has a task of its own, and its response is sent as soon as it is ready.
+//! A response is ready, or still pending. A ready response stays queued behind a pending one. The requests on a multiplexed connection are
+//! the exception: each has a task of its own, and its response is sent as soon as it is ready.
 
 use std::{
     collections::VecDeque,

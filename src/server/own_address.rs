@@ -20,7 +20,8 @@ fn reaches(to: SocketAddr, own: SocketAddr) -> bool {
     to.port() == own.port() && !is_other_socket && is_local(to)
 }
 
-/// The kernel routes to a local address from that same address. Connecting a UDP socket sends nothing.
+/// Whether `to` is an address of this machine. The kernel routes to a local address from that same address. Connecting a UDP socket sends
+/// nothing.
 fn is_local(to: SocketAddr) -> bool {
     let any: IpAddr = match to {
         SocketAddr::V4(_) => [0_u8; 4].into(),

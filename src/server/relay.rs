@@ -79,8 +79,8 @@ pub(super) async fn serve_remote(
     }
 }
 
-/// Serves a request in place of the broker `id`, which runs Apache Kafka. That broker cannot learn who the user is, so a query is
-/// authorized here. A Kafka request is passed on in this broker's name, and only if the user may do everything anyway.
+/// Serves a console request that is meant for the broker `id`, which runs Apache Kafka. That broker cannot learn who the user is, so a
+/// query is authorized here. A Kafka request is passed on in this broker's name, and only if the user may do everything anyway.
 pub(crate) async fn serve_for_kafka(
     broker: &Arc<Broker>,
     user: &User,

@@ -26,7 +26,7 @@ pub(super) enum Reply {
     /// No response is sent, because the request is a Produce with `acks=0`, or the response is [withheld](HandlerCall::withholds).
     None,
     Bytes(Bytes),
-    /// A response with holes, each filled from one of the slices.
+    /// A Fetch response whose records are sent from segment files. Each of its placeholders (holes) is filled from one of the slices.
     Files(EncodedResponse, Vec<LogSlice>),
     /// No response is sent, and the connection is closed for this reason.
     Close(String),
@@ -114,7 +114,7 @@ impl Reply {
         }
     }
 
-    /// `None` for every variant but [`Reply::Bytes`].
+    /// Returns the encoded response, or `None` for every variant but [`Reply::Bytes`].
     pub(super) fn into_bytes(self) -> Option<Bytes> {
         match self {
             Reply::Bytes(bytes) => Some(bytes),

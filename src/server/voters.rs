@@ -39,8 +39,8 @@ const HEAD_SIZE: usize = 6;
 /// before the node has started.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size limit in bytes for a request of another controller: a decision of 8 MiB can join an entry of almost 4 MiB. A larger request
-/// closes the connection.
+/// The size limit in bytes for a request of another controller: an entry of the metadata log can have almost 4 MiB before the records of
+/// one more controller decision, up to 8 MiB, are added to it. A larger request closes the connection.
 const FRAME_MAX: usize = 16 << 20;
 
 /// The most connections that a listener holds before the node has started. At this limit it stops accepting.

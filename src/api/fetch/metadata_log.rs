@@ -191,7 +191,8 @@ fn read(
     }
     let decisions = controller.decisions();
     let log = controller.decisions().log();
-    // A voter that has applied an entry before this node has not diverged. The end offset is read last, so that it has what was applied.
+    // Another voter may have applied an entry earlier than this node, which is no divergence. The end offset is read last, so that it
+    // includes every entry that has been applied meanwhile.
     let may_be_ahead = requested.last_fetched_epoch == quorum.epoch
         && decisions.has_unapplied_entries()
         && log.end_offset() < requested.fetch_offset;

@@ -28,7 +28,7 @@ pub(super) struct FetchParams {
     pub(super) is_node: bool,
     /// The sender is a broker that repairs its own log.
     pub(super) is_repair: bool,
-    /// The offset at which the batches end that a repairing broker copies.
+    /// The end offset of the range that a repairing broker wants to copy.
     pub(super) repair_end_offset: Option<i64>,
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
     pub(super) skips_empty_batches: bool,

@@ -42,7 +42,8 @@ impl ResolvedRequest {
             return ProduceStage::Done(ProduceOutcome::Close(reason));
         }
 
-        // A handover may have begun during the append.
+        // A planned change of leader (a handover) may have begun during the append. A write with `acks=1` then waits for the replicas too,
+        // as it does when this broker may have been replaced as the leader.
         let awaits_replicas = self.acks == Acks::All
             || self.acks == Acks::Leader && (broker.may_be_replaced() || has_handover(&topics));
         let mut delayed = DelayedProduce {
@@ -64,7 +65,7 @@ impl ResolvedRequest {
         if self.acks == Acks::None {
             return ProduceStage::Flushing(delayed);
         }
-        // A name is a slice of the request's frame, and would keep the records in memory during the wait.
+        // The topic names are copied, because each is a slice of the request's frame, and would keep the records in memory during the wait.
         for topic in &mut delayed.topics {
             topic.name.0 = topic.name.to_string().into();
         }

@@ -1,7 +1,7 @@
 //! The order of an idempotent producer's batches in flight, when one of them is missing.
 //!
-//! The log alone would treat the next batch wrongly. It appends any batch of an unknown producer, and librdkafka then takes the missing
-//! one for delivered (KAFKA-15591). It refuses a known producer as out of order, and librdkafka then takes a new epoch, in which no
+//! The log alone would treat the next batch wrongly. It appends any batch of an unknown producer, and librdkafka then considers the missing
+//! one delivered (KAFKA-15591). It refuses a known producer as out of order, and librdkafka then bumps its producer epoch, in which no
 //! partition recognises its retries. There is one rule against both:
 //!
 //! **A batch behind a gap gets a retriable error while the missing batch may still come. Otherwise the log decides, as in Apache Kafka.**

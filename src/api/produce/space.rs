@@ -12,7 +12,8 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 impl ResolvedRequest {
-    /// Whether a batch is for a disk that is being freed. This usually costs one atomic load for each log directory.
+    /// Whether a batch is for a disk from which deleted files are being removed to make room. This usually costs one atomic load for each
+    /// log directory.
     pub(super) fn awaits_space(&self, broker: &Broker) -> bool {
         broker.partitions().directories().iter().any(|directory| is_freeing(directory))
             && self.target_partitions().any(|partition| is_freeing(&partition.home().directory))

@@ -36,10 +36,11 @@ use crate::{
 /// The validation of a batch stops after this many invalid records. Each reason may take a kilobyte of the response.
 const INVALID_RECORDS_MAX: usize = 100;
 
-/// The time for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds it.
+/// The time limit for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds
+/// it.
 const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The time for the schema validation of a request's topic on a blocking thread, for which other requests may be waiting.
+/// The time limit for the schema validation of a request's topic on a blocking thread, for which other requests may be waiting.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A first pass that recompresses yields after this time.

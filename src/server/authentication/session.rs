@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(case.authenticate(20_001, MetadataRequest::default()), "ended");
     }
 
-    /// A token can be close to its end when a client connects with it.
+    /// A token can be about to expire when a client connects with it.
     #[test]
     fn the_first_reauthentication_may_come_at_once_and_the_next_a_second_later() {
         let mut case = Case::new();

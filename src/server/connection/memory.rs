@@ -235,7 +235,7 @@ impl Connection {
 
     /// Waits for a buffer of `size` bytes. Returns without one if the broker begins to stop.
     pub(super) async fn reserve_buffer(&mut self, size: usize) -> Result<(), CloseReason> {
-        // No connection waits for a frame's memory while it holds another's.
+        // The old buffer is freed first, so that no connection waits for a frame's memory while it holds that of an earlier frame.
         self.memory.free_buffer(&mut self.inbox);
         let sender = match request::peek(self.inbox.frame_so_far()) {
             Some((api_key, client_id)) => self.sender(api_key, client_id),

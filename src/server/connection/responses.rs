@@ -46,7 +46,7 @@ impl Connection {
         &mut self,
         api_key: ApiKey,
     ) -> Result<(), CloseReason> {
-        // The other members need memory for their own requests, so a request that waits for them must not keep it.
+        // The group's other members need memory for their own requests, so a request that waits for them must not keep it.
         let awaits_members = matches!(api_key, ApiKey::JoinGroup | ApiKey::SyncGroup);
         if awaits_members {
             self.memory.release_to_group(&mut self.inbox);
@@ -82,7 +82,7 @@ impl Connection {
     }
 
     /// Writes a response while the outbox is being drained. The last response is that of the request being served, which then no longer
-    /// needs the buffer.
+    /// needs the connection's read buffer.
     async fn write_in_order(
         &mut self,
         meter: RequestMeter,
@@ -122,7 +122,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Shrinks the request's grant to the size of its response, and updates the close mode. This must precede the send.
+    /// Shrinks the request's memory grant to the size of its response, and updates the [way in which the socket closes](super::close_mode).
+    /// This must precede the send.
     pub(super) fn prepare_response(&mut self, meter: &RequestMeter, size_in_memory: usize) {
         if let Some(grant) = meter.grant {
             self.memory.shrink_to_response(grant, size_in_memory);
@@ -130,7 +131,7 @@ impl Connection {
         self.note_response(meter.api_key);
     }
 
-    /// Releases the request's grant, and records the request in the metrics. The response must have been sent and dropped.
+    /// Releases the request's memory grant, and records the request in the metrics. The response must have been sent and dropped.
     pub(super) fn count_response(
         &mut self,
         meter: &RequestMeter,
