@@ -6,7 +6,7 @@
 //!   cannot read dependent blocks, so they are refused when a client sends them.
 //! - zstd: any frame with a window of up to 128 MiB, which level 22 may need.
 //!
-//! A few bytes can decompress to gigabytes. [`decompress`] fails at its limit. A [`Decompressor`](Reader) produces only as much as is read
+//! A few bytes can decompress to gigabytes. [`decompress`] fails at its limit. A [`Decompressor`] produces only as much as is read
 //! from it, and needs a fixed amount of memory: the window for zstd, and the block for snappy. That amount is at most
 //! [`memory::decompression_max`].
 

@@ -419,7 +419,7 @@ impl SpaceThresholds {
 
 impl fmt::Debug for WakeCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Wake")
+        f.write_str("WakeCallback")
     }
 }
 

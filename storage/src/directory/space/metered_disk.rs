@@ -145,7 +145,7 @@ impl FileSystem {
 
 impl fmt::Debug for MeteredDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Spaces({:?})", self.disk)
+        write!(f, "MeteredDisk({:?})", self.disk)
     }
 }
 
