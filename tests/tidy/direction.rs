@@ -160,7 +160,8 @@ fn upward_imports(dir: &str, arrows: &str) -> Vec<(String, String)> {
             continue;
         }
         for used in imports(&code(&path), module.iter().count()) {
-            if used != user && !leads_to(&[arrows], user, &used) {
+            // A module re-exports its old names from `released`.
+            if used != user && used != "released" && !leads_to(&[arrows], user, &used) {
                 upward.push((name(&path), used));
             }
         }
