@@ -55,8 +55,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Compacted replicas in {{ $labels.logDirectory }} on {{ $labels.instance }} cannot rejoin their ISR: {{ $labels.reason }}."
-          description: They must copy their records anew. With no_room, free the space of one segment. With leader, the broker's log says what the leader cannot serve.
+          summary: >-
+            Compacted replicas in {{ $labels.logDirectory }} on {{ $labels.instance }} cannot rejoin their ISR: {{ $labels.reason }}.
+          description: >-
+            They must copy their records anew. With no_room, free the space of one segment.
+            With leader, the broker's log says what the leader cannot serve.
           runbook: docs/alerts.md#replicascannotbecopied
 
       - alert: DiskHasDamagedFiles

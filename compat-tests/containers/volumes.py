@@ -38,7 +38,7 @@ def of_apache_kafka() -> None:
 
 
 def of_zookeeper() -> None:
-    """A new container inherits the anonymous volume of a broker with ZooKeeper, as after `up -d`. It names the ways out, and erases nothing."""
+    """A container inherits the anonymous volume of a broker with ZooKeeper, as by `up -d`. It names the ways out, and erases nothing."""
     meta = "/var/lib/kafka/data/meta.properties"
     old = Container(command=("sh", "-c", f"printf 'version=0\\nbroker.id=1\\ncluster.id=5L6g3nShT-eMCtK--X86sw\\n' >{meta}"))
     same(old.exit_code(), 0)

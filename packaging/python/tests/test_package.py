@@ -46,7 +46,8 @@ def test_a_failed_test_shows_the_log(pytester, head):
     "signal.alarm(3); sordini.Cluster(config={'offsets.topic.replication.factor': 2})",
 ])
 def test_a_timeout_shows_the_log(pytester, body):
-    pytester.makepyfile(f"import pytest, signal, sordini\nsignal.signal(signal.SIGALRM, lambda *_: pytest.fail())\ndef test_it():\n    {body}")
+    head = "import pytest, signal, sordini\nsignal.signal(signal.SIGALRM, lambda *_: pytest.fail())"
+    pytester.makepyfile(f"{head}\ndef test_it():\n    {body}")
     pytester.runpytest_subprocess().stdout.fnmatch_lines(["*INFO*Kafka Server started*"])
 
 
