@@ -164,9 +164,10 @@ fn producers_are_refused_only_below_four_mebibytes_of_free_space() {
 }
 
 #[test]
-fn a_sandbox_takes_writes_with_800_megabytes_of_free_space() {
+fn a_sandbox_takes_writes_with_less_free_space_than_the_default_reserve() {
     let Some(disk) = SmallDisk::new(2 << 30) else { return };
-    disk.fill_until(800_000_000);
+    // The default reserve is 5% of the disk.
+    disk.fill_until(80_000_000);
     let script = r#"echo first | "$0" produce -b "$KAFKA_BOOTSTRAP_SERVERS" --topic a &&
                     "$0" get-offsets -b "$KAFKA_BOOTSTRAP_SERVERS" --topic a"#;
     let words = ["--topic", "a", "--", "sh", "-c", script, PROGRAM];

@@ -1,6 +1,6 @@
 //! The judge finds each kind of broken promise.
 
-use protocol::batch::Builder;
+use protocol::batch::BatchBuilder;
 
 use super::*;
 use crate::setup::PLAIN;
@@ -121,7 +121,7 @@ fn a_record_that_the_share_group_skips_is_found() {
 #[test]
 fn the_share_group_may_skip_only_the_record_that_replaces_a_lost_marker() {
     let judge = Judge::default();
-    let mut marker = Builder::new().base_offset(5).producer(7, 0, -1).control();
+    let mut marker = BatchBuilder::new().base_offset(5).producer(7, 0, -1).control();
     marker.push(0, Some(&[0, 0, 0, 1][..]), Some(&[0; 6][..]), &[]);
     judge.history().destroy(&PARTITION.to_string(), &marker.build().unwrap(), Exception::EveryDisk);
 
