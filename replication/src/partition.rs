@@ -445,32 +445,6 @@ impl Partition {
         Ok(deleted_count)
     }
 
-    /// Returns whether a reader should retry after this error, because the log is about to be repaired.
-    #[doc(hidden)]
-    pub fn awaits_repair(&self, err: &StorageError) -> bool {
-        let StorageError::Corrupt { path, .. } = err else { return false };
-        let has_source =
-            err.is_derivable() || !self.is_only_replica() || self.log().config().tiering.is_some();
-        has_source && !self.repairs.has_failed(path)
-    }
-
-    #[doc(hidden)]
-    pub fn set_failed_repairs(&self, files: Vec<PathBuf>) {
-        self.repairs.set_failed_files(files);
-    }
-
-    /// Records that another replica has read this one for its own repair.
-    #[doc(hidden)]
-    pub fn note_repair_read(&self, now: i64) {
-        self.repairs.record_read(now);
-    }
-
-    /// Returns whether another replica may be in the middle of copying this one.
-    #[doc(hidden)]
-    pub fn is_read_for_repair(&self, now: i64) -> bool {
-        self.repairs.was_read_recently(now)
-    }
-
     /// Replaces the log and its directory by the result of `change`, which runs under the partition's lock. It gets the current location,
     /// and the leader epoch if this broker leads. Returns the previous location, or `None` if the partition is closed.
     pub(crate) fn replace_log<E>(
@@ -497,6 +471,31 @@ impl Partition {
         let _role = self.lock()?;
         self.durable_start.confirm(start, &self.home.load());
         Ok(())
+    }
+}
+
+#[doc(hidden)]
+impl Partition {
+    /// Returns whether a reader should retry after this error, because the log is about to be repaired.
+    pub fn awaits_repair(&self, err: &StorageError) -> bool {
+        let StorageError::Corrupt { path, .. } = err else { return false };
+        let has_source =
+            err.is_derivable() || !self.is_only_replica() || self.log().config().tiering.is_some();
+        has_source && !self.repairs.has_failed(path)
+    }
+
+    pub fn set_failed_repairs(&self, files: Vec<PathBuf>) {
+        self.repairs.set_failed_files(files);
+    }
+
+    /// Records that another replica has read this one for its own repair.
+    pub fn note_repair_read(&self, now: i64) {
+        self.repairs.record_read(now);
+    }
+
+    /// Returns whether another replica may be in the middle of copying this one.
+    pub fn is_read_for_repair(&self, now: i64) -> bool {
+        self.repairs.was_read_recently(now)
     }
 }
 

@@ -261,11 +261,6 @@ impl Log {
         folder_name(&self.folder)
     }
 
-    #[doc(hidden)]
-    pub fn class(&self) -> LogClass {
-        self.class
-    }
-
     pub(crate) fn folder(&self) -> &Arc<LogFolder> {
         &self.folder
     }
@@ -371,6 +366,13 @@ impl Log {
 
     fn view_mut(&self) -> RankedGuard<RwLockWriteGuard<'_, LogView>> {
         self.view.write()
+    }
+}
+
+#[doc(hidden)]
+impl Log {
+    pub fn class(&self) -> LogClass {
+        self.class
     }
 }
 

@@ -162,9 +162,11 @@ impl Log {
     pub fn end_compaction(&self) {
         self.compaction.end(&RemovalGuard::lock(self));
     }
+}
 
+#[doc(hidden)]
+impl Log {
     /// Sets whether later compactions keep tombstones and markers beyond `delete.retention.ms`.
-    #[doc(hidden)]
     pub fn set_keeps_tombstones(&self, keeps: bool) {
         self.compaction.set_keeps_tombstones(keeps);
     }

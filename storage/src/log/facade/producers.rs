@@ -64,16 +64,26 @@ impl Log {
         Ok(())
     }
 
+    /// Takes over the verification guards, announced batches and purges of `original`, which this complete copy is about to replace.
+    #[doc(hidden)]
+    pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
+        let in_flight = original.producer_state(now)?.in_flight;
+        self.writer()?.producers(now)?.in_flight = in_flight;
+        let original_marks = original.marks.get()?;
+        self.marks.update(&self.config(), |marks| *marks = original_marks)
+    }
+}
+
+#[doc(hidden)]
+impl Log {
     /// Whether [`Self::begin_backlog`] should precede these batches, because a batch below `end_offset` may bring back a producer that has
     /// expired on the leader.
-    #[doc(hidden)]
     pub fn is_new_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
         Backlog::is_needed(self, batches, end_offset, now)
     }
 
     /// Lets the producers of the batches below `end_offset` expire as they do in the `original` state, which must include those batches.
     /// Without that state they all count as active.
-    #[doc(hidden)]
     pub fn begin_backlog(
         &self,
         original: Option<&ProducerTable>,
@@ -82,15 +92,6 @@ impl Log {
         let backlog = Backlog::new(original, end_offset);
         self.writer()?.producer_state_mut().begin_backlog(backlog);
         Ok(())
-    }
-
-    /// Takes over the verification guards, announced batches and purges of `original`, which this complete copy is about to replace.
-    #[doc(hidden)]
-    pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
-        let in_flight = original.producer_state(now)?.in_flight;
-        self.writer()?.producers(now)?.in_flight = in_flight;
-        let original_marks = original.marks.get()?;
-        self.marks.update(&self.config(), |marks| *marks = original_marks)
     }
 }
 

@@ -49,17 +49,6 @@ impl Log {
         self.folder.volume.time_append(|| Appender::new(self, now).append_as_follower(batches))
     }
 
-    /// Whether the file system has room for these batches. `purpose` sets the limit for clients' records. Transaction markers and internal
-    /// topics may fill the file system further.
-    #[doc(hidden)]
-    pub fn has_room_for(&self, batches: &[Batch], purpose: WritePurpose) -> bool {
-        let needed = space_needed(self.class, batches.iter().map(Batch::header), purpose);
-        match (&self.folder.volume.file_system, needed) {
-            (Some(file_system), Some((purpose, size))) => file_system.fits(purpose, size),
-            _ => true,
-        }
-    }
-
     /// Takes the log's directory offline, because a write would corrupt the log. Only a bug may lead here: invalid input from a peer is
     /// rejected earlier. Other replicas take over, and the next start checks the directory as after a power cut.
     #[doc(hidden)]
@@ -67,6 +56,19 @@ impl Log {
     pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
         let why = format!("an invariant is broken, which is a bug in sordini: {what}");
         self.folder.volume.go_offline("write", &self.folder.path(""), io::Error::other(why))
+    }
+}
+
+#[doc(hidden)]
+impl Log {
+    /// Whether the file system has room for these batches. `purpose` sets the limit for clients' records. Transaction markers and internal
+    /// topics may fill the file system further.
+    pub fn has_room_for(&self, batches: &[Batch], purpose: WritePurpose) -> bool {
+        let needed = space_needed(self.class, batches.iter().map(Batch::header), purpose);
+        match (&self.folder.volume.file_system, needed) {
+            (Some(file_system), Some((purpose, size))) => file_system.fits(purpose, size),
+            _ => true,
+        }
     }
 }
 
