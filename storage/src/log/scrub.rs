@@ -166,14 +166,16 @@ impl<'a> SegmentScrub<'a> {
         if has_wrong_epochs && log.writer()?.correct_epochs(offsets, &epochs, truncation_count)? {
             rebuilt_files.push(log.folder.path(EPOCHS_FILE));
         }
-        let is_compacted = log.config().compact || indexes.has_gaps();
+        let is_compacted = log.config().compact || indexes.last_gap_end().is_some();
 
         let _no_removal = RemovalGuard::lock(log);
         if !sources.are_current() {
             return Ok(None);
         }
         let first_base_offset = log.view().first_base_offset();
-        if indexes.has_gaps() && damages.is_empty() {
+        // A gap below the start offset may come from a repair, which leaves out a damaged batch that is deleted.
+        let has_gaps = indexes.last_gap_end().is_some_and(|end| log.start_offset() < end);
+        if has_gaps && damages.is_empty() {
             // Gaps in the offsets without damage mean that another program has compacted this log, or the replica that it was copied from.
             log.marks.note_compacted(expected.end_offset, 0, &log.config())?;
         }

@@ -423,6 +423,22 @@ fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
     assert_eq!(node.log.retain(end, NOW + 2000).unwrap(), 3);
 }
 
+/// A repair leaves out a damaged batch that is deleted anyway. That gap is no sign of a compaction.
+#[test]
+fn a_missing_segment_is_noticed_after_a_repair_has_left_out_a_deleted_batch() {
+    let good = Node::filled(small());
+    let segments = good.files("log");
+    let node = good.with_flip(&segments[0], HEADER_SIZE, 0);
+    node.log.delete_records(2).unwrap();
+    assert_eq!(scrub(&node.log, &[&good]).unwrap(), 1);
+    let node = node.compact(0);
+
+    let node = node.restarted(|disk| disk.disk().remove_file(&segments[1]).unwrap());
+    assert_eq!(scrub(&node.log, &[&good]).unwrap(), 1);
+    let lost = headers(&good.bytes(&segments[1]))[0].1;
+    assert_eq!(*node.fetch(lost.base_offset).unwrap()[0].header(), lost);
+}
+
 #[test]
 fn a_gap_that_a_replica_in_sync_serves_too_is_no_damage() {
     let good = Node::filled(small());

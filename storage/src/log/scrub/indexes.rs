@@ -31,7 +31,7 @@ pub(super) struct IndexCheck {
     max_indexed_timestamp: i64,
     next_offset: i64,
     size: u64,
-    has_gaps: bool,
+    last_gap_end: Option<i64>,
 }
 
 impl IndexCheck {
@@ -46,15 +46,18 @@ impl IndexCheck {
             max_indexed_timestamp: NO_TIMESTAMP,
             next_offset: segment.base_offset,
             size: 0,
-            has_gaps: false,
+            last_gap_end: None,
         })
     }
 
     pub(super) fn add(&mut self, position: u64, header: &BatchHeader) {
         let [first, last] =
             [header.base_offset, header.last_offset()].map(|offset| offset - self.base_offset);
-        self.has_gaps |= self.next_offset < header.base_offset
-            || header.record_count <= header.last_offset_delta;
+        if header.record_count <= header.last_offset_delta {
+            self.last_gap_end = Some(header.next_offset());
+        } else if self.next_offset < header.base_offset {
+            self.last_gap_end = Some(header.base_offset);
+        }
         self.next_offset = header.next_offset();
         self.size = position + header.size as u64;
         self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
@@ -79,9 +82,9 @@ impl IndexCheck {
         }
     }
 
-    /// Whether offsets are missing between or inside the batches that have passed.
-    pub(super) fn has_gaps(&self) -> bool {
-        self.has_gaps
+    /// Returns the offset from which no record is missing between or inside the batches that have passed, or `None` without any gap.
+    pub(super) fn last_gap_end(&self) -> Option<i64> {
+        self.last_gap_end
     }
 
     pub(super) fn end(&self) -> SegmentEnd {
