@@ -25,7 +25,7 @@ use arc_swap::{ArcSwap, Guard};
 use cluster::ClusterImage;
 use config::Config;
 use network::clock;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use replication::{
     partition::Partition,
     partitions::{MissingPartition, Partitions},
@@ -186,7 +186,7 @@ impl Host {
             return Access::default();
         };
         let acls = Arc::clone(&self.image().acls);
-        authorization.access(acls, principal.clone(), host, api_key)
+        authorization.access_for(acls, principal.clone(), host, api_key)
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {

@@ -24,7 +24,7 @@ use std::{
 };
 
 use network::mutex::lock;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 pub use histogram::Histogram;
 pub(crate) use histogram::Window;
@@ -77,7 +77,7 @@ impl Default for Scraper {
 
 impl Metrics {
     /// The counters of an API, or `None` for a key beyond all of Kafka's. Those of Fetch are for consumers.
-    pub fn api(&self, key: ApiKey) -> Option<&Api> {
+    pub(crate) fn for_api(&self, key: ApiKey) -> Option<&Api> {
         self.requests.api(key)
     }
 
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn requests_are_counted_by_api_version_and_error_and_timed() {
         let metrics = Metrics::default();
-        let api = metrics.api(ApiKey::Fetch).expect("an API of Kafka");
+        let api = metrics.for_api(ApiKey::Fetch).expect("an API of Kafka");
         api.served(Served {
             version: 17,
             total: Duration::from_millis(500),
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn times_of_long_ago_do_not_show_in_quantiles() {
         let metrics = Metrics::default();
-        let api = metrics.api(ApiKey::Metadata).expect("an API of Kafka");
+        let api = metrics.for_api(ApiKey::Metadata).expect("an API of Kafka");
         api.served(Served {
             version: 13,
             total: Duration::from_micros(4),

@@ -7,6 +7,13 @@ impl crate::metrics::Api {
     }
 }
 
+impl crate::metrics::Metrics {
+    /// Returns the counters of an API, or `None` for a key beyond all of Kafka's. Those of Fetch are for consumers.
+    pub fn api(&self, key: protocol::ApiKey) -> Option<&crate::metrics::Api> {
+        self.for_api(key.into())
+    }
+}
+
 pub(crate) mod config {
     pub use config::{
         ConfigRefusal as Refused, IgnoredValue as Ignored, ReplicaFetchConfig as Fetching,

@@ -321,7 +321,9 @@ fn requests_of_every_api_made_up_cut_off_and_changed_do_no_harm() {
             let (broker, schemas) = (&broker, &schemas);
             scope.spawn(move || {
                 let mut random = Random::new(4711 + first as u64);
-                for (key, range) in protocol::versions::SERVED.iter().skip(first).step_by(CLIENTS) {
+                for (key, range) in
+                    protocol::api::versions::SERVED.iter().skip(first).step_by(CLIENTS)
+                {
                     let key = *key as i16;
                     let schema = schemas.iter().find(|schema| schema.key == key);
                     let schema = schema.expect("every API has a schema");
@@ -343,7 +345,7 @@ fn requests_of_every_api_made_up_cut_off_and_changed_do_no_harm() {
 
 fn make_up(broker: &TestBroker, schema: &Schema, version: i16, random: &mut Random) {
     let connect = || {
-        let mut of_controllers = protocol::versions::OF_CONTROLLERS_ALONE.iter();
+        let mut of_controllers = protocol::api::versions::OF_CONTROLLERS_ALONE.iter();
         match of_controllers.any(|key| *key as i16 == schema.key) {
             true => broker.controller_client(),
             false => broker.client(),

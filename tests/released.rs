@@ -168,7 +168,7 @@ fn every_api_is_served_in_the_versions_it_was_served_in() {
         let mut words = line.split(' ');
         let key = words.next().and_then(|word| word.parse().ok());
         let (min, max) = (words.nth(1).expect("min"), words.next().expect("max"));
-        let versions = protocol::versions::advertised()
+        let versions = protocol::api::versions::advertised()
             .find(|(served, _)| Some(*served as i16) == key)
             .map(|(_, versions)| versions);
         for version in [min, max] {

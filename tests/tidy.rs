@@ -147,7 +147,7 @@ fn snake(name: &str) -> String {
 #[test]
 fn every_served_key_has_its_file_and_its_line_in_dispatch() {
     let dispatch = read(&root().join("src/server/dispatch.rs"));
-    for (key, _) in protocol::versions::SERVED {
+    for (key, _) in protocol::api::versions::SERVED {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name);
         let file = root().join(format!("src/api/{}.rs", snake(name)));
@@ -197,8 +197,8 @@ fn every_api_asks_for_a_right() {
         "GetTelemetrySubscriptions",
         "PushTelemetry",
     ];
-    let served = protocol::versions::SERVED.iter().map(|(key, _)| *key);
-    let of_brokers = protocol::versions::OF_CONTROLLERS_ALONE;
+    let served = protocol::api::versions::SERVED.iter().map(|(key, _)| *key);
+    let of_brokers = protocol::api::versions::OF_CONTROLLERS_ALONE;
     for key in served.filter(|key| !of_brokers.contains(key)) {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name);
@@ -644,7 +644,7 @@ fn the_page_on_compatibility_lists_the_apis_that_are_served() {
         Some(line.to_owned())
     };
     let listed: Vec<String> = page.lines().filter_map(row).collect();
-    let served = protocol::versions::SERVED.iter().map(|(key, range)| {
+    let served = protocol::api::versions::SERVED.iter().map(|(key, range)| {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name).to_owned();
         let versions = match range.min == range.max {

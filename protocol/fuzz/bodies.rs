@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestKind;
 use sordini_protocol::{
-    ApiKey,
+    api::{ApiKey, versions},
     batch::{Batch, BatchHeader, HEADER_SIZE},
     compression::Compression,
     fetch::FetchResponse,
@@ -13,9 +13,8 @@ use sordini_protocol::{
         control::ControlRecord, group::GroupRecord, metadata::MetadataRecord,
         remote_log::RemoteLogRecord, transaction::TransactionRecord,
     },
-    request::{self, Body},
+    request::{self, RequestBody},
     validate::{self, BatchRefusal, ValidationRules},
-    versions,
 };
 
 /// Frames are the same however the stream is cut, and none is larger than allowed.
@@ -54,7 +53,7 @@ fn frames(pieces: &mut dyn Iterator<Item = &[u8]>, max: usize) -> (Vec<Bytes>, b
 /// A frame is refused or is a request of a version we serve, which encodes to bytes that are the
 /// same request again.
 pub(crate) fn request(data: &[u8]) {
-    let Ok(request) = request::decode(Bytes::copy_from_slice(data)) else {
+    let Ok(request) = request::parse(Bytes::copy_from_slice(data)) else {
         return;
     };
     let (key, version) = (request.header.api_key, request.header.version);
@@ -68,7 +67,7 @@ pub(crate) fn request(data: &[u8]) {
         return;
     };
     let mut body = BytesMut::new();
-    let Body::Codec(decoded) = request.body else {
+    let RequestBody::Codec(decoded) = request.body else {
         return;
     };
     let version = versions::in_codec(request.header.api_key, version);

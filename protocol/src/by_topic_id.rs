@@ -13,7 +13,7 @@ use kafka_protocol::{
 use uuid::Uuid;
 
 use crate::{
-    ApiKey,
+    api::ApiKey,
     error::DecodeError,
     schema::{Field, schema},
 };

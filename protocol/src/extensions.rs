@@ -1,6 +1,6 @@
 //! The table of sordini's own API keys and tagged fields. Their numbers are far above Apache Kafka's, and never change.
 
-/// Brokers also send 20100 and 20101 to each other: see [`crate::versions::BETWEEN_BROKERS`].
+/// Brokers also send 20100 and 20101 to each other: see [`crate::api::versions::BETWEEN_BROKERS`].
 pub mod key {
     /// The first of the RPCs between controllers. It carries the messages that Raft does not see, such as pre-votes.
     pub const QUORUM_CONTROL: i16 = 20_000;
@@ -16,7 +16,7 @@ macro_rules! tags {
         }
 
         #[cfg(test)]
-        const TAGS: &[(crate::ApiKey, i32)] = &[$($((crate::ApiKey::$api, $tag),)+)*];
+        const TAGS: &[(crate::api::ApiKey, i32)] = &[$($((crate::api::ApiKey::$api, $tag),)+)*];
     };
 }
 
@@ -95,8 +95,8 @@ mod tests {
             [QUORUM_CONTROL, QUORUM_VOTE, QUORUM_APPEND_ENTRIES, QUORUM_INSTALL_SNAPSHOT];
         assert!(of_quorum.is_sorted_by(|a, b| a + 1 == *b));
         let own: Vec<_> =
-            (1000..i16::MAX).filter_map(|key| crate::ApiKey::try_from(key).ok()).collect();
-        assert_eq!(own, crate::versions::BETWEEN_BROKERS);
+            (1000..i16::MAX).filter_map(|key| crate::api::ApiKey::try_from(key).ok()).collect();
+        assert_eq!(own, crate::api::versions::BETWEEN_BROKERS);
         assert!(own.iter().all(|it| !of_quorum.contains(&(*it as i16))));
     }
 }

@@ -1,7 +1,7 @@
 //! The response to Fetch (key 1), v4-v18, whose records may stay in their files.
 //!
 //! The type in the `kafka-protocol` crate needs the records as bytes in memory. Here they may be a range of a file.
-//! [`crate::response::encode_fetch`] then leaves a hole in the encoded bytes, which the connection fills by `sendfile` or by a read.
+//! [`crate::response::fetch_to_frame`] then leaves a hole in the encoded bytes, which the connection fills by `sendfile` or by a read.
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -156,13 +156,13 @@ mod tests {
     };
 
     use super::*;
-    use crate::{ApiKey, request::Header, response::encode_fetch};
+    use crate::{api::ApiKey, request::RequestHeader, response::fetch_to_frame};
 
     #[test]
     fn the_bytes_are_those_of_the_codec_in_every_version() {
         for version in FetchResponse::VERSIONS {
             let ours = sample(version);
-            let encoded = encode_fetch(&header(version), &ours).unwrap();
+            let encoded = fetch_to_frame(&header(version), &ours).unwrap();
             assert_eq!(encoded.holes, []);
             let body = encoded.head.slice(if version >= 12 { 9.. } else { 8.. });
 
@@ -197,8 +197,8 @@ mod tests {
                 Records::File { index: 8, size: 0 },
                 Records::File { index: 9, size: 7 },
             );
-            let expected = encode_fetch(&header(version), &in_memory).unwrap();
-            let encoded = encode_fetch(&header(version), &in_file).unwrap();
+            let expected = fetch_to_frame(&header(version), &in_memory).unwrap();
+            let encoded = fetch_to_frame(&header(version), &in_file).unwrap();
             assert_eq!(encoded.size(), expected.head.len());
             assert_eq!(encoded.holes.iter().map(|hole| hole.index).collect::<Vec<_>>(), [7, 9]);
 
@@ -227,11 +227,11 @@ mod tests {
             }],
             ..FetchResponse::default()
         };
-        assert!(encode_fetch(&header(12), &response).is_err());
+        assert!(fetch_to_frame(&header(12), &response).is_err());
     }
 
-    fn header(version: i16) -> Header {
-        Header { api_key: ApiKey::Fetch, version, correlation_id: 1, client_id: None }
+    fn header(version: i16) -> RequestHeader {
+        RequestHeader { api_key: ApiKey::Fetch, version, correlation_id: 1, client_id: None }
     }
 
     fn sample(version: i16) -> FetchResponse {

@@ -5,6 +5,8 @@
 
 #[doc(hidden)]
 pub mod address;
+#[doc(hidden)]
+pub mod api;
 pub mod batch;
 pub mod between_brokers;
 pub mod codec;
@@ -35,12 +37,10 @@ pub mod share;
 pub mod streams;
 pub mod topic_name;
 pub mod validate;
-pub mod versions;
 
-mod api_key;
 mod by_topic_id;
 mod shape;
 mod varint;
 mod walk;
 
-pub use api_key::ApiKey;
+pub use released::root::*;

@@ -9,7 +9,7 @@ use kafka_protocol::{
 };
 
 use crate::{
-    ApiKey,
+    api::{ApiKey, versions},
     between_brokers::{
         ConsoleRequest, ConsoleResponse, SchemaRegistryRequest, SchemaRegistryResponse,
     },
@@ -26,7 +26,6 @@ use crate::{
         StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
         StreamsGroupHeartbeatResponse,
     },
-    versions,
 };
 
 /// A request with its API key, its versions and its response.

@@ -1,6 +1,6 @@
 //! Messages of Apache Kafka 4.4 that the codec, generated from 4.1, lacks in their newest version.
 //!
-//! A version that only has a new number and no new field needs no table: see [`crate::versions::in_codec`].
+//! A version that only has a new number and no new field needs no table: see [`crate::api::versions::in_codec`].
 
 use bytes::Bytes;
 use kafka_protocol::{messages, protocol::StrBytes};
@@ -210,7 +210,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{ApiKey, request::Header, response, schema::Output};
+    use crate::{api::ApiKey, request::RequestHeader, response, schema::Output};
 
     #[test]
     fn a_broker_says_nothing_of_cordons_or_that_there_are_none_or_which() {
@@ -348,7 +348,7 @@ mod tests {
         };
         let encoded = |version| {
             let header = header(ApiKey::TxnOffsetCommit, version);
-            body.encode(&header).expect("a response").head
+            body.to_frame(&header).expect("a response").head
         };
         let partition = b"\x02\0\0\0\x01\0\x71\0\0\0";
         let expected = [&b"\0\0\0\0\x02"[..], &[9; 16], partition].concat();
@@ -369,14 +369,14 @@ mod tests {
         let body = messages::ResponseKind::DeleteGroups(body);
         let encoded = |version| {
             let header = header(ApiKey::DeleteGroups, version);
-            response::encode(&header, &body).expect("a response")
+            response::to_frame(&header, &body).expect("a response")
         };
         assert_eq!(encoded(3).slice(9..), &b"\0\0\0\0\x02\x02g\0\x45\0\0\0"[..]);
         assert_eq!(encoded(2).slice(9..), &b"\0\0\0\0\x02\x02g\0\x45\0\0"[..]);
     }
 
-    fn header(api_key: ApiKey, version: i16) -> Header {
-        Header { api_key, version, correlation_id: 7, client_id: None }
+    fn header(api_key: ApiKey, version: i16) -> RequestHeader {
+        RequestHeader { api_key, version, correlation_id: 7, client_id: None }
     }
 
     #[test]
@@ -412,13 +412,13 @@ mod tests {
             .with_log_dir("/d".into())
             .with_topics(vec![topic]);
         for version in 1..=5 {
-            let header = Header {
+            let header = RequestHeader {
                 api_key: ApiKey::DescribeLogDirs,
                 version,
                 correlation_id: 7,
                 client_id: None,
             };
-            let encoded = ours.encode(&header).expect("a response").head;
+            let encoded = ours.to_frame(&header).expect("a response").head;
             let body = encoded.slice(if version >= 2 { 9.. } else { 8.. });
             let theirs = match version {
                 4.. => theirs.clone().with_total_bytes(5).with_usable_bytes(4),

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsResponse;
 
-use crate::{ApiKey, extensions::tag};
+use crate::{api::ApiKey, extensions::tag};
 
 /// The `client_software_name` that gets the field.
 pub const NAME: &str = "sordini";

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 
 use crate::{
-    ApiKey,
+    api::{ApiKey, versions},
     between_brokers::{ConsoleRequest, SchemaRegistryRequest},
     by_topic_id,
     error::DecodeError,
@@ -22,14 +22,15 @@ use crate::{
         StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
         StreamsGroupTopologyDescriptionUpdateRequest,
     },
-    versions,
 };
 
+pub use crate::released::request::*;
 pub use crate::shape::ELEMENTS_MAX;
 
 /// The header of a request.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Header {
+pub struct RequestHeader {
     pub api_key: ApiKey,
     pub version: i16,
     /// The client's number for the request, which the response repeats.
@@ -39,18 +40,20 @@ pub struct Header {
 }
 
 /// A request of a supported version, or an ApiVersions request of an unknown one.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
-pub struct Request {
-    pub header: Header,
-    pub body: Body,
+pub struct DecodedRequest {
+    pub header: RequestHeader,
+    pub body: RequestBody,
 }
 
 /// The body of a request.
 ///
 /// Most bodies are types of the `kafka-protocol` crate, in [`Self::Codec`]. A request has a variant of its own if that crate lacks its API
 /// or its newest version.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
-pub enum Body {
+pub enum RequestBody {
     ApiVersions(ApiVersionsRequest),
     WriteTxnMarkers(WriteTxnMarkersRequest),
     TxnOffsetCommit(TxnOffsetCommitRequest),
@@ -70,7 +73,7 @@ pub enum Body {
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct CheckedRequest {
-    header: Header,
+    header: RequestHeader,
     /// `None` for an ApiVersions request of an unknown version.
     body: Option<Bytes>,
     summary: BodySummary,
@@ -83,7 +86,8 @@ pub struct CheckedRequest {
 /// Strings and record batches in the result share the frame's memory.
 ///
 /// A request with more than [`ELEMENTS_MAX`] elements is an error, and nothing is allocated for it.
-pub fn decode(frame: Bytes) -> Result<Request, DecodeError> {
+#[doc(hidden)]
+pub fn parse(frame: Bytes) -> Result<DecodedRequest, DecodeError> {
     check(frame)?.decode()
 }
 
@@ -96,7 +100,7 @@ pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
     Some((api_key, rest.get(..size)?))
 }
 
-/// Does the first half of [`decode`]: it reads the header and counts the elements of the body.
+/// Does the first half of [`parse`]: it reads the header and counts the elements of the body.
 #[doc(hidden)]
 pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
     // The API key, the version and the correlation id are at the same position in every header version.
@@ -115,7 +119,7 @@ pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
         DecodeError::new(format!("{api_key:?} is not served (version {version})"))
     })?;
 
-    let header = Header { api_key, version, correlation_id, client_id: None };
+    let header = RequestHeader { api_key, version, correlation_id, client_id: None };
     if !served.contains(version) {
         if api_key == ApiKey::ApiVersions {
             return Ok(CheckedRequest { header, body: None, summary: BodySummary::default() });
@@ -138,13 +142,13 @@ pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
     };
     Ok(CheckedRequest {
         summary: summary.map_err(|err| invalid(&header, &err))?,
-        header: Header { client_id, ..header },
+        header: RequestHeader { client_id, ..header },
         body: Some(frame),
     })
 }
 
 impl CheckedRequest {
-    pub fn header(&self) -> &Header {
+    pub fn header(&self) -> &RequestHeader {
         &self.header
     }
 
@@ -161,16 +165,16 @@ impl CheckedRequest {
         !self.summary.nulls.is_empty()
     }
 
-    /// Does the second half of [`decode`].
-    pub fn decode(self) -> Result<Request, DecodeError> {
+    /// Does the second half of [`parse`].
+    pub fn decode(self) -> Result<DecodedRequest, DecodeError> {
         let CheckedRequest { header, body, summary } = self;
         let body = match body {
-            None => Ok(Body::ApiVersions(ApiVersionsRequest::default())),
+            None => Ok(RequestBody::ApiVersions(ApiVersionsRequest::default())),
             Some(body) if summary.nulls.is_empty() => decode_body(&header, body),
             Some(body) => decode_body(&header, shape::with_nulls(&body, &summary.nulls)),
         };
         let body = body.map_err(|err| invalid(&header, &err))?;
-        Ok(Request { header, body })
+        Ok(DecodedRequest { header, body })
     }
 
     fn forwarded(&self) -> Option<Bytes> {
@@ -178,15 +182,18 @@ impl CheckedRequest {
             return None;
         }
         match self.clone().decode().ok()?.body {
-            Body::Codec(RequestKind::Envelope(envelope)) => Some(envelope.request_data),
-            Body::Console(console) if console.query.is_none() => Some(console.body),
+            RequestBody::Codec(RequestKind::Envelope(envelope)) => Some(envelope.request_data),
+            RequestBody::Console(console) if console.query.is_none() => Some(console.body),
             _ => None,
         }
     }
 }
 
 #[cold]
-fn invalid(Header { api_key, version, .. }: &Header, err: &DecodeError) -> DecodeError {
+fn invalid(
+    RequestHeader { api_key, version, .. }: &RequestHeader,
+    err: &DecodeError,
+) -> DecodeError {
     DecodeError::new(format!("{api_key:?} request v{version}: {err}"))
 }
 
@@ -202,7 +209,7 @@ fn with_empty_metrics(push: Bytes) -> Bytes {
     }
 }
 
-fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
+fn decode_body(header: &RequestHeader, mut frame: Bytes) -> Result<RequestBody, DecodeError> {
     let api_key = header.api_key;
     let version = header.version;
     if api_key == ApiKey::PushTelemetry {
@@ -210,46 +217,45 @@ fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
     }
     match api_key {
         ApiKey::ApiVersions => {
-            ApiVersionsRequest::decode(&mut frame, version).map(Body::ApiVersions)
+            ApiVersionsRequest::decode(&mut frame, version).map(RequestBody::ApiVersions)
         }
         ApiKey::WriteTxnMarkers => {
-            WriteTxnMarkersRequest::decode(&mut frame, version).map(Body::WriteTxnMarkers)
+            WriteTxnMarkersRequest::decode(&mut frame, version).map(RequestBody::WriteTxnMarkers)
         }
         ApiKey::TxnOffsetCommit => {
-            TxnOffsetCommitRequest::decode(&mut frame, version).map(Body::TxnOffsetCommit)
+            TxnOffsetCommitRequest::decode(&mut frame, version).map(RequestBody::TxnOffsetCommit)
         }
-        ApiKey::ShareFetch => ShareFetchRequest::decode(&mut frame, version).map(Body::ShareFetch),
+        ApiKey::ShareFetch => {
+            ShareFetchRequest::decode(&mut frame, version).map(RequestBody::ShareFetch)
+        }
         ApiKey::ShareAcknowledge => {
-            ShareAcknowledgeRequest::decode(&mut frame, version).map(Body::ShareAcknowledge)
+            ShareAcknowledgeRequest::decode(&mut frame, version).map(RequestBody::ShareAcknowledge)
         }
-        ApiKey::WriteShareGroupState => {
-            WriteShareGroupStateRequest::decode(&mut frame, version).map(Body::WriteShareGroupState)
-        }
+        ApiKey::WriteShareGroupState => WriteShareGroupStateRequest::decode(&mut frame, version)
+            .map(RequestBody::WriteShareGroupState),
         ApiKey::StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest::decode(&mut frame, version)
-            .map(Body::StreamsGroupHeartbeat),
-        ApiKey::StreamsGroupDescribe => {
-            StreamsGroupDescribeRequest::decode(&mut frame, version).map(Body::StreamsGroupDescribe)
-        }
+            .map(RequestBody::StreamsGroupHeartbeat),
+        ApiKey::StreamsGroupDescribe => StreamsGroupDescribeRequest::decode(&mut frame, version)
+            .map(RequestBody::StreamsGroupDescribe),
         ApiKey::StreamsGroupTopologyDescriptionUpdate => {
             StreamsGroupTopologyDescriptionUpdateRequest::decode(&mut frame, version)
-                .map(Body::StreamsGroupTopologyDescriptionUpdate)
+                .map(RequestBody::StreamsGroupTopologyDescriptionUpdate)
         }
         ApiKey::AddRaftVoter => AddRaftVoterRequest::decode(&mut frame, version)
-            .map(|request| Body::Codec(RequestKind::AddRaftVoter(request.into()))),
-        ApiKey::UnregisterController => {
-            UnregisterControllerRequest::decode(&mut frame, version).map(Body::UnregisterController)
-        }
+            .map(|request| RequestBody::Codec(RequestKind::AddRaftVoter(request.into()))),
+        ApiKey::UnregisterController => UnregisterControllerRequest::decode(&mut frame, version)
+            .map(RequestBody::UnregisterController),
         ApiKey::SchemaRegistry => {
-            SchemaRegistryRequest::decode(&mut frame, version).map(Body::SchemaRegistry)
+            SchemaRegistryRequest::decode(&mut frame, version).map(RequestBody::SchemaRegistry)
         }
-        ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(Body::Console),
+        ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(RequestBody::Console),
         _ => by_topic_id::decode(api_key, version, &mut frame)
             .unwrap_or_else(|| {
                 let key = api_key.in_codec().ok_or_else(|| DecodeError::new("it has no table"))?;
                 RequestKind::decode(key, &mut frame, versions::in_codec(api_key, version))
                     .map_err(|err| DecodeError::new(err.to_string()))
             })
-            .map(Body::Codec),
+            .map(RequestBody::Codec),
     }
 }
 
@@ -274,7 +280,7 @@ fn client_id(frame: &mut Bytes) -> Result<Option<StrBytes>, DecodeError> {
 mod tests {
     use bytes::{BufMut, BytesMut};
     use kafka_protocol::{
-        messages::{MetadataRequest, ProduceRequest, RequestHeader},
+        messages::{self, MetadataRequest, ProduceRequest},
         protocol::Encodable,
     };
 
@@ -288,7 +294,7 @@ mod tests {
                 let body = empty(*key, version);
                 let frame = frame(*key, version, &body);
                 let request =
-                    decode(frame).unwrap_or_else(|err| panic!("{key:?} v{version}: {err}"));
+                    parse(frame).unwrap_or_else(|err| panic!("{key:?} v{version}: {err}"));
                 assert_eq!(request.header.api_key, *key);
                 assert_eq!((request.header.version, request.header.correlation_id), (version, 7));
                 assert_eq!(request.header.client_id.as_deref(), Some("me"));
@@ -299,7 +305,7 @@ mod tests {
     #[test]
     fn short_unknown_and_unserved_frames_are_refused() {
         for size in 0..8 {
-            assert!(decode(vec![0; size].into()).is_err());
+            assert!(parse(vec![0; size].into()).is_err());
         }
         let refused = |key: i16, version: i16| {
             let mut frame = BytesMut::new();
@@ -307,7 +313,7 @@ mod tests {
             frame.put_i16(version);
             frame.put_i32(1);
             frame.put_i16(-1);
-            decode(frame.freeze()).unwrap_err().to_string()
+            parse(frame.freeze()).unwrap_err().to_string()
         };
         assert_eq!(refused(-1, 0), "unknown API key -1 (version 0)");
         assert_eq!(refused(999, 0), "unknown API key 999 (version 0)");
@@ -322,10 +328,10 @@ mod tests {
         frame.put_i16(99);
         frame.put_i32(7);
         frame.put_slice(b"whatever a later version puts here");
-        let request = decode(frame.freeze()).unwrap();
+        let request = parse(frame.freeze()).unwrap();
         assert_eq!(request.header.version, 99);
         assert_eq!(request.header.correlation_id, 7);
-        assert_eq!(request.body, Body::ApiVersions(ApiVersionsRequest::default()));
+        assert_eq!(request.body, RequestBody::ApiVersions(ApiVersionsRequest::default()));
     }
 
     #[test]
@@ -335,12 +341,12 @@ mod tests {
                 let whole = frame(*key, version, &empty(*key, version));
                 for size in 0..whole.len() {
                     assert!(
-                        decode(whole.slice(..size)).is_err(),
+                        parse(whole.slice(..size)).is_err(),
                         "{key:?} v{version} cut to {size}"
                     );
                 }
                 let longer = [&whole[..], b"\0"].concat();
-                assert!(decode(longer.into()).is_ok(), "{key:?} v{version} and a byte");
+                assert!(parse(longer.into()).is_ok(), "{key:?} v{version} and a byte");
             }
         }
     }
@@ -350,7 +356,7 @@ mod tests {
         let client_id = |id: &[u8]| {
             let key = [0, 3, 0, 1, 0, 0, 0, 7];
             let frame = [&key, id, &0i32.to_be_bytes()].concat();
-            decode(frame.into()).unwrap().header.client_id
+            parse(frame.into()).unwrap().header.client_id
         };
         // Apache Kafka 4.4.0 was observed to accept these ids in the same way.
         assert_eq!(client_id(b"\0\x03a\xffb").as_deref(), Some("a\u{fffd}b"));
@@ -364,10 +370,10 @@ mod tests {
         let metadata = |version: u8, count: i32| {
             let key = [0, 3, 0, version, 0, 0, 0, 7, 0xff, 0xff];
             let frame = [&key[..], &count.to_be_bytes()].concat();
-            decode(frame.into()).map(|request| request.body)
+            parse(frame.into()).map(|request| request.body)
         };
         for count in [-1, -2, i32::MIN] {
-            let Ok(Body::Codec(RequestKind::Metadata(decoded))) = metadata(1, count) else {
+            let Ok(RequestBody::Codec(RequestKind::Metadata(decoded))) = metadata(1, count) else {
                 panic!("not a Metadata request");
             };
             assert_eq!(decoded.topics, None, "{count}");
@@ -376,23 +382,24 @@ mod tests {
         for count in [-1i32, -7] {
             let key = [0, 2, 0, 1, 0, 0, 0, 7, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
             let frame = [&key[..], &count.to_be_bytes()].concat();
-            assert!(decode(frame.into()).is_err(), "{count}");
+            assert!(parse(frame.into()).is_err(), "{count}");
         }
     }
 
     #[test]
     fn records_are_views_into_the_frame() {
         let mut produce = ProduceRequest::default();
-        let partition = kafka_protocol::messages::produce_request::PartitionProduceData::default()
+        let partition = messages::produce_request::PartitionProduceData::default()
             .with_records(Some(Bytes::from_static(b"records")));
-        let topic = kafka_protocol::messages::produce_request::TopicProduceData::default()
+        let topic = messages::produce_request::TopicProduceData::default()
             .with_partition_data(vec![partition]);
         produce.topic_data.push(topic);
         let mut body = BytesMut::new();
         produce.encode(&mut body, 9).unwrap();
         let frame = frame(ApiKey::Produce, 9, &body);
         let inside = frame.as_ptr_range();
-        let Body::Codec(RequestKind::Produce(decoded)) = decode(frame.clone()).unwrap().body else {
+        let RequestBody::Codec(RequestKind::Produce(decoded)) = parse(frame.clone()).unwrap().body
+        else {
             panic!("not a Produce request");
         };
         let records = decoded.topic_data[0].partition_data[0].records.clone().unwrap();
@@ -404,8 +411,8 @@ mod tests {
     fn null_topics_are_understood_where_the_version_has_them() {
         let mut body = BytesMut::new();
         MetadataRequest::default().with_topics(None).encode(&mut body, 12).unwrap();
-        let Body::Codec(RequestKind::Metadata(decoded)) =
-            decode(frame(ApiKey::Metadata, 12, &body)).unwrap().body
+        let RequestBody::Codec(RequestKind::Metadata(decoded)) =
+            parse(frame(ApiKey::Metadata, 12, &body)).unwrap().body
         else {
             panic!("not a Metadata request");
         };
@@ -414,7 +421,7 @@ mod tests {
 
     fn frame(key: ApiKey, version: i16, body: &[u8]) -> Bytes {
         let mut frame = BytesMut::new();
-        RequestHeader::default()
+        messages::RequestHeader::default()
             .with_request_api_key(key as i16)
             .with_request_api_version(version)
             .with_correlation_id(7)

@@ -10,13 +10,12 @@ use kafka_protocol::messages::ResponseKind;
 
 pub use crate::released::response::*;
 use crate::{
-    ApiKey,
+    api::{ApiKey, versions},
     fetch::{FetchResponse, Records},
     frame,
     messages::DeleteGroupsResponse,
-    request::Header,
+    request::RequestHeader,
     schema::{EncodeError, Field, Form, Hole, Output},
-    versions,
 };
 
 /// An encoded response that may refer to ranges of files.
@@ -38,7 +37,8 @@ impl EncodedResponse {
 /// Encodes a response that has no file ranges.
 ///
 /// Fails if the body has a value that the version cannot carry, or is larger than 2 GiB.
-pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError> {
+#[doc(hidden)]
+pub fn to_frame(header: &RequestHeader, body: &ResponseKind) -> Result<Bytes, EncodeError> {
     if let (ResponseKind::DeleteGroups(body), 3) = (body, header.version) {
         let mut out = start(header, 0);
         DeleteGroupsResponse::from(body).write(&mut out, DeleteGroupsResponse::form(3))?;
@@ -53,8 +53,12 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
     Ok(bytes.freeze())
 }
 
-/// Like [`encode`], for a Fetch response whose records may be in files.
-pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<EncodedResponse, EncodeError> {
+/// Like [`to_frame`], for a Fetch response whose records may be in files.
+#[doc(hidden)]
+pub fn fetch_to_frame(
+    header: &RequestHeader,
+    body: &FetchResponse,
+) -> Result<EncodedResponse, EncodeError> {
     /// A generous estimate of the bytes that a partition takes apart from its records.
     const PARTITION_SIZE: usize = 64;
     let partitions = body.responses.iter().flat_map(|topic| &topic.partitions);
@@ -67,9 +71,9 @@ pub fn encode_fetch(header: &Header, body: &FetchResponse) -> Result<EncodedResp
     finish(out)
 }
 
-/// Like [`encode`], for a response that `schema!` defines.
-pub(crate) fn encode_own(
-    header: &Header,
+/// Like [`to_frame`], for a response that `schema!` defines.
+pub(crate) fn own_schema_to_frame(
+    header: &RequestHeader,
     body: &impl Field,
     form: Form,
 ) -> Result<EncodedResponse, EncodeError> {
@@ -81,7 +85,7 @@ pub(crate) fn encode_own(
 const PREFIX_SIZE: usize = 4;
 
 /// Starts a response with its header, and reserves `extra` bytes more than a usual response needs.
-fn start(header: &Header, extra: usize) -> Output {
+fn start(header: &RequestHeader, extra: usize) -> Output {
     let mut out = Output::default();
     out.bytes.reserve(frame::USUAL_SIZE + extra);
     put_header(&mut out.bytes, header);
@@ -89,7 +93,7 @@ fn start(header: &Header, extra: usize) -> Output {
 }
 
 /// Writes a placeholder for the size, and the header.
-fn put_header(out: &mut impl BufMut, header: &Header) {
+fn put_header(out: &mut impl BufMut, header: &RequestHeader) {
     out.put_u32(0);
     out.put_i32(header.correlation_id);
     if header_version(header) >= 1 {
@@ -110,14 +114,14 @@ fn set_size(bytes: &mut [u8], holes: &[Hole]) -> Result<(), EncodeError> {
     Ok(())
 }
 
-fn header_version(header: &Header) -> i16 {
+fn header_version(header: &RequestHeader) -> i16 {
     match header.api_key {
         ApiKey::ApiVersions => 0,
         key => key.response_header_version(header.version),
     }
 }
 
-fn body_version(header: &Header) -> i16 {
+fn body_version(header: &RequestHeader) -> i16 {
     let unserved =
         versions::served(header.api_key).is_none_or(|range| !range.contains(header.version));
     match header.api_key {
@@ -138,16 +142,16 @@ mod tests {
     #[test]
     fn a_response_is_size_correlation_id_and_body() {
         let body = ResponseKind::Metadata(MetadataResponse::default());
-        let bytes = encode(&header(ApiKey::Metadata, 0), &body).unwrap();
+        let bytes = to_frame(&header(ApiKey::Metadata, 0), &body).unwrap();
         assert_eq!(bytes, &b"\0\0\0\x0c\0\0\0\x07\0\0\0\0\0\0\0\0"[..]);
-        let bytes = encode(&header(ApiKey::Metadata, 9), &body).unwrap();
+        let bytes = to_frame(&header(ApiKey::Metadata, 9), &body).unwrap();
         assert_eq!(bytes[8], 0, "the flexible header has tagged fields: none");
     }
 
     #[test]
     fn api_versions_never_has_the_flexible_header_nor_default_tagged_fields() {
         let body = ResponseKind::ApiVersions(ApiVersionsResponse::default());
-        let bytes = encode(&header(ApiKey::ApiVersions, 3), &body).unwrap();
+        let bytes = to_frame(&header(ApiKey::ApiVersions, 3), &body).unwrap();
         // The body is the error code, no keys, the throttle time and no tagged fields. librdkafka 2.0 fails on tagged fields that have
         // their default value.
         assert_eq!(bytes, &b"\0\0\0\x0c\0\0\0\x07\0\0\x01\0\0\0\0\0"[..]);
@@ -157,7 +161,7 @@ mod tests {
     fn an_api_versions_version_from_the_future_gets_a_response_in_version_0() {
         let keys = vec![ApiVersion::default().with_api_key(18).with_max_version(4)];
         let body = ApiVersionsResponse::default().with_error_code(35).with_api_keys(keys);
-        let bytes = encode(&header(ApiKey::ApiVersions, 99), &body.into()).unwrap();
+        let bytes = to_frame(&header(ApiKey::ApiVersions, 99), &body.into()).unwrap();
         assert_eq!(bytes, &b"\0\0\0\x10\0\0\0\x07\0\x23\0\0\0\x01\0\x12\0\0\0\x04"[..]);
     }
 
@@ -165,11 +169,11 @@ mod tests {
     fn a_body_that_does_not_fit_the_format_is_an_error() {
         let cluster_id = StrBytes::from_string("x".repeat(40_000));
         let body = MetadataResponse::default().with_cluster_id(Some(cluster_id)).into();
-        let refused = encode(&header(ApiKey::Metadata, 2), &body).unwrap_err();
+        let refused = to_frame(&header(ApiKey::Metadata, 2), &body).unwrap_err();
         assert!(refused.to_string().starts_with("Metadata response v2: "), "{refused}");
     }
 
-    fn header(api_key: ApiKey, version: i16) -> Header {
-        Header { api_key, version, correlation_id: 7, client_id: None }
+    fn header(api_key: ApiKey, version: i16) -> RequestHeader {
+        RequestHeader { api_key, version, correlation_id: 7, client_id: None }
     }
 }

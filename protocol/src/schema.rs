@@ -602,14 +602,15 @@ macro_rules! requests {
     )*};
 }
 
-/// Adds `encode` and `decode` to the structs that are response bodies.
+/// Adds `to_frame` and `decode` to the structs that are response bodies.
 macro_rules! responses {
     ($($name:ident,)*) => {$(
         impl $name {
             /// Encodes the response with its size and its header.
-            pub fn encode(&self, header: &$crate::request::Header,
+            #[doc(hidden)]
+            pub fn to_frame(&self, header: &$crate::request::RequestHeader,
             ) -> Result<$crate::response::EncodedResponse, $crate::schema::EncodeError> {
-                $crate::response::encode_own(header, self, Self::form(header.version))
+                $crate::response::own_schema_to_frame(header, self, Self::form(header.version))
             }
 
             /// Decodes the body of a response.

@@ -15,7 +15,12 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{ApiKey, error::DecodeError, varint, varint::Malformed, versions::VersionRange};
+use crate::{
+    api::{ApiKey, versions::VersionRange},
+    error::DecodeError,
+    varint,
+    varint::Malformed,
+};
 
 /// The number of elements that one request may have. It counts the elements of all arrays at any depth, the unknown tagged fields, and one
 /// element for each 128 bytes of strings. A string counts once for itself and once for each element that it names, as a topic's name does
@@ -387,7 +392,7 @@ fn range(versions: &str) -> VersionRange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::versions::SERVED;
+    use crate::api::versions::SERVED;
 
     #[test]
     fn every_api_served_has_a_schema_and_agrees_on_where_it_becomes_flexible() {

@@ -24,7 +24,7 @@ use kafka_protocol::{
 };
 use network::stream::ConnectionSecurity;
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     batch::{Batch, BatchBuilder, TimestampType},
     error::ErrorCode,
 };

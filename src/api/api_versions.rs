@@ -24,12 +24,14 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{
-    ApiKey,
+    api::{
+        ApiKey,
+        versions::{self, VersionRange},
+    },
     error::ErrorCode,
     extensions::tag,
     messages::ApiVersionsRequest,
     program,
-    versions::{self, VersionRange},
 };
 
 use crate::{

@@ -8,10 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use bytes::Bytes;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use protocol::{
+    api::versions,
     error::ErrorCode,
     principal,
-    request::{self, Request},
-    versions,
+    request::{self, DecodedRequest},
 };
 use security::principal::Principal;
 
@@ -25,12 +25,12 @@ pub(crate) fn unpack(
     broker: &Broker,
     ctx: &Context,
     req: EnvelopeRequest,
-) -> Result<(Context, Request), ErrorCode> {
+) -> Result<(Context, DecodedRequest), ErrorCode> {
     let peer = address(&req.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let principal = req.request_principal.as_ref().and_then(principal::decode);
     let principal = principal.and_then(|(kind, name)| Principal::parse(&format!("{kind}:{name}")));
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
-    let request = request::decode(req.request_data).map_err(|_| ErrorCode::UnsupportedVersion)?;
+    let request = request::parse(req.request_data).map_err(|_| ErrorCode::UnsupportedVersion)?;
     if !versions::OF_CONTROLLERS.contains(&request.header.api_key) {
         return Err(ErrorCode::InvalidRequest);
     }

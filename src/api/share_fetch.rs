@@ -22,7 +22,7 @@ use std::{
 use protocol::{
     error::ErrorCode,
     fetch::Records,
-    request::Header,
+    request::RequestHeader,
     response::EncodedResponse,
     schema::EncodeError,
     share::{
@@ -443,8 +443,8 @@ impl Response for AcquiredResponse {
     }
 
     /// Unlike those of a Fetch, the records are never withheld: the member holds their locks already.
-    fn throttle(&mut self, header: &Header, usage: &Arc<QuotaUsage>) -> Option<Throttling> {
-        let encoded = self.response.encode(header).ok();
+    fn throttle(&mut self, header: &RequestHeader, usage: &Arc<QuotaUsage>) -> Option<Throttling> {
+        let encoded = self.response.to_frame(header).ok();
         let throttling =
             usage.charge_sent_records(encoded.as_ref().map_or(0, EncodedResponse::size));
         self.response.throttle_time_ms = throttle_time::in_ms(throttling.throttle_time);
@@ -452,8 +452,8 @@ impl Response for AcquiredResponse {
         Some(throttling)
     }
 
-    fn into_frame(self, header: &Header) -> Result<Frame, EncodeError> {
-        let encoded = self.encoded.map_or_else(|| self.response.encode(header), Ok)?;
+    fn into_frame(self, header: &RequestHeader) -> Result<Frame, EncodeError> {
+        let encoded = self.encoded.map_or_else(|| self.response.to_frame(header), Ok)?;
         Ok((encoded, self.slices))
     }
 }

@@ -25,7 +25,11 @@ use network::{
     peer::{self, Peer},
     stream::ConnectionSecurity,
 };
-use protocol::{ApiKey, error::ErrorCode, program::Program, versions};
+use protocol::{
+    api::{ApiKey, versions},
+    error::ErrorCode,
+    program::Program,
+};
 use tokio::{sync::watch, time::sleep};
 
 pub(crate) use self::requests::Outbound;
@@ -161,7 +165,7 @@ impl Router {
     }
 
     /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
-    pub(crate) async fn call_written(
+    pub(crate) async fn call_encoded(
         &self,
         route: Route<'_>,
         (key, version): (ApiKey, i16),
@@ -173,7 +177,7 @@ impl Router {
             let (pool, address) = self.destination(route)?;
             let mut peer = pool.take(&address, timeout).await?;
             was_sent = true;
-            let response = peer.call_written(key, version, body, timeout).await?;
+            let response = peer.call_encoded(key, version, body, timeout).await?;
             pool.keep(peer);
             Ok(response)
         };
@@ -266,7 +270,7 @@ fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, Cause> {
             Program::Kafka => Err(Cause::Kafka),
             Program::Sordini { .. } => Ok(R::NEWEST),
         },
-        key => Ok(peer.version_within(key, *R::versions().start()..=R::NEWEST)?),
+        key => Ok(peer.common_version(key, *R::versions().start()..=R::NEWEST)?),
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use kafka_protocol::ResponseError;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 use super::{Histogram, Scrape, Window, histogram::Snapshot, list, micros, rate::Rate};
 

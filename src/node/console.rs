@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cluster::ClusterImage;
 use config::{Config, HttpListener};
 use console::node::{Login, Node, Request, User, Visitor};
-use protocol::{ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
+use protocol::{api::ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
 use security::{acl::access::Access, http::Credentials};
 
 use crate::{

@@ -9,7 +9,10 @@ use std::{
 
 use coordinator::group::request::{Client, ClientRequest};
 use kafka_protocol::protocol::StrBytes;
-use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
+use protocol::{
+    api::{ApiKey, versions},
+    messages::ApiVersionsRequest,
+};
 use security::{acl::access::Access, principal::Principal};
 
 use super::{Error, NodeClient, quotas::QuotaUsage};

@@ -30,10 +30,10 @@ use kafka_protocol::{
 };
 use network::stream::Stream;
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::ErrorCode,
     messages::ApiVersionsRequest,
-    request::{self, Body, Header, Request},
+    request::{self, DecodedRequest, RequestBody, RequestHeader},
     response,
 };
 use security::sasl::Mechanism;
@@ -58,7 +58,8 @@ pub(super) struct SaslAuthenticator<'a> {
     /// The connection is closed if the whole authentication takes longer than this.
     pub(super) timeout: Duration,
     /// Returns the encoded response to ApiVersions. `None` closes the connection.
-    pub(super) api_versions: &'a (dyn Fn(&Header, ApiVersionsRequest) -> Option<Bytes> + Sync),
+    pub(super) api_versions:
+        &'a (dyn Fn(&RequestHeader, ApiVersionsRequest) -> Option<Bytes> + Sync),
     /// Passes one of the client's SASL messages to [`SaslExchange::evaluate`], together with the node's accounts.
     pub(super) evaluate: &'a (dyn Fn(&mut SaslExchange, &[u8]) -> Option<ExchangeOutcome> + Sync),
 }
@@ -108,18 +109,18 @@ async fn run_exchange(
     let mut software = Software::default();
     let mut knows_versions = false;
     loop {
-        let Request { header, body } = next_request(stream, authenticator).await?;
+        let DecodedRequest { header, body } = next_request(stream, authenticator).await?;
         match body {
-            Body::ApiVersions(req) if exchange.mechanism().is_none() && !knows_versions => {
+            RequestBody::ApiVersions(req) if exchange.mechanism().is_none() && !knows_versions => {
                 software = Software::of(&req);
                 // A client that sends too new a version gets the supported versions, and may send ApiVersions again.
-                knows_versions = protocol::versions::served(header.api_key)
+                knows_versions = protocol::api::versions::served(header.api_key)
                     .is_some_and(|range| range.contains(header.version));
                 let response = (authenticator.api_versions)(&header, req)
                     .ok_or_else(|| unexpected("ApiVersions"))?;
                 stream.send(&response).await?;
             }
-            Body::Codec(RequestKind::SaslHandshake(req)) => {
+            RequestBody::Codec(RequestKind::SaslHandshake(req)) => {
                 if exchange.mechanism().is_some() {
                     let why = "a second handshake came instead of SaslAuthenticate";
                     let response = handshake_response(Some(ErrorCode::IllegalSaslState), None);
@@ -143,7 +144,7 @@ async fn run_exchange(
                     return Ok(AuthenticatedClient { user, software });
                 }
             }
-            Body::Codec(RequestKind::SaslAuthenticate(req)) => {
+            RequestBody::Codec(RequestKind::SaslAuthenticate(req)) => {
                 let outcome = (authenticator.evaluate)(&mut exchange, &req.auth_bytes)
                     .ok_or_else(|| unexpected("SaslAuthenticate"))?;
                 let (response, result) = authenticate_response(outcome, network::clock::now())
@@ -165,12 +166,12 @@ async fn run_exchange(
             other => {
                 let response = match &other {
                     _ if exchange.mechanism().is_none() => None,
-                    Body::ApiVersions(_) => Some(
+                    RequestBody::ApiVersions(_) => Some(
                         ApiVersionsResponse::default()
                             .with_error_code(ErrorCode::IllegalSaslState.code())
                             .into(),
                     ),
-                    Body::Codec(body) => {
+                    RequestBody::Codec(body) => {
                         error_response::for_request(body, ErrorCode::IllegalSaslState)
                     }
                     _ => None,
@@ -222,13 +223,13 @@ async fn run_raw_exchange(
 async fn next_request(
     stream: &mut Stream,
     authenticator: &SaslAuthenticator<'_>,
-) -> Result<Request, AuthenticationError> {
+) -> Result<DecodedRequest, AuthenticationError> {
     let frame = read_frame(stream, authenticator).await?;
     let is_sasl_message = frame.starts_with(&(ApiKey::SaslAuthenticate as i16).to_be_bytes());
     if REQUEST_MAX < frame.len() && !is_sasl_message {
         return Err(unexpected("a large request"));
     }
-    request::decode(frame).map_err(|err| AuthenticationError::Protocol(err.to_string()))
+    request::parse(frame).map_err(|err| AuthenticationError::Protocol(err.to_string()))
 }
 
 /// Reads exactly one frame. Later bytes stay in the socket, because the connection reads them into its own buffer after the authentication.
@@ -266,15 +267,15 @@ async fn read_frame(
 async fn refuse(
     stream: &mut Stream,
     authenticator: &SaslAuthenticator<'_>,
-    header: &Header,
+    header: &RequestHeader,
     response: &ResponseKind,
 ) -> Result<(), AuthenticationError> {
     tokio::time::sleep(authenticator.sasl.refusal_delay).await;
     Ok(stream.send(&encode(header, response)?).await?)
 }
 
-fn encode(header: &Header, response: &ResponseKind) -> Result<Bytes, AuthenticationError> {
-    response::encode(header, response)
+fn encode(header: &RequestHeader, response: &ResponseKind) -> Result<Bytes, AuthenticationError> {
+    response::to_frame(header, response)
         .map_err(|err| AuthenticationError::Protocol(format!("cannot encode the response: {err}")))
 }
 

@@ -37,11 +37,11 @@ use controller::quorum::voters::Voters;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use network::{clock, run_queue::yield_if_due, stream::Stream};
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::DecodeError,
     frame::FrameBuffer,
     messages::ApiVersionsRequest,
-    request::{self, Body, Header, Request},
+    request::{self, DecodedRequest, RequestBody, RequestHeader},
     response,
 };
 use security::{acl::Operation, principal::Principal};
@@ -274,7 +274,7 @@ impl Connection {
     }
 
     /// Checks a request against the SASL session, which may have expired or be re-authenticating. `None` lets the request be served.
-    fn check_session(&mut self, request: &Request) -> Option<AuthenticationStep> {
+    fn check_session(&mut self, request: &DecodedRequest) -> Option<AuthenticationStep> {
         let session = self.session.as_mut()?;
         let image = self.broker.image();
         let config = self.broker.config();
@@ -289,7 +289,7 @@ impl Connection {
     /// Handles a step of a re-authentication, after the responses to all earlier requests.
     async fn reauthenticate(
         &mut self,
-        header: &Header,
+        header: &RequestHeader,
         step: AuthenticationStep,
     ) -> Result<(), CloseReason> {
         self.drain_outbox().await?;
@@ -314,7 +314,7 @@ impl Connection {
             self.activity.record_failed_authentication("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
-        let encoded = response::encode(header, &response)
+        let encoded = response::to_frame(header, &response)
             .map_err(|err| CloseReason::Protocol(err.to_string()))?;
         let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
         sent.await.map_err(|_| CloseReason::Idle)??;
@@ -486,7 +486,7 @@ impl Connection {
     }
 
     /// Gives the header the connection's own copy of the client id. A slice of the frame would keep the whole frame in memory.
-    fn note_client_id(&mut self, header: &mut Header) {
+    fn note_client_id(&mut self, header: &mut RequestHeader) {
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
             self.activity.set_client_id(self.client_id.as_deref());
@@ -514,13 +514,13 @@ impl Connection {
         let grant = self.reserve_decoded(&checked, size).await?;
         let mut request = checked.decode().map_err(|err| self.invalid(&err))?;
         if let Some(step) = self.check_session(&request) {
-            let header = Header { client_id: None, ..request.header };
+            let header = RequestHeader { client_id: None, ..request.header };
             drop((request, forwardable, grant));
             self.memory.finish(&mut self.inbox);
             return Box::pin(self.reauthenticate(&header, step)).await;
         }
         self.note_client_id(&mut request.header);
-        if let Body::ApiVersions(body) = &request.body {
+        if let RequestBody::ApiVersions(body) = &request.body {
             self.software = Software::of(body);
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }
@@ -543,7 +543,7 @@ impl Connection {
             version: ctx.version,
             size,
             is_follower_fetch: match &request.body {
-                Body::Codec(RequestKind::Fetch(fetch)) => {
+                RequestBody::Codec(RequestKind::Fetch(fetch)) => {
                     self.role == Role::Controller || fetch::is_from_follower(ctx.version, fetch)
                 }
                 _ => false,
@@ -554,7 +554,7 @@ impl Connection {
             parked_at: None,
             queued_at: None,
         };
-        if let Body::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
+        if let RequestBody::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION)
         {
             self.heartbeat_sender = Some((beat.broker_id.0, beat.broker_epoch));

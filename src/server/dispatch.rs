@@ -1,7 +1,7 @@
 //! The table that gives each request its handler.
 //!
 //! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
-//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::versions` either,
+//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::api::versions` either,
 //! so it never arrives.
 //!
 //! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
@@ -12,11 +12,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest, RequestKind as Req};
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     messages::ApiVersionsRequest,
     request::{
-        Body::{self, Codec},
-        Header, Request,
+        DecodedRequest,
+        RequestBody::{self, Codec},
+        RequestHeader,
     },
 };
 
@@ -45,11 +46,11 @@ use crate::{
 pub(super) fn dispatch(
     broker: &Arc<Broker>,
     ctx: Context,
-    request: Request,
+    request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
     held: HeldMemory,
 ) -> DispatchOutcome {
-    let Request { header, body } = request;
+    let DecodedRequest { header, body } = request;
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
@@ -74,7 +75,7 @@ macro_rules! table {
     ) => {
         /// Runs the handler that the table has for `body`.
         #[allow(unused_variables, reason = "some handlers need neither the broker nor the context")]
-        pub(super) fn handle(call: HandlerCall, body: Body) -> DispatchOutcome {
+        pub(super) fn handle(call: HandlerCall, body: RequestBody) -> DispatchOutcome {
             match body {
                 $($ready => {
                     let ($broker, $ctx) = (&call.broker, &call.ctx);
@@ -107,9 +108,9 @@ table! {
     |broker, ctx, activity|
     // These handlers run at once, without a future.
     ready {
-        Body::ApiVersions(req) => api_versions::handle(broker, ctx, req),
+        RequestBody::ApiVersions(req) => api_versions::handle(broker, ctx, req),
         Codec(Req::DescribeLogDirs(req)) => describe_log_dirs::handle(broker, ctx, req),
-        Body::StreamsGroupTopologyDescriptionUpdate(_) => streams_group_topology_description_update::handle(),
+        RequestBody::StreamsGroupTopologyDescriptionUpdate(_) => streams_group_topology_description_update::handle(),
     }
     // The connection serves no other request until the handler has returned.
     in_order {
@@ -133,8 +134,8 @@ table! {
         Codec(Req::AddPartitionsToTxn(req)) => add_partitions_to_txn::handle(broker, ctx, req).await,
         Codec(Req::AddOffsetsToTxn(req)) => add_offsets_to_txn::handle(broker, ctx, req).await,
         Codec(Req::EndTxn(req)) => end_txn::handle(broker, ctx, req).await,
-        Body::WriteTxnMarkers(req) => write_txn_markers::handle(broker, ctx, req).await,
-        Body::TxnOffsetCommit(req) => txn_offset_commit::handle(broker, ctx, req).await,
+        RequestBody::WriteTxnMarkers(req) => write_txn_markers::handle(broker, ctx, req).await,
+        RequestBody::TxnOffsetCommit(req) => txn_offset_commit::handle(broker, ctx, req).await,
         Codec(Req::DescribeAcls(req)) => describe_acls::handle(broker, ctx, req),
         Codec(Req::CreateAcls(req)) => create_acls::handle(broker, ctx, req).await,
         Codec(Req::DeleteAcls(req)) => delete_acls::handle(broker, ctx, req).await,
@@ -172,23 +173,23 @@ table! {
         Codec(Req::DescribeTopicPartitions(req)) => describe_topic_partitions::handle(broker, ctx, req),
         Codec(Req::ShareGroupHeartbeat(req)) => share_group_heartbeat::handle(broker, ctx, req).await,
         Codec(Req::ShareGroupDescribe(req)) => share_group_describe::handle(broker, ctx, req).await,
-        Body::ShareFetch(req) => share_fetch::handle(broker, ctx, req).await,
-        Body::ShareAcknowledge(req) => share_acknowledge::handle(broker, ctx, req).await,
+        RequestBody::ShareFetch(req) => share_fetch::handle(broker, ctx, req).await,
+        RequestBody::ShareAcknowledge(req) => share_acknowledge::handle(broker, ctx, req).await,
         Codec(Req::AddRaftVoter(req)) => add_raft_voter::serve(broker, ctx, req).await,
         Codec(Req::RemoveRaftVoter(req)) => remove_raft_voter::serve(broker, ctx, req).await,
         Codec(Req::InitializeShareGroupState(req)) => initialize_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::ReadShareGroupState(req)) => read_share_group_state::handle(broker, ctx, req).await,
-        Body::WriteShareGroupState(req) => write_share_group_state::handle(broker, ctx, req).await,
+        RequestBody::WriteShareGroupState(req) => write_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::DeleteShareGroupState(req)) => delete_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::ReadShareGroupStateSummary(req)) => read_share_group_state_summary::handle(broker, ctx, req).await,
-        Body::StreamsGroupHeartbeat(req) => streams_group_heartbeat::handle(broker, ctx, req).await,
-        Body::StreamsGroupDescribe(req) => streams_group_describe::handle(broker, ctx, req).await,
+        RequestBody::StreamsGroupHeartbeat(req) => streams_group_heartbeat::handle(broker, ctx, req).await,
+        RequestBody::StreamsGroupDescribe(req) => streams_group_describe::handle(broker, ctx, req).await,
         Codec(Req::DescribeShareGroupOffsets(req)) => describe_share_group_offsets::handle(broker, ctx, req).await,
         Codec(Req::AlterShareGroupOffsets(req)) => alter_share_group_offsets::handle(broker, ctx, req).await,
         Codec(Req::DeleteShareGroupOffsets(req)) => delete_share_group_offsets::handle(broker, ctx, req).await,
-        Body::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
-        Body::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
-        Body::Console(req) => relay::serve_remote(broker, ctx, req).await,
+        RequestBody::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
+        RequestBody::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
+        RequestBody::Console(req) => relay::serve_remote(broker, ctx, req).await,
     }
     // Requests from other nodes to this node's controller. The macro authorizes them for all rows, and an inactive controller refuses them.
     controller {
@@ -212,7 +213,7 @@ table! {
 pub(super) fn api_versions_before_authentication(
     broker: &Broker,
     ctx: &Context,
-    header: &Header,
+    header: &RequestHeader,
     req: ApiVersionsRequest,
     activity: &Activity,
 ) -> Option<Bytes> {
@@ -231,7 +232,7 @@ pub(super) fn api_versions_before_authentication(
 fn produce(
     broker: &Arc<Broker>,
     ctx: &Context,
-    header: Header,
+    header: RequestHeader,
     req: ProduceRequest,
     activity: Option<&Arc<Activity>>,
 ) -> DispatchOutcome {
@@ -284,7 +285,7 @@ fn produce(
 
 fn produce_reply(
     broker: &Broker,
-    header: &Header,
+    header: &RequestHeader,
     activity: Option<&Arc<Activity>>,
     usage: Option<&Arc<QuotaUsage>>,
     outcome: ProduceOutcome,
@@ -305,7 +306,7 @@ fn produce_reply(
 fn fetch(
     broker: &Arc<Broker>,
     ctx: &Context,
-    header: Header,
+    header: RequestHeader,
     req: FetchRequest,
     activity: Option<&Arc<Activity>>,
     held: HeldMemory,
@@ -321,14 +322,14 @@ fn fetch(
             let api = if is_follower {
                 Some(broker.metrics().follower_fetches())
             } else {
-                broker.metrics().api(ApiKey::Fetch)
+                broker.metrics().for_api(ApiKey::Fetch)
             };
             if let Some(api) = api {
                 api.count_error_codes(|each| {
                     error_codes!(response, each, [error_code, responses.partitions.error_code]);
                 });
             }
-            let encoded = protocol::response::encode_fetch(&header, response);
+            let encoded = protocol::response::fetch_to_frame(&header, response);
             Reply::encoded(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
         };
     match fetch::start(broker, ctx, req) {

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use controller::metadata::Location;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
 use protocol::{
-    ApiKey,
+    api::{ApiKey, versions},
     error::ErrorCode,
-    request::{Body, Header, Request},
-    versions,
+    request::{DecodedRequest, RequestBody, RequestHeader},
 };
 
 use super::{
@@ -38,11 +37,11 @@ const REMOTE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Whether this request has to be [forwarded](forward) to the active controller. A node that is its cluster's only controller does not call
 /// this.
-pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &Request) -> bool {
+pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
     match (ctx.role, &request.body) {
         (Role::Broker, _) => is_for_controllers(request) && !is_refused_here(broker, ctx, request),
         // The active controller hands over before it is removed. Its client expects the outcome, and does not retry at the successor.
-        (Role::Controller, Body::Codec(Req::RemoveRaftVoter(req))) => {
+        (Role::Controller, RequestBody::Codec(Req::RemoveRaftVoter(req))) => {
             req.voter_id == broker.node_id() && broker.link().active().is_some()
         }
         (Role::Controller, _) => false,
@@ -50,25 +49,25 @@ pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &Request) -> b
 }
 
 /// Whether the active controller serves this request, and not the broker that received it. Logger levels are each broker's own.
-fn is_for_controllers(request: &Request) -> bool {
+fn is_for_controllers(request: &DecodedRequest) -> bool {
     match &request.body {
-        Body::Codec(Req::IncrementalAlterConfigs(req)) => {
+        RequestBody::Codec(Req::IncrementalAlterConfigs(req)) => {
             let mut resources = req.resources.iter();
             resources.all(|resource| resource.resource_type != BROKER_LOGGER)
         }
-        Body::Codec(Req::CreateTopics(req)) => !api::create_topics::undelete::is_call(req),
+        RequestBody::Codec(Req::CreateTopics(req)) => !api::create_topics::undelete::is_call(req),
         _ => versions::PASSED_ON.contains(&request.header.api_key),
     }
 }
 
 /// Whether this broker refuses a request that [`is_for_controllers`], for a reason that controllers cannot see.
-fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
+fn is_refused_here(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
     match &request.body {
-        Body::Codec(Req::AlterConfigs(req)) => {
+        RequestBody::Codec(Req::AlterConfigs(req)) => {
             let mut changes = req.resources.iter().map(api::alter_configs::change);
             changes.any(|change| change.is_refused_here(broker, ctx))
         }
-        Body::Codec(Req::IncrementalAlterConfigs(req)) => {
+        RequestBody::Codec(Req::IncrementalAlterConfigs(req)) => {
             let mut changes = req.resources.iter().map(api::incremental_alter_configs::change);
             changes.any(|change| change.is_refused_here(broker, ctx))
         }
@@ -84,7 +83,7 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
 pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
-    request: Request,
+    request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
     frame: Bytes,
 ) -> DispatchOutcome {
@@ -93,7 +92,7 @@ pub(super) fn forward(
     DispatchOutcome::InOrder(Box::pin(async move {
         let activity = activity.as_ref();
         let started = match &request.body {
-            Body::Codec(body) => NewPayloadChecks::by_request(&broker, body),
+            RequestBody::Codec(body) => NewPayloadChecks::by_request(&broker, body),
             _ => NewPayloadChecks::default(),
         };
         if !started.refusals(&broker, &ctx).await.is_empty() {
@@ -128,15 +127,15 @@ pub(super) fn forward(
 async fn serve_here(
     broker: &Arc<Broker>,
     ctx: Context,
-    request: Request,
+    request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
 ) -> Reply {
     dispatch(broker, ctx, request, activity, HeldMemory::default()).reply().await
 }
 
 /// Returns the time that the client allows the controllers for this request.
-fn timeout(request: &Request) -> Duration {
-    let Body::Codec(body) = &request.body else {
+fn timeout(request: &DecodedRequest) -> Duration {
+    let RequestBody::Codec(body) = &request.body else {
         return CONTROLLER_TIMEOUT;
     };
     let timeout_ms = match body {
@@ -159,7 +158,7 @@ fn timeout(request: &Request) -> Duration {
 fn relay(
     broker: &Broker,
     ctx: &Context,
-    header: &Header,
+    header: &RequestHeader,
     activity: Option<&Arc<Activity>>,
     response: Bytes,
 ) -> Reply {
@@ -200,7 +199,7 @@ pub(super) async fn serve_envelope(
 async fn serve_if_active(
     broker: &Arc<Broker>,
     ctx: Context,
-    request: Request,
+    request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
 ) -> Option<Reply> {
     let mut call = HandlerCall::new(broker, ctx, (request.header, &request.body), activity);

@@ -12,7 +12,7 @@ use std::{
 };
 
 use network::run_queue;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::reply::{PendingReply, Reply};
@@ -53,7 +53,7 @@ impl RequestMeter {
         let api = if self.is_follower_fetch {
             Some(metrics.follower_fetches())
         } else {
-            metrics.api(self.api_key)
+            metrics.for_api(self.api_key)
         };
         let Some(api) = api else { return };
         let until_sending =

@@ -8,14 +8,13 @@ use std::{
 
 use bytes::Bytes;
 use console::node::{Request, User};
-use kafka_protocol::{messages::RequestHeader, protocol::Decodable};
+use kafka_protocol::{messages, protocol::Decodable};
 use network::{clock, task};
 use protocol::{
-    ApiKey,
+    api::{ApiKey, versions},
     between_brokers::{ConsoleRequest, ConsoleResponse},
     error::ErrorCode,
-    request::{self, Header},
-    versions,
+    request::{self, RequestHeader},
 };
 use security::principal::Principal;
 
@@ -103,11 +102,11 @@ pub(crate) async fn serve_for_kafka(
         ));
     }
     let checked = request::check(frame.clone()).map_err(io::Error::other)?;
-    let &Header { api_key, version, correlation_id, .. } = checked.header();
-    RequestHeader::decode(&mut frame, api_key.request_header_version(version))
+    let &RequestHeader { api_key, version, correlation_id, .. } = checked.header();
+    messages::RequestHeader::decode(&mut frame, api_key.request_header_version(version))
         .map_err(io::Error::other)?;
     let response =
-        broker.router().call_written(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
+        broker.router().call_encoded(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
     let body = response.await.map_err(io::Error::other)?;
     let tagged_fields: &[u8] =
         if api_key.response_header_version(version) == 0 { &[] } else { &[0] };
@@ -120,7 +119,7 @@ async fn serve_frame(
     listener: &str,
     frame: Bytes,
 ) -> Result<Bytes, ErrorCode> {
-    let request = request::decode(frame.clone()).or(Err(ErrorCode::InvalidRequest))?;
+    let request = request::parse(frame.clone()).or(Err(ErrorCode::InvalidRequest))?;
     let header = &request.header;
     if !Role::Broker.serves(header.api_key) || versions::BETWEEN_BROKERS.contains(&header.api_key) {
         return Err(ErrorCode::InvalidRequest);

@@ -4,8 +4,8 @@ use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use protocol::{
-    ApiKey,
-    request::{Body, Header},
+    api::ApiKey,
+    request::{RequestBody, RequestHeader},
     response::EncodedResponse,
     schema::EncodeError,
 };
@@ -50,7 +50,7 @@ pub(super) enum DispatchOutcome {
 pub(super) struct HandlerCall {
     pub(super) broker: Arc<Broker>,
     pub(super) ctx: Context,
-    pub(super) header: Header,
+    pub(super) header: RequestHeader,
     /// The activity of the connection that carried the request, if one did.
     pub(super) activity: Option<Arc<Activity>>,
     inputs: Inputs,
@@ -62,7 +62,7 @@ impl Reply {
     /// Records the response's error codes in `activity` and counts them, charges the request to `usage`, and encodes the response.
     pub(super) fn new(
         broker: &Broker,
-        (header, inputs): (&Header, &Inputs),
+        (header, inputs): (&RequestHeader, &Inputs),
         activity: Option<&Activity>,
         usage: Option<&Arc<QuotaUsage>>,
         mut response: impl Response,
@@ -153,7 +153,7 @@ impl HandlerCall {
     pub(super) fn new(
         broker: &Arc<Broker>,
         ctx: Context,
-        (header, body): (Header, &Body),
+        (header, body): (RequestHeader, &RequestBody),
         activity: Option<&Arc<Activity>>,
     ) -> HandlerCall {
         HandlerCall {
@@ -189,14 +189,14 @@ impl HandlerCall {
 /// and not for each type of response.
 fn count_and_charge(
     broker: &Broker,
-    header: &Header,
+    header: &RequestHeader,
     usage: Option<&Arc<QuotaUsage>>,
     response: &mut dyn Response,
 ) -> Option<Throttling> {
     let api = match header.api_key {
         // Only a fetch of the metadata log gets here, and only nodes read that log.
         ApiKey::Fetch => Some(broker.metrics().follower_fetches()),
-        key => broker.metrics().api(key),
+        key => broker.metrics().for_api(key),
     };
     if let Some(api) = api {
         api.count_error_codes(|each| response.error_codes(each));

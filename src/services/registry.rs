@@ -37,7 +37,7 @@ use cluster::{ClusterImage, ResourceKind};
 use config::Config;
 use hyper::http;
 use network::task;
-use protocol::{ApiKey, error::ErrorCode, schema_validation::Validation};
+use protocol::{api::ApiKey, error::ErrorCode, schema_validation::Validation};
 use registry::{
     framing::Part,
     rest::{self, Decision, Operation, Request, Resource, Server},

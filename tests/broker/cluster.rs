@@ -22,7 +22,11 @@ use kafka_protocol::{
     },
     protocol::{Decodable, StrBytes},
 };
-use protocol::{ApiKey, batch::BatchBuilder, error::ErrorCode, versions};
+use protocol::{
+    api::{ApiKey, versions},
+    batch::BatchBuilder,
+    error::ErrorCode,
+};
 
 use crate::common::{self, Client, TestBroker, batch, produce_request, topic_name};
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     controller_registration_request, end_quorum_epoch_request, vote_request,
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::ErrorCode,
     kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
 };

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     produce_response::PartitionProduceResponse,
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     batch::{Batch, BatchBuilder},
     error::ErrorCode,
     messages::DescribeLogDirsResponse,

@@ -24,7 +24,10 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
-use protocol::{ApiKey, extensions::tag, versions::SERVED};
+use protocol::{
+    api::{ApiKey, versions::SERVED},
+    extensions::tag,
+};
 use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};

@@ -26,7 +26,7 @@ use kafka_protocol::{
     protocol::Encodable,
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     batch::{Batch, BatchBuilder},
     error::ErrorCode,
     fetch::Records,

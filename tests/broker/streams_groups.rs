@@ -13,7 +13,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::ErrorCode,
     records::group::{KeyValue, StreamsGroupTopologyValue, Subtopology, TopicInfo},
     streams::{

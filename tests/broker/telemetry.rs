@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     compression::{Compression, compress},
     error::ErrorCode,
 };

@@ -39,7 +39,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request},
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     batch::{Batch, BatchBuilder},
 };
 use sordini::{Config, Running, StartError};

@@ -1,6 +1,6 @@
 //! Requests made up from their schemas: well formed, and with anything in them.
 
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 const SCHEMAS: &str = include_str!("../../protocol/src/requests.txt");
 

@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{ApiKey, share as v2};
+use protocol::{api::ApiKey, share as v2};
 use uuid::Uuid;
 
 use super::{Client, TestBroker, nodes::PATIENCE, topic_name};

@@ -57,7 +57,7 @@ use network::{
     peer::{self, Peer, relay::Relay},
     stream::Caller,
 };
-use protocol::{address::host_and_port, error::ErrorCode};
+use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
 pub use error::{Error, Refusal};
 pub use groups::{
@@ -269,7 +269,7 @@ impl Client {
         self.at_within(node, versions, request, timeout).await
     }
 
-    /// Like [`Self::at_for`], for versions that may be newer than the codec's (`protocol::versions::in_codec`).
+    /// Like [`Self::at_for`], for versions that may be newer than the codec's (`protocol::api::versions::in_codec`).
     async fn at_within<R: Request>(
         &mut self,
         node: i32,
@@ -278,7 +278,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<R::Response, Error> {
         let peer = self.peer(node).await?;
-        let version = peer.version_within(peer::key::<R>(), versions)?;
+        let version = peer.common_version(R::key(), versions)?;
         let response = peer.call(version, request, timeout).await;
         if response.is_err() {
             self.peers.remove(&node);

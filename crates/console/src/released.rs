@@ -1,5 +1,13 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
+impl crate::reports::refusals::Error {
+    /// Returns `None` without an error code of Kafka, and for an API of a newer release.
+    pub fn of_kafka(self) -> Option<(protocol::ApiKey, protocol::error::ErrorCode)> {
+        let (api_key, code) = self.api_and_code()?;
+        Some((api_key.as_released()?, code))
+    }
+}
+
 pub(crate) mod reports_connections {
     pub use crate::reports::connections::ConnectionReport as Report;
     pub use crate::reports::connections::TopicWrites as Written;

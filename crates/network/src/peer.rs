@@ -9,6 +9,8 @@ pub mod pipeline;
 pub mod relay;
 pub mod wire;
 
+mod error;
+
 use std::{
     io,
     ops::RangeInclusive,
@@ -24,14 +26,16 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::ErrorCode,
     frame::{FrameBuffer, FrameTooLarge, USUAL_SIZE},
     message::Message,
 };
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
+pub use self::error::Error;
 use self::relay::Relay;
+pub use crate::released::peer::*;
 use crate::stream::{Caller, ConnectError, Stream};
 
 /// The size, in bytes, of the largest response that is accepted. Memory for a response is allocated only as its bytes arrive.
@@ -65,46 +69,6 @@ enum Transport {
     Stream(Stream),
     /// A relay, and the pending request. The request is sent when its response is awaited.
     Relay(Arc<dyn Relay>, Bytes),
-}
-
-/// The reason why a request to a peer has failed. Each variant names the step that failed, and the address.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The address is not `host:port`, or the host does not resolve.
-    #[error("{address} is not an address that can be connected to: {reason}")]
-    Address { address: String, reason: String },
-    /// Nothing accepted the connection.
-    #[error("cannot connect to {address}")]
-    Connect { address: String, source: io::Error },
-    /// No response arrived in time.
-    #[error("no response from {address} within {} ms", .waited.as_millis())]
-    Silent { address: String, waited: Duration },
-    /// The connection closed while a response was awaited.
-    #[error("{address} closed the connection instead of responding to {request:?}")]
-    Closed { address: String, request: ApiKey },
-    /// Reading or writing failed.
-    #[error("the connection to {address} broke")]
-    Io { address: String, source: io::Error },
-    /// The two sides do not agree on how to encrypt, or one does not trust the other.
-    #[error("no TLS connection to {address}: {reason}")]
-    Handshake { address: String, reason: String },
-    /// SASL authentication has failed.
-    #[error("authentication at {address} is refused: {reason}")]
-    Login { address: String, reason: String }, // A released name.
-    /// The received bytes are not the expected response: the listener is not a broker, or it expects TLS.
-    #[error("{address} does not respond in Kafka's protocol: {reason}")]
-    NotKafka { address: String, reason: String },
-    /// The peer does not serve the request at all, or in no version that this side knows.
-    #[error("the broker at {address} {}", support_for(.request, .served))]
-    Unserved {
-        address: String,
-        request: ApiKey,
-        /// The range of versions that the peer serves.
-        served: Option<(i16, i16)>,
-    },
-    /// This side cannot encode the request in the chosen version.
-    #[error("cannot send {request:?}: {reason}")]
-    Unsendable { request: ApiKey, reason: String },
 }
 
 impl Peer {
@@ -221,11 +185,12 @@ impl Peer {
     /// Returns the newest version of `R`, up to `newest`, that both sides support.
     pub fn version<R: Message>(&self, newest: i16) -> Result<i16, Error> {
         let (min, max) = R::versions().into_inner();
-        self.version_within(R::key(), min..=newest.min(max))
+        self.common_version(R::key(), min..=newest.min(max))
     }
 
     /// Returns the newest of the `known` versions that the peer serves.
-    pub fn version_within(
+    #[doc(hidden)]
+    pub fn common_version(
         &self,
         request: ApiKey,
         known: RangeInclusive<i16>,
@@ -249,7 +214,8 @@ impl Peer {
     }
 
     /// Like [`Self::call`], with a body that is already encoded. Returns the response's body without decoding it.
-    pub async fn call_written(
+    #[doc(hidden)]
+    pub async fn call_encoded(
         &mut self,
         request: ApiKey,
         version: i16,
@@ -357,7 +323,7 @@ impl Peer {
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.client_id.clone()));
-        let unsendable = |reason: String| Error::Unsendable { request, reason };
+        let unsendable = |reason: String| Error::unsendable(&self.address, request, reason);
         let start = out.len();
         out.put_u32(0);
         header
@@ -409,7 +375,7 @@ impl Peer {
             };
             match read {
                 Ok(0) => {
-                    return Err(Error::Closed { address: self.address.clone(), request });
+                    return Err(Error::closed(&self.address, request));
                 }
                 Ok(_) => (),
                 Err(err) => return Err(self.io_error(err)),
@@ -440,10 +406,6 @@ impl Transport {
     }
 }
 
-pub fn key<R: Request>() -> ApiKey {
-    R::key()
-}
-
 fn common_version(
     address: &str,
     versions: &ApiVersionsResponse,
@@ -455,7 +417,7 @@ fn common_version(
         let version = max.min(*known.end());
         (min.max(*known.start()) <= version).then_some(version)
     });
-    common.ok_or_else(|| Error::Unserved { address: address.to_owned(), request, served })
+    common.ok_or_else(|| Error::unserved(address, request, served))
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {
@@ -491,15 +453,6 @@ fn other_protocol(err: FrameTooLarge) -> String {
         // A TLS alert record.
         [0x15, 3, ..] => "it expects TLS".to_owned(),
         _ => format!("it announces a response of {} bytes", err.size),
-    }
-}
-
-fn support_for(request: &ApiKey, served: &Option<(i16, i16)>) -> String {
-    match served {
-        None => format!("does not serve {request:?}"),
-        Some((min, max)) => {
-            format!("serves {request:?} in versions {min} to {max}, none of which is known here")
-        }
     }
 }
 
@@ -576,7 +529,7 @@ mod tests {
         let mut peer = peer.expect("it is connected");
         // More than the buffers of both sockets hold.
         let body = vec![0; 64 << 20];
-        let call = peer.call_written(ApiKey::Produce, 9, &body, Duration::from_millis(20));
+        let call = peer.call_encoded(ApiKey::Produce, 9, &body, Duration::from_millis(20));
         let ended = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
         assert!(matches!(ended, Ok(Err(Error::Silent { .. }))), "{ended:?}");
     }

@@ -38,6 +38,59 @@ pub(crate) mod acl {
     pub use crate::acl::WILDCARD_PRINCIPAL as EVERYBODY;
 }
 
+pub(crate) mod acl_access {
+    use std::{net::IpAddr, sync::Arc};
+
+    use protocol::ApiKey;
+
+    use crate::{
+        acl::{
+            Operation, ResourceType,
+            access::{Access, AccessDenial, Authorization, DenialObserver},
+            authorizer::Rule,
+            list::Acls,
+        },
+        principal::Principal,
+    };
+
+    /// Hears of a request's denials as they happen, if the request is of a released API.
+    pub trait Observer: Send + Sync {
+        fn denied(&self, denial: &Denial<'_>);
+    }
+
+    /// An operation that a client has requested and may not do.
+    #[derive(Debug)]
+    pub struct Denial<'a> {
+        pub api_key: ApiKey,
+        pub operation: Operation,
+        pub resource_type: ResourceType,
+        pub name: &'a str,
+        pub rule: Rule<'a>,
+    }
+
+    impl<T: Observer> DenialObserver for T {
+        fn denied(&self, denial: &AccessDenial<'_>) {
+            let &AccessDenial { api_key, operation, resource_type, name, rule, .. } = denial;
+            if let Some(api_key) = api_key.as_released() {
+                Observer::denied(self, &Denial { api_key, operation, resource_type, name, rule });
+            }
+        }
+    }
+
+    impl Authorization {
+        /// Returns the permissions of a client that sends a request now.
+        pub fn access(
+            self: &Arc<Self>,
+            acls: Arc<Acls>,
+            principal: Principal,
+            host: IpAddr,
+            api_key: ApiKey,
+        ) -> Access {
+            self.access_for(acls, principal, host, api_key.into())
+        }
+    }
+}
+
 pub(crate) mod acl_list {
     pub use crate::acl::list::AclMatch as Found;
 }

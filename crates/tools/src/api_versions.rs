@@ -2,7 +2,7 @@
 
 use clap::Args;
 use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVersion};
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 use crate::{Connection, Failure, console::Console};
 

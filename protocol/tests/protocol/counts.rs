@@ -56,7 +56,7 @@ fn no_count_in_a_request_reserves_much() {
         let header = RequestHeader::default().with_request_api_version(version);
         let header = encoded(&header, ProduceRequest::header_version(version));
         let frame = [header, encoded(&produce, version)].concat();
-        check(&frame, |bytes| request::decode(bytes).is_ok());
+        check(&frame, |bytes| request::parse(bytes).is_ok());
     }
 }
 

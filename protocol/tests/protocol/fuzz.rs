@@ -1,7 +1,7 @@
 //! The fuzz bodies, each on a bounded number of inputs that come closer than chance would.
 
 use proptest::{collection::vec, prelude::*, sample::select};
-use sordini_protocol::{batch::BatchBuilder, compression::Compression, versions::SERVED};
+use sordini_protocol::{api::versions::SERVED, batch::BatchBuilder, compression::Compression};
 
 #[path = "../../fuzz/bodies.rs"]
 mod bodies;

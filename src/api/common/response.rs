@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::ResponseKind;
-use protocol::{error::ErrorCode, request::Header, response::EncodedResponse, schema::EncodeError};
+use protocol::{
+    error::ErrorCode, request::RequestHeader, response::EncodedResponse, schema::EncodeError,
+};
 use storage::log::LogSlice;
 
 use crate::{
@@ -20,10 +22,10 @@ pub(crate) trait Response: ErrorFields {
     fn error_codes(&self, each: &mut dyn FnMut(i16));
 
     /// Charges the request to its client's quotas, and sets the throttle time. `None` if the request is exempt.
-    fn throttle(&mut self, header: &Header, usage: &Arc<QuotaUsage>) -> Option<Throttling>;
+    fn throttle(&mut self, header: &RequestHeader, usage: &Arc<QuotaUsage>) -> Option<Throttling>;
 
     /// Encodes the response. Fails if it has a value that the version cannot carry, or more than 2 GiB.
-    fn into_frame(self, header: &Header) -> Result<Frame, EncodeError>
+    fn into_frame(self, header: &RequestHeader) -> Result<Frame, EncodeError>
     where
         Self: Sized;
 }
@@ -47,7 +49,7 @@ macro_rules! impl_response {
 
             fn throttle(
                 &mut self,
-                _: &protocol::request::Header,
+                _: &protocol::request::RequestHeader,
                 usage: &std::sync::Arc<$crate::request::quotas::QuotaUsage>,
             ) -> Option<$crate::request::quotas::Throttling> {
                 impl_response!(@$quota self, usage)
@@ -55,7 +57,7 @@ macro_rules! impl_response {
 
             fn into_frame(
                 self,
-                header: &protocol::request::Header,
+                header: &protocol::request::RequestHeader,
             ) -> Result<$crate::api::common::response::Frame, protocol::schema::EncodeError> {
                 impl_response!(@encode self, header $(, $own_schema)?).map(|encoded| (encoded, Vec::new()))
             }
@@ -70,9 +72,9 @@ macro_rules! impl_response {
     };
     // Through `ResponseKind`, whose encoders are compiled once, in their own crate and optimized for size.
     (@encode $body:ident, $header:ident) => {
-        protocol::response::encode($header, &$body.into()).map(|head| protocol::response::EncodedResponse { head, holes: Vec::new() })
+        protocol::response::to_frame($header, &$body.into()).map(|head| protocol::response::EncodedResponse { head, holes: Vec::new() })
     };
-    (@encode $body:ident, $header:ident, own_schema) => { $body.encode($header) };
+    (@encode $body:ident, $header:ident, own_schema) => { $body.to_frame($header) };
 }
 
 /// Calls `$each` with error codes of `$body`. The last argument is one of:

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::DelegationTokens;
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 use security::principal::Principal;
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 use super::Throttling;
 
@@ -38,7 +38,7 @@ fn longer(field_ms: &mut i32, throttle_time: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::CreateTopicsResponse;
-    use protocol::{request::Header, response};
+    use protocol::{request::RequestHeader, response};
 
     use super::*;
 
@@ -54,13 +54,13 @@ mod tests {
     fn the_throttle_time_is_found_in_a_controllers_response() {
         for version in 2..=7 {
             let body = CreateTopicsResponse::default().with_throttle_time_ms(1234);
-            let header = Header {
+            let header = RequestHeader {
                 api_key: ApiKey::CreateTopics,
                 version,
                 correlation_id: 7,
                 client_id: None,
             };
-            let bytes = response::encode(&header, &body.into()).expect("a response");
+            let bytes = response::to_frame(&header, &body.into()).expect("a response");
             let found = from_controller_response(ApiKey::CreateTopics, version, &bytes);
             assert_eq!(found, 1234, "v{version}");
         }

@@ -12,7 +12,7 @@ use std::{
 
 use config::Sasl;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use protocol::{error::ErrorCode, request::Body};
+use protocol::{error::ErrorCode, request::RequestBody};
 use security::sasl::AuthenticationRefusal;
 
 use super::{
@@ -70,7 +70,7 @@ impl SaslSession {
     /// Checks a request against the session, and advances a re-authentication if the request belongs to one.
     pub(in crate::server) fn authenticate(
         &mut self,
-        request: &Body,
+        request: &RequestBody,
         accounts: Accounts<'_>,
         now: Instant,
         now_ms: i64,
@@ -79,7 +79,7 @@ impl SaslSession {
             return AuthenticationStep::Serve;
         };
         match request {
-            Body::Codec(RequestKind::SaslHandshake(req))
+            RequestBody::Codec(RequestKind::SaslHandshake(req))
                 if self.reauthenticated_at.is_none_or(|began| {
                     REAUTHENTICATION_INTERVAL_MIN <= now.duration_since(began)
                 }) =>
@@ -93,7 +93,7 @@ impl SaslSession {
                 }
                 AuthenticationStep::Respond(handshake_response(None, Some(&self.sasl)).into())
             }
-            Body::Codec(RequestKind::SaslAuthenticate(req)) => {
+            RequestBody::Codec(RequestKind::SaslAuthenticate(req)) => {
                 let taken = self.exchange.evaluate(&req.auth_bytes, &self.sasl, accounts, now_ms);
                 // No handshake came first. The ordinary handler responds, as it does in a session that never expires.
                 let Some(outcome) = taken else {
@@ -186,7 +186,7 @@ mod tests {
         fn authenticate(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
             let now = self.began + Duration::from_millis(after_ms);
             let now_ms = NOW + i64::try_from(after_ms).expect("soon");
-            let body = Body::Codec(request.into());
+            let body = RequestBody::Codec(request.into());
             match self.session.authenticate(&body, Accounts::Own(None), now, now_ms) {
                 AuthenticationStep::Serve => "served".to_owned(),
                 AuthenticationStep::Expired => "ended".to_owned(),

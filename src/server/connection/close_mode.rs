@@ -7,7 +7,7 @@
 
 use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use protocol::{ApiKey, frame::FrameBuffer};
+use protocol::{api::ApiKey, frame::FrameBuffer};
 use socket2::SockRef;
 use tokio::{io::AsyncReadExt, time::timeout};
 use tracing::{debug, info};

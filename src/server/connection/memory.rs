@@ -22,11 +22,10 @@ use std::{
 };
 
 use protocol::{
-    ApiKey,
+    api::{ApiKey, versions},
     frame::FrameBuffer,
     memory,
-    request::{self, Body, CheckedRequest, Request},
-    versions,
+    request::{self, CheckedRequest, DecodedRequest, RequestBody},
 };
 use security::acl::Operation;
 use tracing::warn;
@@ -137,8 +136,8 @@ impl ConnectionMemory {
 
     /// Shortens the wait of a ShareFetch if the connection holds memory. Unlike a Fetch, it does not end early when that memory is
     /// contended.
-    pub(super) fn limit_wait(&self, request: &mut Request) {
-        if let Body::ShareFetch(fetch) = &mut request.body
+    pub(super) fn limit_wait(&self, request: &mut DecodedRequest) {
+        if let RequestBody::ShareFetch(fetch) = &mut request.body
             && !self.is_empty()
         {
             fetch.max_wait_ms = fetch.max_wait_ms.min(SHARE_FETCH_WAIT_MAX_MS);

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Instant};
 
 use bytes::BytesMut;
-use protocol::{request::Request, versions};
+use protocol::{api::versions, request::DecodedRequest};
 
 use super::{CloseReason, Connection};
 use crate::{
@@ -24,7 +24,7 @@ impl Connection {
     pub(super) fn spawn_call(
         &mut self,
         ctx: Context,
-        request: Request,
+        request: DecodedRequest,
         meter: RequestMeter,
     ) -> Result<(), CloseReason> {
         let api_key = meter.api_key;

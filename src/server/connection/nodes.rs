@@ -4,7 +4,7 @@
 //! - Its requests are not charged to quotas, and the console does not list it among the clients.
 //! - It needs no permission besides CLUSTER_ACTION for the requests that clients send too.
 
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use security::acl::{Operation, access::Access};
 use socket2::SockRef;
 

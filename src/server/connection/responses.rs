@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::{CloseReason, Connection, half_closed, memory};

@@ -21,7 +21,7 @@ use console::reports::{
     events::Client,
 };
 use network::clock;
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use security::principal::Principal;
 use uuid::Uuid;
 

@@ -14,7 +14,7 @@ use console::reports::{
     refusals::{self, Error, RefusalReport, RefusedRequest, Resource, Series, Severity},
 };
 use network::clock;
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 
 use self::fields::{ErrorFields, NamedResource};
 pub(crate) use self::inputs::Inputs;

@@ -10,7 +10,7 @@ use std::{
     thread,
 };
 
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 
 use super::{
     changes::{confirm, preview},

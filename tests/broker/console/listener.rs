@@ -6,7 +6,7 @@ use std::{
 };
 
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     between_brokers::{ConsoleRequest, ConsoleResponse, VERSION},
     error::ErrorCode,
 };

@@ -9,7 +9,7 @@ use kafka_protocol::{
     protocol::Decodable,
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::ErrorCode,
     kraft,
     program::{self, Part, Program},

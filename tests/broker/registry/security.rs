@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use network::stream::{ConnectionSecurity, Stream};
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     between_brokers::{SchemaRegistryRequest, SchemaRegistryResponse, VERSION},
     error::ErrorCode,
 };

@@ -4,9 +4,11 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use kafka_protocol::messages::{ApiVersionsRequest, ListTransactionsRequest};
 use protocol::{
-    ApiKey,
+    api::{
+        ApiKey,
+        versions::{PASSED_ON, SERVED},
+    },
     error::ErrorCode,
-    versions::{PASSED_ON, SERVED},
 };
 use regex::regex;
 

@@ -18,7 +18,7 @@ use kafka_protocol::{
     protocol::{Request, StrBytes},
 };
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     batch::BatchBuilder,
     error::DecodeError,
     kraft::{UnregisterControllerRequest, UnregisterControllerResponse},

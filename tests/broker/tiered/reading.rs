@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
     protocol::{Decodable, Encodable},
 };
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 
 use super::{
     cluster::{Cluster, GROUP, LOCAL_LIMIT, NO_LOCAL_LIMIT, NOT_TIERED, TIERED},

@@ -1,6 +1,6 @@
 //! Refusals: the error codes that a broker has lately sent to its clients, in responses of any API.
 
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 use serde::{Deserialize, Serialize};
 
 use super::{Query, events::Client};
@@ -97,7 +97,7 @@ impl Refusals {
 
 impl Error {
     /// `None` without an error code of Kafka, and for an API of a newer release.
-    pub fn of_kafka(self) -> Option<(ApiKey, ErrorCode)> {
+    pub(crate) fn api_and_code(self) -> Option<(ApiKey, ErrorCode)> {
         match self {
             Self::Kafka { api_key, code } => {
                 Some((api_key.try_into().ok()?, ErrorCode::try_from_code(code)?))

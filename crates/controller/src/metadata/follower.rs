@@ -23,7 +23,7 @@ use network::{
     stream::{Caller, ConnectionSecurity},
     task,
 };
-use protocol::{error::ErrorCode, program::Program, versions};
+use protocol::{api::versions, error::ErrorCode, message::Message, program::Program};
 use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
@@ -536,7 +536,7 @@ async fn call<R: Request>(
     timeout: Duration,
     monitor: &Monitor,
 ) -> Result<R::Response, peer::Error> {
-    let in_codec = versions::in_codec(peer::key::<R>(), version);
+    let in_codec = versions::in_codec(R::key(), version);
     monitor.sent_request(request.compute_size(in_codec).unwrap_or(0));
     let response = peer.call(version, request, timeout).await?;
     monitor.received_response(response.compute_size(in_codec).unwrap_or(0));

@@ -25,7 +25,7 @@ use kafka_protocol::{
     protocol::{Decodable, Encodable, Request},
 };
 use network::stream::ConnectionSecurity;
-use protocol::{ApiKey, batch::Batch, error::ErrorCode};
+use protocol::{api::ApiKey, batch::Batch, error::ErrorCode};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

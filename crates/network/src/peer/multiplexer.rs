@@ -19,7 +19,7 @@ use kafka_protocol::{
     messages::{ApiVersionsRequest, ApiVersionsResponse, ResponseHeader},
     protocol::Decodable,
 };
-use protocol::{ApiKey, extensions::tag, message::Message};
+use protocol::{api::ApiKey, extensions::tag, message::Message};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep_until},
@@ -121,7 +121,7 @@ impl Multiplexer {
         let mut body = BytesMut::new();
         request
             .encode_body(&mut body, version)
-            .map_err(|err| Error::Unsendable { request: R::key(), reason: err.to_string() })?;
+            .map_err(|err| Error::unsendable(&self.address, R::key(), err.to_string()))?;
         let body = self.exchange(R::key(), version, body, timeout).await?;
         R::decode_response(body, version).map_err(|err| self.not_kafka(R::key(), &err))
     }
@@ -140,7 +140,7 @@ impl Multiplexer {
         let mut frame = tokio::time::timeout(timeout, received)
             .await
             .map_err(|_| timed_out(&self.address, timeout))?
-            .map_err(|_| Error::Closed { address: self.address.clone(), request: key })?;
+            .map_err(|_| Error::closed(&self.address, key))?;
         ResponseHeader::decode(&mut frame, key.response_header_version(version))
             .map_err(|err| self.not_kafka(key, &err))?;
         Ok(frame)

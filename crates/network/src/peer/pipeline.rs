@@ -15,8 +15,9 @@ use std::{
 use bytes::BytesMut;
 use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
+use protocol::message::Message;
 
-use super::{Error, Peer, Transport, key, timed_out};
+use super::{Error, Peer, Transport, timed_out};
 pub use crate::released::peer_pipeline::*;
 use crate::stream::Stream;
 
@@ -126,7 +127,7 @@ impl<R: Request> Pipeline<R> {
         {
             ready!(socket.poll_read_ready(cx)).map_err(|err| self.peer.io_error(err))?;
         }
-        let frame = ready!(pin!(self.peer.read_frame(key::<R>())).poll(cx))?;
+        let frame = ready!(pin!(self.peer.read_frame(R::key())).poll(cx))?;
         let unsolicited = || self.peer.not_kafka("a response has no request".to_owned());
         let (correlation_id, _) = self.in_flight.pop_front().ok_or_else(unsolicited)?;
         let header_version = R::Response::header_version(self.version);

@@ -21,7 +21,7 @@ use std::{
     },
 };
 
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 
 use audit::{Audit, Level};
 
@@ -31,6 +31,7 @@ use super::{
     list::Acls,
 };
 use crate::principal::Principal;
+pub use crate::released::acl_access::*;
 
 /// The authorizer of this node, with the counts of its decisions.
 #[derive(Debug, Default)]
@@ -68,7 +69,7 @@ struct Requester {
     api_key: ApiKey,
     /// `None` until a decision is to be logged, so that an allowed request takes no lock and no memory for it.
     audit: Mutex<Option<Box<Audit>>>,
-    observer: Option<Arc<dyn Observer>>,
+    observer: Option<Arc<dyn DenialObserver>>,
     /// How many denials the request has had.
     denials: AtomicU32,
 }
@@ -77,13 +78,15 @@ struct Requester {
 const OBSERVED_MAX: u32 = 10;
 
 /// Hears of a request's denials as they happen. Checks that only filter a response are no denials.
-pub trait Observer: Send + Sync {
-    fn denied(&self, denial: &Denial<'_>);
+#[doc(hidden)]
+pub trait DenialObserver: Send + Sync {
+    fn denied(&self, denial: &AccessDenial<'_>);
 }
 
 /// An operation that a client has requested and may not do.
+#[doc(hidden)]
 #[derive(Debug)]
-pub struct Denial<'a> {
+pub struct AccessDenial<'a> {
     pub api_key: ApiKey,
     pub operation: Operation,
     pub resource_type: ResourceType,
@@ -137,7 +140,8 @@ impl Authorization {
     }
 
     /// The permissions of a client that sends a request now.
-    pub fn access(
+    #[doc(hidden)]
+    pub fn access_for(
         self: &Arc<Self>,
         acls: Arc<Acls>,
         principal: Principal,
@@ -159,9 +163,9 @@ impl Authorization {
 
 impl Access {
     /// Has `observer` hear of the denials. It has no effect on an `Access` that was cloned before.
-    pub fn observed_by(mut self, observer: &Arc<impl Observer + 'static>) -> Access {
+    pub fn observed_by(mut self, observer: &Arc<impl DenialObserver + 'static>) -> Access {
         if let Some(requester) = self.0.as_mut().and_then(Arc::get_mut) {
-            requester.observer = Some(Arc::clone(observer) as Arc<dyn Observer>);
+            requester.observer = Some(Arc::clone(observer) as Arc<dyn DenialObserver>);
         }
         self
     }
@@ -173,7 +177,7 @@ impl Access {
         };
         let acls = Arc::clone(&requester.acls);
         let principal = requester.principal.clone();
-        (requester.authorization).access(acls, principal, requester.host, requester.api_key)
+        requester.authorization.access_for(acls, principal, requester.host, requester.api_key)
     }
 
     /// Is there an authorizer?
@@ -301,7 +305,7 @@ impl Requester {
             && let Some(observer) = &self.observer
             && self.denials.fetch_add(1, Relaxed) < OBSERVED_MAX
         {
-            observer.denied(&Denial {
+            observer.denied(&AccessDenial {
                 api_key: self.api_key,
                 operation,
                 resource_type: kind,

@@ -6,7 +6,7 @@ use cluster::METADATA_VERSION;
 use config::Config;
 use kafka_protocol::messages::ApiVersionsResponse;
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     program::{Part, Program},
 };
 

@@ -3,10 +3,10 @@
 use std::{fmt::Display, hash::Hash};
 
 use console::reports::events::{Client, Kind, Reason};
-use protocol::{ApiKey, error::ErrorCode, frame::FrameTooLarge};
+use protocol::{api::ApiKey, error::ErrorCode, frame::FrameTooLarge};
 use replication::{admission::BatchRefusal, partition};
 use security::acl::{
-    access::{Denial, Observer},
+    access::{AccessDenial, DenialObserver},
     authorizer::Rule,
 };
 
@@ -86,8 +86,8 @@ impl Activity {
     }
 }
 
-impl Observer for Activity {
-    fn denied(&self, denial: &Denial<'_>) {
+impl DenialObserver for Activity {
+    fn denied(&self, denial: &AccessDenial<'_>) {
         let key = ("denial", denial.operation, denial.resource_type, denial.name);
         self.record(key, |client| Kind::Denial {
             client,

@@ -6,13 +6,13 @@
 use bytes::{Buf, Bytes};
 use kafka_protocol::{messages::*, protocol::Decodable};
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     between_brokers::{ConsoleResponse, SchemaRegistryResponse},
     error::ErrorCode,
     fetch::FetchResponse as OwnFetchResponse,
     kraft::UnregisterControllerResponse,
     messages::{DescribeLogDirsResponse, TxnOffsetCommitResponse},
-    request::Header,
+    request::RequestHeader,
     share::{
         DescribeShareGroupOffsetsResponse, ReadShareGroupStateSummaryResponse,
         ShareAcknowledgeResponse, ShareFetchResponse,
@@ -161,7 +161,10 @@ impl ErrorFields for ResponseKind {
 }
 
 /// Decodes a remote controller's response to a forwarded request. `frame` begins with its size. `None` if it is malformed.
-pub(crate) fn of_forwarded(header: &Header, mut frame: Bytes) -> Option<Box<dyn ErrorFields>> {
+pub(crate) fn of_forwarded(
+    header: &RequestHeader,
+    mut frame: Bytes,
+) -> Option<Box<dyn ErrorFields>> {
     let version = header.version;
     frame.try_get_i32().ok()?;
     ResponseHeader::decode(&mut frame, header.api_key.response_header_version(version)).ok()?;

@@ -3,13 +3,12 @@
 use config::Config;
 use kafka_protocol::{messages::RequestKind as Req, protocol::StrBytes};
 use protocol::{
-    ApiKey,
+    api::{ApiKey, versions},
     error::ErrorCode,
     request::{
-        Body::{self, Codec},
-        Header,
+        RequestBody::{self, Codec},
+        RequestHeader,
     },
-    versions,
 };
 
 use super::fields::NamedResource;
@@ -35,7 +34,7 @@ pub(crate) struct Inputs {
 }
 
 impl Inputs {
-    pub(crate) fn of(header: &Header, body: &Body) -> Self {
+    pub(crate) fn of(header: &RequestHeader, body: &RequestBody) -> Self {
         let group = |id: &StrBytes| Self { group_id: Some(id.clone()), ..Self::default() };
         let member = |id: &StrBytes, instance_id: &Option<StrBytes>| Self {
             instance_id: instance_id.clone(),
@@ -59,11 +58,13 @@ impl Inputs {
             Codec(Req::SyncGroup(req)) => member(&req.group_id, &req.group_instance_id),
             Codec(Req::Heartbeat(req)) => member(&req.group_id, &req.group_instance_id),
             Codec(Req::OffsetCommit(req)) => member(&req.group_id, &req.group_instance_id),
-            Body::StreamsGroupHeartbeat(req) => member(&req.group_id, &req.instance_id),
+            RequestBody::StreamsGroupHeartbeat(req) => member(&req.group_id, &req.instance_id),
             Codec(Req::LeaveGroup(req)) => group(&req.group_id),
             Codec(Req::ShareGroupHeartbeat(req)) => group(&req.group_id),
-            Body::ShareFetch(req) => req.group_id.as_ref().map(group).unwrap_or_default(),
-            Body::ShareAcknowledge(req) => req.group_id.as_ref().map(group).unwrap_or_default(),
+            RequestBody::ShareFetch(req) => req.group_id.as_ref().map(group).unwrap_or_default(),
+            RequestBody::ShareAcknowledge(req) => {
+                req.group_id.as_ref().map(group).unwrap_or_default()
+            }
             Codec(Req::InitProducerId(req)) => Self {
                 transactional_id: req.transactional_id.as_ref().map(|id| id.0.clone()),
                 timeout_ms: req.transaction_timeout_ms,
@@ -74,7 +75,7 @@ impl Inputs {
             }
             Codec(Req::AddOffsetsToTxn(req)) => producer(&req.transactional_id),
             Codec(Req::EndTxn(req)) => producer(&req.transactional_id),
-            Body::TxnOffsetCommit(req) => Self {
+            RequestBody::TxnOffsetCommit(req) => Self {
                 instance_id: req.group_instance_id.clone(),
                 ..producer(&req.transactional_id)
             },

@@ -3,7 +3,7 @@
 //! A code that is not listed here counts as lasting, unless Kafka defines it as retriable.
 
 use console::reports::refusals::Severity::{self, Expected, Lasting, Transient};
-use protocol::{ApiKey, error::ErrorCode};
+use protocol::{api::ApiKey, error::ErrorCode};
 
 pub(super) fn of_kafka(api_key: ApiKey, code: ErrorCode, is_from_node: bool) -> Severity {
     use ApiKey as A;

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 use maud::{Markup, html};
 use protocol::{
-    ApiKey,
+    api::ApiKey,
     error::{self, ErrorCode},
 };
 
@@ -111,7 +111,7 @@ fn is_trouble(series: &Series<RefusedRequest>, now: i64) -> bool {
 /// Returns the key that a refused commit shares with its repeats. A client may commit so rarely that each refusal is its own series.
 fn recent_commit(series: &Series<RefusedRequest>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
     let it = &series.item;
-    let is_commit = matches!(it.error.of_kafka(), Some((ApiKey::OffsetCommit, _)));
+    let is_commit = matches!(it.error.api_and_code(), Some((ApiKey::OffsetCommit, _)));
     let is_recent = now.saturating_sub(series.last_ms) < RECENT_MS;
     (is_commit && is_recent && it.severity == Severity::Transient).then_some((
         it.error,
@@ -122,7 +122,7 @@ fn recent_commit(series: &Series<RefusedRequest>, now: i64) -> Option<(Error, &R
 
 fn explains((_, event): &events::BrokerEvent, series: &Series<RefusedRequest>) -> bool {
     use ErrorCode as E;
-    let Some((_, code)) = series.item.error.of_kafka() else {
+    let Some((_, code)) = series.item.error.api_and_code() else {
         return false;
     };
     let is_denial = matches!(
@@ -163,7 +163,7 @@ fn cause(series: &Series<RefusedRequest>, now: i64) -> Cause {
 fn label(refused: &RefusedRequest) -> (Level, &'static str) {
     use ApiKey as A;
     use Level::{Critical, Warning};
-    match (refused.error, refused.error.of_kafka()) {
+    match (refused.error, refused.error.api_and_code()) {
         _ if refused.severity == Severity::Transient => (Warning, "Keeps failing"),
         (Error::Registry(_), _) => (Critical, "Refused by the registry"),
         (_, Some((A::Fetch, ErrorCode::OffsetOutOfRange))) => (Warning, "Offset out of range"),
@@ -206,7 +206,7 @@ fn sentence(refused: &RefusedRequest) -> Markup {
         @if let Error::Registry(_) = refused.error { " was refused by the schema registry" } @else { " was refused at " (request) }
         @if refused.resource != Resource::Unnamed { " for " (resource(&refused.resource)) }
         ": " (error) "."
-        @if let Some((api_key, code)) = refused.error.of_kafka() { " " (explanation(api_key, code)) }
+        @if let Some((api_key, code)) = refused.error.api_and_code() { " " (explanation(api_key, code)) }
         @if !refused.message.is_empty() { " " (refused.message.trim_end_matches('.')) "." }
         @for (at, (key, value)) in refused.settings.iter().enumerate() {
             @if at == 0 { " " } @else { ", and " }
@@ -245,7 +245,7 @@ fn explanation(api_key: ApiKey, code: ErrorCode) -> Markup {
 
 /// Returns the names of the API and of the error.
 fn names(error: Error) -> (String, String) {
-    match (error, error.of_kafka()) {
+    match (error, error.api_and_code()) {
         (_, Some((api_key, code))) => (format!("{api_key:?}"), format!("{code:?}")),
         (Error::Kafka { api_key, code }, _) => (api_name(api_key), format!("error {code}")),
         (Error::Registry(code), _) => ("Schema registry".to_owned(), format!("error {code}")),

@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, fmt, net::IpAddr};
 
-use protocol::ApiKey;
+use protocol::api::ApiKey;
 use tracing::{debug, enabled, info, trace};
 
 use crate::{

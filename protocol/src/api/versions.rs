@@ -7,8 +7,7 @@
 //! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists the APIs of
 //! a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the two.
 
-pub use crate::released::versions::*;
-use crate::{ApiKey, between_brokers};
+use crate::{api::ApiKey, between_brokers};
 
 /// The versions from `min` to `max`, both included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +122,6 @@ pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry, ApiKey::Console
 
 /// The calls that brokers make for each transaction or acknowledgement, and that may therefore share a multiplexed connection. Their
 /// responses are hardly larger than the requests, and a caller repeats one that gets no response.
-#[doc(hidden)]
 pub const MULTIPLEXED: &[ApiKey] = &[
     ApiKey::AddPartitionsToTxn,
     ApiKey::WriteTxnMarkers,

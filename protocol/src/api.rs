@@ -1,4 +1,8 @@
-//! Kafka's APIs by number.
+//! Kafka's APIs by number, and the [`versions`] in which they are served.
+//!
+//! This module is not promised to other programs, so a new API is a new row. They use the frozen [`crate::ApiKey`].
+
+pub mod versions;
 
 use kafka_protocol::messages;
 

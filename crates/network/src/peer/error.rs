@@ -1,0 +1,90 @@
+//! The failures of a request to a peer.
+//!
+//! The enum is released, and its variants can name only a released API. A later API gets the nearest variant that names it in a text.
+
+use std::{fmt::Debug, io, time::Duration};
+
+use protocol::api::ApiKey;
+
+/// The reason why a request to a peer has failed. Each variant names the step that failed, and the address.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The address is not `host:port`, or the host does not resolve.
+    #[error("{address} is not an address that can be connected to: {reason}")]
+    Address { address: String, reason: String },
+    /// Nothing accepted the connection.
+    #[error("cannot connect to {address}")]
+    Connect { address: String, source: io::Error },
+    /// No response arrived in time.
+    #[error("no response from {address} within {} ms", .waited.as_millis())]
+    Silent { address: String, waited: Duration },
+    /// The connection closed while a response was awaited.
+    #[error("{address} closed the connection instead of responding to {request:?}")]
+    Closed { address: String, request: protocol::ApiKey },
+    /// Reading or writing failed.
+    #[error("the connection to {address} broke")]
+    Io { address: String, source: io::Error },
+    /// The two sides do not agree on how to encrypt, or one does not trust the other.
+    #[error("no TLS connection to {address}: {reason}")]
+    Handshake { address: String, reason: String },
+    /// SASL authentication has failed.
+    #[error("authentication at {address} is refused: {reason}")]
+    Login { address: String, reason: String }, // A released name.
+    /// The received bytes are not the expected response: the listener is not a broker, or it expects TLS.
+    #[error("{address} does not respond in Kafka's protocol: {reason}")]
+    NotKafka { address: String, reason: String },
+    /// The peer does not serve the request at all, or in no version that this side knows.
+    #[error("the broker at {address} {}", support_for(.request, .served))]
+    Unserved {
+        address: String,
+        request: protocol::ApiKey,
+        /// The range of versions that the peer serves.
+        served: Option<(i16, i16)>,
+    },
+    /// This side cannot encode the request in the chosen version.
+    #[error("cannot send {request:?}: {reason}")]
+    Unsendable { request: protocol::ApiKey, reason: String },
+}
+
+impl Error {
+    pub(super) fn closed(address: &str, request: ApiKey) -> Self {
+        let address = address.to_owned();
+        match request.as_released() {
+            Some(request) => Self::Closed { address, request },
+            None => {
+                let reason = format!("it was closed before the response to {request:?}");
+                Self::Io { address, source: io::Error::new(io::ErrorKind::UnexpectedEof, reason) }
+            }
+        }
+    }
+
+    pub(super) fn unserved(address: &str, request: ApiKey, served: Option<(i16, i16)>) -> Self {
+        let address = address.to_owned();
+        match request.as_released() {
+            Some(request) => Self::Unserved { address, request, served },
+            None => {
+                Self::NotKafka { address, reason: format!("it {}", support_for(&request, &served)) }
+            }
+        }
+    }
+
+    pub(super) fn unsendable(address: &str, request: ApiKey, reason: String) -> Self {
+        match request.as_released() {
+            Some(request) => Self::Unsendable { request, reason },
+            None => {
+                let reason = format!("cannot send {request:?}: {reason}");
+                let source = io::Error::new(io::ErrorKind::InvalidInput, reason);
+                Self::Io { address: address.to_owned(), source }
+            }
+        }
+    }
+}
+
+fn support_for(request: &impl Debug, served: &Option<(i16, i16)>) -> String {
+    match served {
+        None => format!("does not serve {request:?}"),
+        Some((min, max)) => {
+            format!("serves {request:?} in versions {min} to {max}, none of which is known here")
+        }
+    }
+}
