@@ -8,7 +8,9 @@ use std::{os::unix::fs::FileExt, path::PathBuf, sync::Arc, time::Instant};
 use bytes::Bytes;
 use nix::sys::resource::{UsageWho, getrusage};
 use protocol::batch::{Batch, BatchBuilder};
-use storage::{config::Config, directory::Directory, disk, log::Log, properties::NodeIdentity};
+use storage::{
+    config::LogSettings, directory::Directory, disk, log::Log, properties::NodeIdentity,
+};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -46,7 +48,7 @@ fn bare(dir: &std::path::Path, batch: &Batch, count: u64) {
 
 fn parsed(dir: &std::path::Path, batch: &Batch, count: u64) {
     let directory = open(dir);
-    let log = directory.open_log("bench-0", Config::default(), NOW).expect("a log");
+    let log = directory.load_log("bench-0", LogSettings::default(), NOW).expect("a log");
     measure("parse + Log::append", batch, count, |_| append(&log, batch));
     drop((log, directory));
     let _ = std::fs::remove_dir_all(dir.join("bench-0"));
@@ -61,7 +63,7 @@ fn many(dir: &std::path::Path, batch: &Batch, count: u64) {
         let logs = (0..LOGS)
             .map(|at| {
                 let name = format!("many-{at}");
-                directory.open_log(&name, Config::default(), NOW).expect("a log")
+                directory.load_log(&name, LogSettings::default(), NOW).expect("a log")
             })
             .collect();
         let (user_after, system_after) = cpu();

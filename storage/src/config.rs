@@ -1,8 +1,13 @@
-//! The configuration of a log, with Kafka's defaults.
+//! The settings of a log, with Kafka's defaults.
+
+pub use crate::released::config::*;
 
 /// The topic settings that apply to a log. The names are Kafka's keys, with underscores for dots.
+///
+/// This type is not promised to other programs, so it can get a new field.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
-pub struct Config {
+pub struct LogSettings {
     /// The log rolls before its active segment would grow beyond this size.
     pub segment_bytes: u32,
     /// The log rolls when a batch is this much newer than the first batch of the active segment.
@@ -54,16 +59,16 @@ pub struct Tiering {
     pub copy_disable: bool,
 }
 
-impl Config {
+impl LogSettings {
     /// Whether `flush.messages` or `flush.ms` is set.
     pub(crate) fn has_flush_policy(&self) -> bool {
         self.flush_messages < i64::MAX || self.flush_ms < i64::MAX
     }
 
     /// Returns the retention settings for the copied segments on the disk, or `None` if no segments are copied.
-    pub(crate) fn local_retention(&self) -> Option<Config> {
+    pub(crate) fn local_retention(&self) -> Option<LogSettings> {
         let tiering = self.tiering.filter(|tiering| !tiering.copy_disable)?;
-        Some(Config {
+        Some(LogSettings {
             retention_ms: tiering.local_retention_ms,
             retention_bytes: tiering.local_retention_bytes,
             // An empty `cleanup.policy` keeps records for ever, but in remote storage.
@@ -83,10 +88,10 @@ impl Config {
     }
 }
 
-impl Default for Config {
-    fn default() -> Config {
+impl Default for LogSettings {
+    fn default() -> LogSettings {
         const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-        Config {
+        LogSettings {
             segment_bytes: 1 << 30,
             segment_ms: 7 * DAY_MS,
             segment_jitter_ms: 0,

@@ -85,7 +85,7 @@ pub(crate) use self::{
 pub use crate::released::directory::*;
 use crate::{
     checkpoint::{self, OffsetsByLog},
-    config::Config,
+    config::LogSettings,
     disk::{DirectoryLock, Disk, DiskSpace},
     error::Error,
     files::{SWAP, read_small},
@@ -337,7 +337,8 @@ impl Directory {
     }
 
     /// Opens the log called `name`, and creates it if it does not exist.
-    pub fn open_log(&self, name: &str, config: Config, now: i64) -> Result<Arc<Log>, Error> {
+    #[doc(hidden)]
+    pub fn load_log(&self, name: &str, settings: LogSettings, now: i64) -> Result<Arc<Log>, Error> {
         self.volume.leave_journal(name)?;
         let dir = self.volume.root.join(name);
         let start = match self.volume.disk.size(&dir) {
@@ -352,7 +353,7 @@ impl Directory {
             }
             Err(err) => self.volume.check_io("stat", &dir, Err(err))?,
         };
-        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.into_shared();
+        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, start, now)?.into_shared();
         let opened = OpenedLog { log: Arc::downgrade(&log), folder: Arc::downgrade(log.folder()) };
         self.volume.logs().insert(name, opened);
         Ok(log)

@@ -97,7 +97,7 @@ use self::{
 };
 pub use crate::released::log::*;
 use crate::{
-    config::Config,
+    config::LogSettings,
     directory::{Volume, space::LogClass},
     disk::Disk,
     error::Error,
@@ -119,7 +119,7 @@ pub struct Log {
     /// The log's entry for its directory's list of pending logs. It dangles unless the log is in a directory.
     weak_self: Weak<Log>,
     class: LogClass,
-    config: RankedRwLock<Arc<Config>, { ranks::CONFIG }>,
+    settings: RankedRwLock<Arc<LogSettings>, { ranks::SETTINGS }>,
 
     writer: RankedMutex<WriterState, { ranks::WRITER }>,
     view: RankedRwLock<LogView, { ranks::VIEW }>,
@@ -141,11 +141,12 @@ pub struct Log {
 
 impl Log {
     /// Opens the log in `dir`, or creates it. This is for a log outside a [`crate::directory::Directory`], because
-    /// [`crate::directory::Directory::open_log`] knows by itself how each of its logs was left.
-    pub fn open(
+    /// [`crate::directory::Directory::load_log`] knows by itself how each of its logs was left.
+    #[doc(hidden)]
+    pub fn load(
         disk: Arc<dyn Disk>,
         dir: &Path,
-        config: Config,
+        settings: LogSettings,
         start: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
@@ -155,13 +156,13 @@ impl Log {
             Err(err) if err.kind() == std::io::ErrorKind::AlreadyExists => (),
             created => volume.check_io("create", dir, created)?,
         }
-        Log::open_in(volume, dir.to_owned(), config, start, now)
+        Log::load_in(volume, dir.to_owned(), settings, start, now)
     }
 
-    pub(crate) fn open_in(
+    pub(crate) fn load_in(
         volume: Arc<Volume>,
         dir: PathBuf,
-        config: Config,
+        settings: LogSettings,
         start: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
@@ -182,7 +183,7 @@ impl Log {
             copies,
             is_damaged,
             has_marks,
-        } = recovery::open(&folder, &config, start, now)?;
+        } = recovery::open(&folder, &settings, start, now)?;
         let has_changed = start.shutdown != ShutdownKind::Clean
             || active.size == 0
             || !rewritten.is_empty()
@@ -200,7 +201,7 @@ impl Log {
             ProducerSnapshots::new(snapshots),
             UnsyncedFiles::new(rewritten, has_changed, unflushed_since),
         );
-        let may_be_compacted = config.compact || has_marks;
+        let may_be_compacted = settings.compact || has_marks;
         let gaps_end = if may_be_compacted { end_offset } else { 0 };
         let log = Log {
             marks: MarksFile::new(Arc::clone(&folder), has_marks, gaps_end),
@@ -208,7 +209,7 @@ impl Log {
             folder,
             weak_self: Weak::new(),
             class,
-            config: RankedRwLock::new(Arc::new(config)),
+            settings: RankedRwLock::new(Arc::new(settings)),
             writer: RankedMutex::new(writer),
             view: RankedRwLock::new(view),
             tail_demand: TailDemand::default(),
@@ -227,7 +228,7 @@ impl Log {
         if start.shutdown != ShutdownKind::Clean {
             LogWriter::lock_unchecked(&log).adopt_unflushed_segments();
         }
-        if log.config().tiering.is_some() {
+        if log.settings().tiering.is_some() {
             LogWriter::lock_unchecked(&log).report_start_offset();
         }
         if epochs_changed {
@@ -265,17 +266,19 @@ impl Log {
         &self.folder
     }
 
-    pub fn config(&self) -> Arc<Config> {
-        Arc::clone(&self.config.read())
+    #[doc(hidden)]
+    pub fn settings(&self) -> Arc<LogSettings> {
+        Arc::clone(&self.settings.read())
     }
 
-    pub fn set_config(&self, config: Config) {
-        let switches_tiering = self.config().tiering.is_some() != config.tiering.is_some();
-        if switches_tiering && config.tiering.is_some() {
+    #[doc(hidden)]
+    pub fn set_settings(&self, settings: LogSettings) {
+        let switches_tiering = self.settings().tiering.is_some() != settings.tiering.is_some();
+        if switches_tiering && settings.tiering.is_some() {
             // This precedes the switch, so that no thread sees a tiered log with the start offset of its local part.
             TieredLog::new(self).restore_start_offset();
         }
-        *self.config.write() = Arc::new(config);
+        *self.settings.write() = Arc::new(settings);
         if switches_tiering {
             // This fails only if the log is deleted or its directory is offline.
             let _ = TieredLog::new(self).apply_switch();
@@ -337,9 +340,9 @@ impl Log {
         self.unflushed.discard(&self.folder.volume);
     }
 
-    /// Lists the log as pending, because records from before the current configuration may be due for a flush.
+    /// Lists the log as pending, because records from before the current settings may be due for a flush.
     fn list_if_flushing(&self) {
-        if self.config().has_flush_policy() {
+        if self.settings().has_flush_policy() {
             LogWriter::lock_unchecked(self).list_as_pending();
         }
     }

@@ -25,7 +25,7 @@ use self::{
 };
 use crate::{
     checkpoint,
-    config::Config,
+    config::LogSettings,
     epochs::LeaderEpochCache,
     error::Error,
     files::{FileKind, LogFolder, file_name},
@@ -86,7 +86,7 @@ pub(crate) const SNAPSHOT_SUFFIX: &str = "snapshot";
 
 pub(crate) fn open(
     folder: &Arc<LogFolder>,
-    config: &Config,
+    settings: &LogSettings,
     start: RecoveryInput,
     now: i64,
 ) -> Result<RecoveredLog, Error> {
@@ -94,7 +94,7 @@ pub(crate) fn open(
     let mut epochs = read_epochs(folder)?;
     // A tiered log recognises its remote segments by its epochs, so a missing file counts as a loss too.
     let is_missing =
-        |epochs: &LeaderEpochCache| config.tiering.is_some() && epochs.entries().is_empty();
+        |epochs: &LeaderEpochCache| settings.tiering.is_some() && epochs.entries().is_empty();
     let epochs_lost = epochs.as_ref().is_none_or(is_missing);
     let checkpointed = epochs.clone();
     let mut segments = BTreeMap::new();
@@ -109,17 +109,17 @@ pub(crate) fn open(
     for (base_offset, segment) in &segments {
         let next = files.logs.range(base_offset..).nth(1);
         let may_be_compacted =
-            config.compact && next.is_some_and(|next| *next <= start.recovery_point);
+            settings.compact && next.is_some_and(|next| *next <= start.recovery_point);
         repair_aborted_index(segment, may_be_compacted, &mut files.snapshots)?;
         if next.is_some() && segment.size() == 0 {
             folder.mark_suspect(*base_offset);
         }
     }
-    rebuild_aborted_indexes(folder, &segments, &mut files, config, now)?;
+    rebuild_aborted_indexes(folder, &segments, &mut files, settings, now)?;
 
     let mut scan = RecoveryScan {
         folder,
-        config,
+        settings,
         start,
         now,
         epochs: epochs.take().unwrap_or_default(),
@@ -158,7 +158,7 @@ pub(crate) fn open(
         // A sealed segment that lost its end in the power cut ends before the next one begins. Compaction leaves such gaps too, so a
         // compacted log syncs a segment before it begins the next.
         let has_gap = start.shutdown == ShutdownKind::PowerLost
-            && !config.compact
+            && !settings.compact
             && start.recovery_point <= end
             && next_base.is_some_and(|next| end < next);
         // A segment overlaps the next one if the power cut has undone a truncation whose sync had failed.
@@ -219,13 +219,13 @@ pub(crate) fn open(
     let active = match active {
         Some(active) => active,
         None => {
-            let active = ActiveSegment::create(folder, end_offset, config, now)?;
+            let active = ActiveSegment::create(folder, end_offset, settings, now)?;
             segments.insert(end_offset, Arc::clone(&active.segment));
             active
         }
     };
     let first = segments.keys().next().copied().unwrap_or(end_offset);
-    let start_offset = match config.tiering {
+    let start_offset = match settings.tiering {
         // If the log start offset were raised to the first local segment, the cluster would delete the remote segments before it.
         Some(_) => start.log_start_offset,
         None => start.log_start_offset.max(first),
@@ -238,7 +238,7 @@ pub(crate) fn open(
         epochs = complete_epochs(&segments, start_offset, &epochs)?;
     }
     epochs.truncate_from_end(end_offset);
-    if start.log_start_offset > first || config.tiering.is_some() {
+    if start.log_start_offset > first || settings.tiering.is_some() {
         epochs.truncate_from_start(start_offset);
     }
     // After a power cut, a snapshot above the recovery point may reflect writes that were lost. It may list a transaction as ended whose
@@ -296,7 +296,7 @@ fn rebuild_aborted_indexes(
     folder: &LogFolder,
     segments: &BTreeMap<i64, Arc<Segment>>,
     files: &mut LogFiles,
-    config: &Config,
+    settings: &LogSettings,
     now: i64,
 ) -> Result<(), Error> {
     let newest = files.snapshots.last().copied().unwrap_or(0);
@@ -316,7 +316,7 @@ fn rebuild_aborted_indexes(
         segment.offset_index.note_missing();
     }
     let mut later = files.snapshots.split_off(&(first + 1));
-    load_producers(folder, segments, &mut files.snapshots, end, config, now)?;
+    load_producers(folder, segments, &mut files.snapshots, end, settings, now)?;
     files.snapshots.append(&mut later);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::config::Config;
+use crate::config::LogSettings;
 pub use crate::released::retention::*;
 
 /// The properties of a segment that retention depends on.
@@ -49,11 +49,12 @@ impl fmt::Display for DeletionReason {
 /// caller then rolls a new one first. No record at or above the high watermark is deleted, so that the start offset never passes it.
 ///
 /// The start offset is checked first, then the size, then the age, as in Kafka. Each rule sees only what the previous one has left.
-pub fn deletable(
+#[doc(hidden)]
+pub fn deletion_reasons(
     segments: &[RetentionCandidate],
     start_offset: i64,
     high_watermark: i64,
-    config: &Config,
+    settings: &LogSettings,
     now: i64,
 ) -> Vec<DeletionReason> {
     let mut passes = RetentionPasses { segments, high_watermark, reasons: Vec::new() };
@@ -61,23 +62,23 @@ pub fn deletable(
         let passed = !is_active && segment.end_offset <= start_offset;
         passed.then_some(DeletionReason::StartOffset { start_offset })
     });
-    if !config.delete {
+    if !settings.delete {
         return passes.reasons;
     }
     let mut left: u64 = passes.left().iter().map(|segment| segment.size).sum();
-    if let Ok(keep) = u64::try_from(config.retention_bytes) {
+    if let Ok(keep) = u64::try_from(settings.retention_bytes) {
         passes.run(|segment, _| {
             left = left.checked_sub(segment.size).filter(|left| *left >= keep)?;
-            let retention_bytes = config.retention_bytes;
+            let retention_bytes = settings.retention_bytes;
             Some(DeletionReason::Size { retention_bytes, left })
         });
     }
-    if config.retention_ms >= 0 {
+    if settings.retention_ms >= 0 {
         passes.run(|segment, is_active| {
             let age = now.saturating_sub(segment.largest_timestamp);
             // Compaction may have left a segment without records, and so without a timestamp.
             let empty = !is_active && segment.size == 0;
-            let retention_ms = config.retention_ms;
+            let retention_ms = settings.retention_ms;
             (empty || age > retention_ms).then_some(DeletionReason::Age { retention_ms })
         });
     }
@@ -85,11 +86,16 @@ pub fn deletable(
 }
 
 /// Whether a segment outlives `retention.ms` because its newest record has a timestamp in the future.
-pub fn is_postponed(segment: &RetentionCandidate, config: &Config, now: i64) -> bool {
+#[doc(hidden)]
+pub fn is_postponed_by_timestamp(
+    segment: &RetentionCandidate,
+    settings: &LogSettings,
+    now: i64,
+) -> bool {
     /// The clocks of machines differ a little, so a timestamp that is at most this far ahead does not count.
     const SKEW_MS: i64 = 60_000;
     let ahead = segment.largest_timestamp.saturating_sub(now);
-    config.delete && config.retention_ms >= 0 && segment.size > 0 && ahead > SKEW_MS
+    settings.delete && settings.retention_ms >= 0 && segment.size > 0 && ahead > SKEW_MS
 }
 
 /// Applies one rule after another to the oldest segments.
@@ -140,23 +146,23 @@ mod tests {
         segments: &[RetentionCandidate],
         start_offset: i64,
         high_watermark: i64,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> usize {
-        deletable(segments, start_offset, high_watermark, config, now).len()
+        deletion_reasons(segments, start_offset, high_watermark, settings, now).len()
     }
 
     const HOUR: i64 = 3_600_000;
     const NOW: i64 = 1_000 * HOUR;
 
-    fn config(retention_ms: i64, retention_bytes: i64) -> Config {
-        Config { retention_ms, retention_bytes, ..Config::default() }
+    fn settings(retention_ms: i64, retention_bytes: i64) -> LogSettings {
+        LogSettings { retention_ms, retention_bytes, ..LogSettings::default() }
     }
 
     #[test]
     fn segments_go_by_the_age_of_their_newest_record() {
         let segments = hourly(5);
-        let by_age = |ms| count(&segments, 0, 50, &config(ms, -1), NOW);
+        let by_age = |ms| count(&segments, 0, 50, &settings(ms, -1), NOW);
         assert_eq!(by_age(3 * HOUR), 2);
         assert_eq!(by_age(3 * HOUR - 1), 3);
         assert_eq!(by_age(-1), 0);
@@ -166,7 +172,7 @@ mod tests {
     #[test]
     fn whole_segments_go_while_the_rest_is_still_enough() {
         let segments = hourly(5);
-        let by_size = |bytes| count(&segments, 0, 50, &config(-1, bytes), NOW);
+        let by_size = |bytes| count(&segments, 0, 50, &settings(-1, bytes), NOW);
         assert_eq!(by_size(500), 0);
         assert_eq!(by_size(401), 0, "one less would be below");
         assert_eq!(by_size(400), 1);
@@ -177,7 +183,7 @@ mod tests {
 
     #[test]
     fn records_deleted_by_request_take_their_segments_along_even_when_compacted() {
-        let compacted = Config { delete: false, ..config(0, 0) };
+        let compacted = LogSettings { delete: false, ..settings(0, 0) };
         assert_eq!(count(&hourly(3), 20, 30, &compacted, NOW), 2);
         assert_eq!(count(&hourly(3), 19, 30, &compacted, NOW), 1);
         assert_eq!(count(&hourly(3), 30, 30, &compacted, NOW), 2, "not the active one");
@@ -188,15 +194,15 @@ mod tests {
         let mut segments = hourly(3);
         segments[0].size = 0;
         segments[0].largest_timestamp = NOW;
-        let by_age = |ms| count(&segments, 0, 30, &config(ms, -1), NOW);
+        let by_age = |ms| count(&segments, 0, 30, &settings(ms, -1), NOW);
         assert_eq!(by_age(90 * 60_000), 2);
         assert_eq!(by_age(-1), 0);
     }
 
     #[test]
     fn each_goes_for_a_reason() {
-        let both = config(HOUR + HOUR / 2, 250);
-        let reasons = deletable(&hourly(5), 10, 50, &both, NOW);
+        let both = settings(HOUR + HOUR / 2, 250);
+        let reasons = deletion_reasons(&hourly(5), 10, 50, &both, NOW);
         let said: Vec<String> = reasons.iter().map(DeletionReason::to_string).collect();
         assert_eq!(
             said,
@@ -216,10 +222,10 @@ mod tests {
         segments[0].size = 1_000_000;
         segments[1].size = 300_000;
         let keep = 900_000;
-        let by_age = config(HOUR + HOUR / 2, keep);
+        let by_age = settings(HOUR + HOUR / 2, keep);
         assert_eq!(count(&segments, 0, 20, &by_age, NOW), 1);
-        assert_eq!(count(&segments, 10, 20, &config(-1, keep), NOW), 1);
-        assert_eq!(count(&segments, 0, 20, &config(-1, keep), NOW), 0);
+        assert_eq!(count(&segments, 10, 20, &settings(-1, keep), NOW), 1);
+        assert_eq!(count(&segments, 0, 20, &settings(-1, keep), NOW), 0);
     }
 
     #[test]
@@ -229,23 +235,23 @@ mod tests {
             largest_timestamp: timestamp,
             end_offset: 10,
         };
-        let by_age = config(HOUR, -1);
-        assert!(is_postponed(&from(NOW + HOUR), &by_age, NOW));
-        assert!(!is_postponed(&from(NOW + 60_000), &by_age, NOW));
-        assert!(!is_postponed(&from(NOW - HOUR), &by_age, NOW));
-        assert!(!is_postponed(&from(NOW + HOUR), &config(-1, 100), NOW));
-        assert!(is_postponed(&from(i64::MAX), &by_age, NOW));
+        let by_age = settings(HOUR, -1);
+        assert!(is_postponed_by_timestamp(&from(NOW + HOUR), &by_age, NOW));
+        assert!(!is_postponed_by_timestamp(&from(NOW + 60_000), &by_age, NOW));
+        assert!(!is_postponed_by_timestamp(&from(NOW - HOUR), &by_age, NOW));
+        assert!(!is_postponed_by_timestamp(&from(NOW + HOUR), &settings(-1, 100), NOW));
+        assert!(is_postponed_by_timestamp(&from(i64::MAX), &by_age, NOW));
     }
 
     #[test]
     fn nothing_above_the_high_watermark_goes() {
-        assert_eq!(count(&hourly(5), 0, 29, &config(0, 0), NOW), 2);
+        assert_eq!(count(&hourly(5), 0, 29, &settings(0, 0), NOW), 2);
     }
 
     #[test]
     fn an_empty_active_segment_stays() {
         let mut segments = hourly(2);
         segments.push(RetentionCandidate { size: 0, largest_timestamp: 0, end_offset: 20 });
-        assert_eq!(count(&segments, 0, 20, &config(0, 0), NOW), 2);
+        assert_eq!(count(&segments, 0, 20, &settings(0, 0), NOW), 2);
     }
 }

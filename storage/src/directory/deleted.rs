@@ -8,7 +8,7 @@ use std::{io, sync::Arc};
 use super::Directory;
 use crate::{
     checkpoint,
-    config::Config,
+    config::LogSettings,
     error::Error,
     files::read_small,
     log::{Log, RecoveryInput},
@@ -67,7 +67,7 @@ impl Directory {
     pub fn inspect<T>(
         &self,
         folder: &str,
-        config: Config,
+        settings: LogSettings,
         start: RecoveryInput,
         now: i64,
         look: impl FnOnce(&Log) -> Result<T, Error>,
@@ -75,7 +75,7 @@ impl Directory {
         self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let dir = self.path().join(folder);
-        let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?.into_shared();
+        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, start, now)?.into_shared();
         let seen = look(&log).and_then(|seen| log.close().map(|()| seen));
         log.abandon();
         self.volume.files.close_abandoned();
@@ -83,7 +83,7 @@ impl Directory {
         seen
     }
 
-    /// Gives logs their names back, durably, so that [`Self::open_log`] finds them. Returns the renamed logs. A log is skipped if its
+    /// Gives logs their names back, durably, so that [`Self::load_log`] finds them. Returns the renamed logs. A log is skipped if its
     /// folder is gone or its name is taken.
     pub fn restore(&self, mut logs: Vec<RestorableLog>) -> Result<Vec<RestorableLog>, Error> {
         self.volume.check_online()?;

@@ -106,7 +106,7 @@ impl Volume {
 
     pub(super) fn request_flushes(&self, requests: impl Iterator<Item = FlushRequest>) {
         let (commits, flushes) =
-            requests.partition(|request| request.log.config().has_flush_policy());
+            requests.partition(|request| request.log.settings().has_flush_policy());
         self.enqueue(commits, flushes);
     }
 
@@ -336,7 +336,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        config::Config,
+        config::LogSettings,
         directory::{Directory, FolderState},
         disk,
         properties::NodeIdentity,
@@ -361,7 +361,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: 1 };
         let directory = Directory::open(disk::real(), root.path(), &identity, 16, 0).unwrap();
-        let open = || directory.open_log("orders-0", Config::default(), 0).unwrap();
+        let open = || directory.load_log("orders-0", LogSettings::default(), 0).unwrap();
 
         let log = open();
         append(&log, 10);

@@ -81,8 +81,8 @@ pub const TRANSACTIONS: Rank = 180;
 /// Guards the offsets, segments and leader epochs that readers see.
 pub const VIEW: Rank = 190;
 
-/// Guards the pointer to the configuration.
-pub const CONFIG: Rank = 200;
+/// Guards the pointer to a log's settings.
+pub const SETTINGS: Rank = 200;
 
 /// Guards the moves between directories that are under way. A partition that ends its suspension takes it under its own lock.
 pub const RELOCATIONS: Rank = 900;

@@ -6,7 +6,7 @@ use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
 use super::{Log, backlog::Backlog, writer::LogWriter};
 use crate::{
-    config::Config,
+    config::LogSettings,
     directory::space::{LogClass, WritePurpose},
     error::{Error, ErrorClass},
     producers::{AppendChecks, AppendVerdict, TransactionMarker},
@@ -25,13 +25,13 @@ pub struct LogAppendInfo {
 /// One append. It checks the batches, and has the [`LogWriter`] roll the log and write them.
 pub(super) struct Appender<'a> {
     log: &'a Log,
-    config: Arc<Config>,
+    settings: Arc<LogSettings>,
     now: i64,
 }
 
 impl<'a> Appender<'a> {
     pub(super) fn new(log: &'a Log, now: i64) -> Self {
-        Self { log, config: log.config(), now }
+        Self { log, settings: log.settings(), now }
     }
 
     pub(super) fn append_as_leader(
@@ -67,8 +67,11 @@ impl<'a> Appender<'a> {
                 Err(err) => return Err(err),
             }
         }
-        if header.size > self.config.segment_bytes as usize {
-            return Err(Error::BatchTooLarge { size: header.size, max: self.config.segment_bytes });
+        if header.size > self.settings.segment_bytes as usize {
+            return Err(Error::BatchTooLarge {
+                size: header.size,
+                max: self.settings.segment_bytes,
+            });
         }
         let stamped = batch.stamped(base_offset, leader_epoch);
         let mut parts = [IoSlice::new(&stamped), IoSlice::new(&batch.bytes()[HEADER_SIZE..])];
@@ -158,12 +161,12 @@ impl<'a> Appender<'a> {
         last: &BatchHeader,
     ) -> Result<bool, Error> {
         let active = writer.active_mut();
-        active.should_roll(size, last.last_offset(), last.max_timestamp, &self.config, self.now)
+        active.should_roll(size, last.last_offset(), last.max_timestamp, &self.settings, self.now)
     }
 
     fn roll_if_full(&self, writer: &mut LogWriter<'_>, header: &BatchHeader) -> Result<(), Error> {
         if self.is_full(writer, header.size, header)? {
-            let roll = || writer.roll(header.base_offset, &self.config, self.now);
+            let roll = || writer.roll(header.base_offset, &self.settings, self.now);
             self.log.folder.volume.watch_for_hang(roll)?;
         }
         Ok(())
@@ -178,7 +181,7 @@ impl<'a> Appender<'a> {
         self.log
             .folder
             .volume
-            .watch_for_hang(|| writer.write(parts, batches, &self.config, self.now))
+            .watch_for_hang(|| writer.write(parts, batches, &self.settings, self.now))
     }
 
     /// Expires producers after each append of a [`Backlog`], so that they never pile up, and ends the backlog when it is copied.

@@ -33,7 +33,7 @@ impl Backlog {
         if below.peek().is_none() {
             return false;
         }
-        let expired_until = now.saturating_sub(log.config().producer_id_expiration_ms);
+        let expired_until = now.saturating_sub(log.settings().producer_id_expiration_ms);
         let writer = LogWriter::lock_unchecked(log);
         let state = writer.producer_state();
         let is_new = |id| state.get().is_none_or(|producers| producers.get(id).is_none());

@@ -27,7 +27,7 @@ use crate::{
         plan::{self, CompactionBounds, SegmentLimits, SegmentSizes, SegmentSummary},
         transactions::{CleanedTransactions, ControlBatch},
     },
-    config::Config,
+    config::LogSettings,
     error::Error,
     producers::TransactionMarker,
     segment::{ActiveSegment, Segment},
@@ -39,7 +39,7 @@ const WRITEBACK_INTERVAL_BYTES: u64 = 32 << 20;
 /// One compaction. It reads the log twice: first for the newest offset of each key, and then to copy the records that stay.
 pub(super) struct CompactionPass<'a> {
     log: &'a Log,
-    config: Arc<Config>,
+    log_settings: Arc<LogSettings>,
     dirty: &'a DirtyRange,
     settings: &'a CompactionSettings,
     time: TombstoneExpiry,
@@ -77,7 +77,7 @@ impl<'a> CompactionPass<'a> {
         now: i64,
     ) -> Result<DirtyRange, Error> {
         log.folder.volume.check_online()?;
-        let config = log.config();
+        let log_settings = log.settings();
         let stable_offset = log.last_stable_offset(high_watermark, now)?;
         let (start_offset, segments) = log.view().sized_segments();
         let mut facts = Vec::with_capacity(segments.len());
@@ -90,10 +90,10 @@ impl<'a> CompactionPass<'a> {
             // The active segment has no successor, so it is never dirty.
             let next = segments.get(index + 1).map(|(next, _)| next.base_offset);
             let is_dirty = next.is_some_and(|next| cleaned.is_none_or(|cleaned| cleaned < next));
-            if is_dirty && config.min_compaction_lag_ms > 0 {
+            if is_dirty && log_settings.min_compaction_lag_ms > 0 {
                 fact.largest_timestamp = segment.largest_timestamp()?;
             }
-            if is_dirty && config.max_compaction_lag_ms < i64::MAX {
+            if is_dirty && log_settings.max_compaction_lag_ms < i64::MAX {
                 let first = segment.walk(0, *size, 0, |walk| walk.next())?;
                 fact.first_timestamp = first.map(|(_, header)| header.max_timestamp);
             }
@@ -103,8 +103,8 @@ impl<'a> CompactionPass<'a> {
             start_offset,
             end_offset: log.end_offset(),
             stable_offset,
-            min_lag_ms: config.min_compaction_lag_ms,
-            max_lag_ms: config.max_compaction_lag_ms,
+            min_lag_ms: log_settings.min_compaction_lag_ms,
+            max_lag_ms: log_settings.max_compaction_lag_ms,
             now,
         };
         Ok(plan::dirty(cleaned, &facts, bounds))
@@ -125,7 +125,7 @@ impl<'a> CompactionPass<'a> {
         };
         swap::prepare(log, dirty.end)?;
         sync_producers_at(log, dirty.end, now)?;
-        let config = log.config();
+        let log_settings = log.settings();
         let record_count = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
         let mut pass = CompactionPass {
             log,
@@ -133,10 +133,10 @@ impl<'a> CompactionPass<'a> {
             settings,
             time: TombstoneExpiry {
                 now,
-                delete_retention_ms: config.delete_retention_ms,
+                delete_retention_ms: log_settings.delete_retention_ms,
                 keeps_tombstones: log.compaction.keeps_tombstones(),
             },
-            config,
+            log_settings,
             pace,
             truncation_count,
             keys: OffsetMap::new(
@@ -185,8 +185,8 @@ impl<'a> CompactionPass<'a> {
             });
         }
         let limits = SegmentLimits {
-            size: u64::from(self.config.segment_bytes),
-            index_bytes: u64::from(self.config.segment_index_bytes),
+            size: u64::from(self.log_settings.segment_bytes),
+            index_bytes: u64::from(self.log_settings.segment_index_bytes),
         };
         let mut transactions = CleanedTransactions::default();
         let mut rest = &segments[..];
@@ -311,7 +311,7 @@ impl<'a> CompactionPass<'a> {
         };
         let now = self.time.now;
         let mut copy =
-            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &self.config, now)?;
+            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &self.log_settings, now)?;
         let segment = Arc::clone(&copy.segment);
         if let Err(interruption) = self.copy_group(segments, end_offset, &mut copy, transactions) {
             let removed = segment.remove();
@@ -324,7 +324,7 @@ impl<'a> CompactionPass<'a> {
         segment.set_size(copy.size);
         copy.seal()?;
         segment.sync(true)?;
-        log.marks.note_compacted(self.dirty.end, self.purged_end, &log.config())?;
+        log.marks.note_compacted(self.dirty.end, self.purged_end, &log.settings())?;
         let sources = SourceSegments { log, segments, truncation_count: self.truncation_count };
         if sources.swap(&[segment], now)? { Ok(()) } else { Err(Interruption::Stopped) }
     }
@@ -407,7 +407,11 @@ impl<'a> CompactionPass<'a> {
         copy: &mut ActiveSegment,
     ) -> Result<(), Interruption> {
         let size = buffer.bytes.len();
-        copy.append(&mut [IoSlice::new(&buffer.bytes)], buffer.headers.drain(..), &self.config)?;
+        copy.append(
+            &mut [IoSlice::new(&buffer.bytes)],
+            buffer.headers.drain(..),
+            &self.log_settings,
+        )?;
         buffer.bytes.clear();
         let intervals_before = self.stats.bytes_written / WRITEBACK_INTERVAL_BYTES;
         self.stats.bytes_written += size as u64;

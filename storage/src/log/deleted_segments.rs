@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use crate::{config::Config, segment::Segment};
+use crate::{config::LogSettings, segment::Segment};
 
 #[derive(Debug, Default)]
 pub(super) struct DeletedSegments {
@@ -19,8 +19,8 @@ impl DeletedSegments {
         self.queue.front().is_some_and(|(due_ms, _)| *due_ms <= now)
     }
 
-    pub(super) fn add(&mut self, segments: &[Arc<Segment>], config: &Config, now: i64) {
-        let due_ms = now.saturating_add(config.file_delete_delay_ms);
+    pub(super) fn add(&mut self, segments: &[Arc<Segment>], settings: &LogSettings, now: i64) {
+        let due_ms = now.saturating_add(settings.file_delete_delay_ms);
         self.queue.extend(segments.iter().map(|segment| (due_ms, Arc::clone(segment))));
     }
 

@@ -76,7 +76,7 @@ impl<'a> HoleDetector<'a> {
             return Ok(());
         };
         let _writer = log.writer()?;
-        let mut empty = ActiveSegment::create(&log.folder, lost.start, &log.config(), now)?;
+        let mut empty = ActiveSegment::create(&log.folder, lost.start, &log.settings(), now)?;
         empty.seal()?;
         empty.segment.sync(true)?;
         log.folder.sync_dir()?;
@@ -115,7 +115,7 @@ impl<'a> HoleDetector<'a> {
             );
         }
         log.folder.volume.lower_positions(&log.name(), end_offset)?;
-        log.marks.note_truncated(end_offset, &log.config())
+        log.marks.note_truncated(end_offset, &log.settings())
     }
 
     /// Returns the offsets of the oldest segments, if those were removed while the log was closed.
@@ -123,8 +123,8 @@ impl<'a> HoleDetector<'a> {
     /// Every deletion of records trims the leader epoch cache first, so its first entry shows where the log should start. That does not
     /// hold for a compacted or a tiered log.
     fn lost_start(&self) -> Option<Range<i64>> {
-        let config = self.log.config();
-        if config.compact || config.tiering.is_some() {
+        let settings = self.log.settings();
+        if settings.compact || settings.tiering.is_some() {
             return None;
         }
         let view = self.log.view();

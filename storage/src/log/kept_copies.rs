@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::{
-    config::Config,
+    config::LogSettings,
     error::Error,
     files::LogFolder,
     lock_order::{RankedMutex, ranks},
@@ -34,14 +34,14 @@ impl KeptCopies {
     pub(super) fn remove_expired(
         &self,
         folder: &LogFolder,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<(), Error> {
         let mut files = self.files.lock();
         let is_expired = |made_ms: i64| {
-            config.delete
-                && config.retention_ms >= 0
-                && now.saturating_sub(made_ms) > config.retention_ms
+            settings.delete
+                && settings.retention_ms >= 0
+                && now.saturating_sub(made_ms) > settings.retention_ms
         };
         for (_, name) in files.extract_if(.., |(made_ms, _)| is_expired(*made_ms)) {
             folder.remove(&name)?;

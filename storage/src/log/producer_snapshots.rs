@@ -63,8 +63,8 @@ impl ProducerSnapshots {
         now: i64,
     ) -> Result<ProducerTable, Error> {
         let segments = log.view().segments().clone();
-        let config = log.config();
-        recovery::load_producers(&log.folder, &segments, &mut self.offsets, offset, &config, now)
+        let settings = log.settings();
+        recovery::load_producers(&log.folder, &segments, &mut self.offsets, offset, &settings, now)
     }
 
     pub(super) fn note_append(&mut self, bytes: u64, batch_count: usize) {

@@ -22,7 +22,7 @@ use protocol::batch::Batch;
 use super::{Log, folder_name, next_serial};
 use crate::{
     checkpoint,
-    config::Config,
+    config::LogSettings,
     error::Error,
     files::{LogFolder, read_small},
     lock_order::{RankedMutex, ranks},
@@ -131,9 +131,9 @@ impl MarksFile {
         &self,
         end: i64,
         purged_end: i64,
-        config: &Config,
+        settings: &LogSettings,
     ) -> Result<(), Error> {
-        self.update(config, |marks| {
+        self.update(settings, |marks| {
             marks.compacted_end = marks.compacted_end.max(end);
             if 0 < purged_end {
                 self.add_purge(marks, purged_end);
@@ -142,8 +142,8 @@ impl MarksFile {
     }
 
     /// Lowers the marks after a truncation to `end`, because the records that are appended from there on have not been compacted.
-    pub(super) fn note_truncated(&self, end: i64, config: &Config) -> Result<(), Error> {
-        self.update(config, |marks| {
+    pub(super) fn note_truncated(&self, end: i64, settings: &LogSettings) -> Result<(), Error> {
+        self.update(settings, |marks| {
             marks.compacted_end = marks.compacted_end.min(end);
             marks.purged_end = marks.purged_end.min(end);
         })
@@ -156,10 +156,10 @@ impl MarksFile {
         start: i64,
         batches: &[Batch],
         high_watermark: i64,
-        config: &Config,
+        settings: &LogSettings,
     ) -> Result<(), Error> {
         let end = batches.last().map_or(start, |batch| batch.header().next_offset());
-        self.update(config, |marks| {
+        self.update(settings, |marks| {
             if start < marks.source_cleaned_end {
                 marks.lower_source_cleaned_end(leader.map_or(0, |leader| leader.cleaned_end));
             }
@@ -180,14 +180,14 @@ impl MarksFile {
     /// anywhere.
     pub(super) fn update(
         &self,
-        config: &Config,
+        settings: &LogSettings,
         change: impl FnOnce(&mut CompactionMarks),
     ) -> Result<(), Error> {
         let _lock = self.write_lock.lock();
         let before = self.get()?;
         let mut marks = before;
         change(&mut marks);
-        let lacks_file = config.compact && !self.exists.load(Ordering::Relaxed);
+        let lacks_file = settings.compact && !self.exists.load(Ordering::Relaxed);
         if marks != before || lacks_file {
             self.folder.volume.check_online()?;
             let replace = |path: &_| checkpoint::replace(self.folder.disk(), path, &marks.encode());

@@ -272,7 +272,7 @@ impl<'a> SegmentRepair<'a> {
             && self.isr().any(|replica| skips_offsets(replica, &damage.offsets))
         {
             // Another program has compacted the log, before its cleanup policy was changed.
-            self.log.marks.note_compacted(damage.offsets.end, 0, &self.log.config())?;
+            self.log.marks.note_compacted(damage.offsets.end, 0, &self.log.settings())?;
             return Err(RepairError::Stale);
         }
         Err(reason)
@@ -288,7 +288,7 @@ impl<'a> SegmentRepair<'a> {
         if (1..=TRIAL_BYTES_MAX).contains(&size) {
             return self.fetch_patch(damage, replica, |_| Ok(()));
         }
-        let compact = self.log.config().compact;
+        let compact = self.log.settings().compact;
         let has_gaps = compact && self.may_have_gaps()?;
         if has_gaps && size == 0 {
             // A hole has no bytes to compare, so it is unknown which of the replica's batches this log had.
@@ -338,7 +338,7 @@ impl<'a> SegmentRepair<'a> {
         let mut taken_end = damage.offsets.start;
         let mut fetch_offset = taken_end.max(self.log.start_offset());
         let mut size = 0;
-        let mut is_compacted = self.log.config().compact && self.may_have_gaps()?;
+        let mut is_compacted = self.log.settings().compact && self.may_have_gaps()?;
         while fetch_offset < end {
             let mut batches = replica.fetch_range(fetch_offset..end)?;
             let next_fetch_offset = offset_after(batches.last(), fetch_offset)?;
@@ -362,7 +362,7 @@ impl<'a> SegmentRepair<'a> {
             0 < size && taken_end <= end && damage.positions.start + size == damage.positions.end;
         if has_same_size || (!is_compacted && taken_end == end) {
             Ok(())
-        } else if self.log.config().compact {
+        } else if self.log.settings().compact {
             Err(RepairError::Compacted)
         } else {
             Err(RepairError::NoCopy)
@@ -374,7 +374,7 @@ impl<'a> SegmentRepair<'a> {
 fn close_segment(log: &Log, offset: i64, now: i64) -> Result<(), Error> {
     let mut writer = log.writer()?;
     if writer.active().segment.base_offset <= offset {
-        writer.roll(writer.next_offset(), &log.config(), now)?;
+        writer.roll(writer.next_offset(), &log.settings(), now)?;
     }
     Ok(())
 }

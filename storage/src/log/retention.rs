@@ -17,7 +17,7 @@ use super::{
     writer::LogWriter,
 };
 use crate::{
-    config::Config,
+    config::LogSettings,
     error::Error,
     files::LogFolder,
     retention::{self, DeletionReason, RetentionCandidate},
@@ -52,8 +52,9 @@ impl PostponementNotice {
         let size = segment.size();
         let (largest_timestamp, _) = segment.max_timestamp_and_offset()?;
         let candidate = RetentionCandidate { size, largest_timestamp, end_offset: base_offset };
-        let config = log.config();
-        if config.local_retention().is_some() || !retention::is_postponed(&candidate, &config, now)
+        let settings = log.settings();
+        if settings.local_retention().is_some()
+            || !retention::is_postponed_by_timestamp(&candidate, &settings, now)
         {
             return Ok(None);
         }
@@ -66,9 +67,9 @@ impl PostponementNotice {
 pub(super) struct RetentionPass<'a> {
     log: &'a Log,
     removal: RemovalGuard<'a>,
-    config: Arc<Config>,
+    settings: Arc<LogSettings>,
     /// The rules of `local.retention.ms` and `local.retention.bytes`, if the log is tiered.
-    local_rules: Option<Config>,
+    local_rules: Option<LogSettings>,
     high_watermark: i64,
     /// The offset below which the records are in remote storage.
     copied_end: i64,
@@ -90,8 +91,8 @@ impl<'a> RetentionPass<'a> {
         log.folder.volume.check_online()?;
         // Ended transactions are normally forgotten when the last stable offset is computed, which a log without readers never does.
         log.forget_ended_transactions(high_watermark);
-        let config = log.config();
-        log.kept_copies.remove_expired(&log.folder, &config, now)?;
+        let settings = log.settings();
+        log.kept_copies.remove_expired(&log.folder, &settings, now)?;
         // The first pass after a start reads the timestamps from the indexes. It holds no lock yet, so that no flush waits for that.
         let (_, segments) = log.view().sized_segments();
         for (segment, _) in segments {
@@ -112,8 +113,8 @@ impl<'a> RetentionPass<'a> {
         let pass = RetentionPass {
             log,
             removal,
-            local_rules: config.local_retention(),
-            config,
+            local_rules: settings.local_retention(),
+            settings,
             high_watermark,
             copied_end,
             now,
@@ -150,7 +151,7 @@ impl<'a> RetentionPass<'a> {
         let mut writer = log.writer()?;
         if reasons.len() == self.segments.len() {
             if writer.next_offset() == self.end_offset {
-                writer.roll(self.end_offset, &self.config, self.now)?;
+                writer.roll(self.end_offset, &self.settings, self.now)?;
             } else {
                 // The last segment has more records by now, or is not the last any more.
                 reasons.pop();
@@ -174,7 +175,7 @@ impl<'a> RetentionPass<'a> {
         let deleted: Vec<_> =
             self.segments[..reasons.len()].iter().map(|(segment, _)| Arc::clone(segment)).collect();
         // A log that is no longer tiered by now must not start below its first segment.
-        let moved = if self.is_tiered() && log.config().tiering.is_some() {
+        let moved = if self.is_tiered() && log.settings().tiering.is_some() {
             None
         } else {
             StartOffsetMove::apply(log, &mut writer, deleted_end)
@@ -232,8 +233,8 @@ impl<'a> RetentionPass<'a> {
         candidates: &[RetentionCandidate],
         count_max: usize,
     ) -> Result<Vec<DeletionReason>, Error> {
-        let rules = self.local_rules.as_ref().unwrap_or(&self.config);
-        let mut reasons = retention::deletable(
+        let rules = self.local_rules.as_ref().unwrap_or(&self.settings);
+        let mut reasons = retention::deletion_reasons(
             candidates,
             self.start_offset,
             self.high_watermark,

@@ -166,7 +166,7 @@ impl<'a> SegmentScrub<'a> {
         if has_wrong_epochs && log.writer()?.correct_epochs(offsets, &epochs, truncation_count)? {
             rebuilt_files.push(log.folder.path(EPOCHS_FILE));
         }
-        let is_compacted = log.config().compact || indexes.last_gap_end().is_some();
+        let is_compacted = log.settings().compact || indexes.last_gap_end().is_some();
 
         let _no_removal = RemovalGuard::lock(log);
         if !sources.are_current() {
@@ -177,7 +177,7 @@ impl<'a> SegmentScrub<'a> {
         let has_gaps = indexes.last_gap_end().is_some_and(|end| log.start_offset() < end);
         if has_gaps && damages.is_empty() {
             // Gaps in the offsets without damage mean that another program has compacted this log, or the replica that it was copied from.
-            log.marks.note_compacted(expected.end_offset, 0, &log.config())?;
+            log.marks.note_compacted(expected.end_offset, 0, &log.settings())?;
         }
         if is_closed
             && damages.last().is_none_or(|damage| damage.positions.end < size)

@@ -62,7 +62,7 @@ impl SourceSegments<'_> {
         view.replace_segments(sources, copies);
         drop(view);
         writer.unsynced_mut().forget_segments(|segment| has_base(sources, segment.base_offset));
-        writer.deleted_mut().add(sources, &log.config(), now);
+        writer.deleted_mut().add(sources, &log.settings(), now);
         let stale_snapshots: Vec<_> = sources
             .iter()
             .map(|source| source.base_offset)

@@ -163,7 +163,7 @@ impl<'a> TieredLog<'a> {
         let folder = &log.folder;
         let invalid = |reason| Error::InvalidRecord { reason };
         let offset = state.offset;
-        if log.config().tiering.is_none() || offset <= start_offset {
+        if log.settings().tiering.is_none() || offset <= start_offset {
             return Err(invalid("the log has no part in remote storage"));
         }
         let entries = checkpoint::parse_epochs(&state.leader_epochs)
@@ -191,7 +191,7 @@ impl<'a> TieredLog<'a> {
             checkpoint::replace(folder.disk(), path, &rendered)
         })?;
         writer.snapshots_mut().replace(folder, offset, &state.producer_snapshot)?;
-        writer.resume(ActiveSegment::create(folder, offset, &log.config(), now)?, offset);
+        writer.resume(ActiveSegment::create(folder, offset, &log.settings(), now)?, offset);
         folder.sync_dir()?;
         let mut view = log.view_mut();
         view.reset(start_offset, &writer.active().segment, epochs);
@@ -219,7 +219,7 @@ impl<'a> TieredLog<'a> {
 
     /// Applies a change of `remote.storage.enable`. A log that is no longer tiered gives up the records that are only remote.
     pub(super) fn apply_switch(&self) -> Result<(), Error> {
-        if self.log.config().tiering.is_none() {
+        if self.log.settings().tiering.is_none() {
             self.log.delete_records(self.log.local_start_offset())?;
         }
         self.log.writer()?.report_start_offset();

@@ -138,13 +138,13 @@ impl<'a> Truncation<'a> {
         let ends_in_gap = last.damage_start(end_offset)?.1 < end_offset;
 
         writer.unsynced_mut().forget_segments(|other| Arc::ptr_eq(other, &last));
-        writer.resume(ActiveSegment::resume(last, &log.config(), self.now), end_offset);
+        writer.resume(ActiveSegment::resume(last, &log.settings(), self.now), end_offset);
         writer.discount_removed_bytes();
         writer.unload_producers(end_offset)?;
         writer.write_epochs()?;
-        log.marks.note_truncated(end_offset, &log.config())?;
+        log.marks.note_truncated(end_offset, &log.settings())?;
         if ends_in_gap {
-            log.marks.note_compacted(end_offset, 0, &log.config())?;
+            log.marks.note_compacted(end_offset, 0, &log.settings())?;
         }
         Ok(())
     }
@@ -189,7 +189,7 @@ impl<'a> Truncation<'a> {
         for offset in stale_snapshots {
             SnapshotFile::new(folder, offset).remove()?;
         }
-        let active = ActiveSegment::create(folder, new_start, &log.config(), self.now)?;
+        let active = ActiveSegment::create(folder, new_start, &log.settings(), self.now)?;
         folder.sync_dir()?;
         log.view_mut().reset(new_start, &active.segment, LeaderEpochCache::default());
         // The files are removed without the usual delay, because new segments may get the same names.
@@ -206,7 +206,7 @@ impl<'a> Truncation<'a> {
         // later batches.
         writer.producer_state_mut().discard_in_flight();
         writer.write_epochs()?;
-        log.marks.note_truncated(new_start, &log.config())?;
+        log.marks.note_truncated(new_start, &log.settings())?;
         // The checkpoints are written at once, because a restart with an old start offset above the new end would delete the records that
         // are appended next.
         writer.report_start_offset();

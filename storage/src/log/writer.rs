@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     aborted::AbortedTxn,
-    config::Config,
+    config::LogSettings,
     error::Error,
     lock_order::RankedGuard,
     producers::{ProducerTable, TransactionMarker},
@@ -145,7 +145,7 @@ impl<'a> LogWriter<'a> {
         &mut self,
         parts: &mut [IoSlice<'_>],
         batches: &[(BatchHeader, Option<TransactionMarker>)],
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<(), Error> {
         let log = self.log;
@@ -155,12 +155,12 @@ impl<'a> LogWriter<'a> {
         self.check_ascending(batches)?;
         let start = self.state.active.size;
         // The cache comes first, because the write consumes `parts`.
-        let cached = self.copy_to_tail_cache(start, parts, config);
-        self.state.active.append(parts, batches.iter().map(|(header, _)| *header), config)?;
+        let cached = self.copy_to_tail_cache(start, parts, settings);
+        self.state.active.append(parts, batches.iter().map(|(header, _)| *header), settings)?;
         let end = self.state.active.size;
         self.state.next_offset = last.next_offset();
         self.state.unsynced.note_append(now);
-        if config.has_flush_policy() {
+        if settings.has_flush_policy() {
             self.list_as_pending();
         }
 
@@ -184,7 +184,7 @@ impl<'a> LogWriter<'a> {
             self.write_epochs()?;
         }
 
-        self.state.active.segment.note_written(start..end, config);
+        self.state.active.segment.note_written(start..end, settings);
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
         if self.state.snapshots.is_due() {
@@ -217,9 +217,9 @@ impl<'a> LogWriter<'a> {
         &self,
         position: u64,
         parts: &[IoSlice<'_>],
-        config: &Config,
+        settings: &LogSettings,
     ) -> Option<CachedWrite> {
-        if !config.has_flush_policy() && !self.log.tail_demand.take_one() {
+        if !settings.has_flush_policy() && !self.log.tail_demand.take_one() {
             return None;
         }
         let previous = self.log.view().tail().cached();
@@ -260,7 +260,7 @@ impl<'a> LogWriter<'a> {
     pub(super) fn roll(
         &mut self,
         base_offset: i64,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<(), Error> {
         let log = self.log;
@@ -270,21 +270,21 @@ impl<'a> LogWriter<'a> {
         }
         log.journal_cursor.bar(self);
         self.state.active.seal()?;
-        if config.compact {
+        if settings.compact {
             // If a power cut took the segment's end, recovery could not tell that gap from one of compaction. The sync is cheap, because
             // write-back has left little to do.
             self.state.active.segment.sync(false)?;
         }
         // A follower's next batch may come after a gap, which must not be mistaken for a hole of lost records.
         let is_after_gap = self.state.next_offset < base_offset;
-        if config.compact || is_after_gap {
+        if settings.compact || is_after_gap {
             let compacted_end = if is_after_gap { base_offset } else { 0 };
-            log.marks.note_compacted(compacted_end, 0, &log.config())?;
+            log.marks.note_compacted(compacted_end, 0, &log.settings())?;
         }
         // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers(now)?;
         self.write_snapshot_at(base_offset)?;
-        let active = ActiveSegment::create(&log.folder, base_offset, config, now)?;
+        let active = ActiveSegment::create(&log.folder, base_offset, settings, now)?;
         log.view_mut().push_active_segment(&active.segment);
         let sealed = mem::replace(&mut self.state.active, active);
         self.state.unsynced.add_segment(sealed.segment);
@@ -305,7 +305,7 @@ impl<'a> LogWriter<'a> {
     /// Takes segments away from readers and from the writer, and queues them for removal. Returns the offsets of their snapshots.
     /// The caller then renames the segments' files, and removes those snapshots.
     pub(super) fn detach_segments(&mut self, segments: &[Arc<Segment>], now: i64) -> Vec<i64> {
-        let config = self.log.config();
+        let settings = self.log.settings();
         self.log.view_mut().replace_segments(segments, &[]);
         let mut snapshot_offsets = Vec::new();
         for segment in segments {
@@ -314,7 +314,7 @@ impl<'a> LogWriter<'a> {
             }
             self.state.unsynced.forget_segments(|other| Arc::ptr_eq(other, segment));
         }
-        self.state.deleted.add(segments, &config, now);
+        self.state.deleted.add(segments, &settings, now);
         self.list_as_pending();
         self.discount_removed_bytes();
         self.state.unsynced.note_folder_change();
@@ -356,7 +356,7 @@ impl<'a> LogWriter<'a> {
         // The checkpoint omits a start offset that equals the base offset of the first segment. In a tiered log, the first local segment
         // does not imply the start offset.
         let implied_start =
-            if log.config().tiering.is_some() { 0 } else { log.view().first_base_offset() };
+            if log.settings().tiering.is_some() { 0 } else { log.view().first_base_offset() };
         let volume = &log.folder.volume;
         volume.set_start_offset(
             &log.name(),
@@ -418,7 +418,7 @@ impl<'a> LogWriter<'a> {
 
     /// Removes the expired producers, and returns whether there were any.
     pub(super) fn expire_producers(&mut self, now: i64) -> bool {
-        let expiration_ms = self.log.config().producer_id_expiration_ms;
+        let expiration_ms = self.log.settings().producer_id_expiration_ms;
         self.state.producers.expire(&self.log.producer_summary, expiration_ms, now)
     }
 
@@ -478,7 +478,7 @@ impl<'a> LogWriter<'a> {
         self.state.is_listed_as_pending = false;
         let has_work = !self.state.deleted.is_empty()
             || self.state.snapshots.stale_file_count() > 0
-            || (self.log.config().has_flush_policy()
+            || (self.log.settings().has_flush_policy()
                 && self.log.flushed_offset() < self.state.next_offset);
         if has_work {
             self.list_as_pending();

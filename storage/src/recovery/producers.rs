@@ -12,7 +12,7 @@ use super::SNAPSHOT_SUFFIX;
 use crate::{
     aborted::AbortedTxn,
     batch_walk::BatchWalk,
-    config::Config,
+    config::LogSettings,
     error::Error,
     files::{LogFolder, file_name, read_small},
     producers::{ProducerTable, TransactionMarker},
@@ -26,7 +26,7 @@ pub(crate) fn load_producers(
     segments: &BTreeMap<i64, Arc<Segment>>,
     snapshots: &mut BTreeSet<i64>,
     end_offset: i64,
-    config: &Config,
+    settings: &LogSettings,
     now: i64,
 ) -> Result<ProducerTable, Error> {
     let mut producers = ProducerTable::default();
@@ -50,7 +50,7 @@ pub(crate) fn load_producers(
         }
     }
     // The batches do not say when they were appended, so their producers count as active.
-    producers.expire(config.producer_id_expiration_ms, now);
+    producers.expire(settings.producer_id_expiration_ms, now);
     let floor = segments.range(..=from).next_back().map_or(from, |(base_offset, _)| *base_offset);
     for segment in segments.range(floor..).map(|(_, segment)| segment) {
         if end_offset <= from.max(segment.base_offset) {

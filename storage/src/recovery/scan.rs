@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc};
 use super::{RecoveryInput, ShutdownKind, copies};
 use crate::{
     batch_walk::BatchWalk,
-    config::Config,
+    config::LogSettings,
     epochs::LeaderEpochCache,
     error::Error,
     files::{LogFolder, read_small},
@@ -22,7 +22,7 @@ const SCAN_CHUNK_SIZE: usize = 1 << 20;
 /// The state of a scan through the segments of one log.
 pub(super) struct RecoveryScan<'a> {
     pub(super) folder: &'a Arc<LogFolder>,
-    pub(super) config: &'a Config,
+    pub(super) settings: &'a LogSettings,
     pub(super) start: RecoveryInput,
     pub(super) now: i64,
     pub(super) epochs: LeaderEpochCache,
@@ -63,7 +63,7 @@ impl RecoveryScan<'_> {
         indexes: IndexFiles,
     ) -> Result<(ActiveSegment, i64), Error> {
         let file_size = segment.size();
-        let mut active = ActiveSegment::resume(Arc::clone(segment), self.config, self.now);
+        let mut active = ActiveSegment::resume(Arc::clone(segment), self.settings, self.now);
         let trusted = if indexes != IndexFiles::Both || self.epochs_lost {
             None
         } else {
@@ -260,7 +260,7 @@ impl RecoveryScan<'_> {
             if self.epochs.latest().is_none_or(|latest| latest < header.leader_epoch) {
                 self.epochs.assign(header.leader_epoch, header.base_offset);
             }
-            active.index(&header, self.config)?;
+            active.index(&header, self.settings)?;
             leader_epoch = header.leader_epoch;
             end_offset = header.next_offset();
         }

@@ -6,7 +6,7 @@ use protocol::batch::BatchHeader;
 
 use super::Segment;
 use crate::{
-    config::Config,
+    config::LogSettings,
     directory::space::is_out_of_space,
     disk::write_all,
     error::Error,
@@ -44,7 +44,7 @@ impl ActiveSegment {
     pub(crate) fn create(
         folder: &Arc<LogFolder>,
         base_offset: i64,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<ActiveSegment, Error> {
         let segment = Segment::new(folder, base_offset);
@@ -60,15 +60,15 @@ impl ActiveSegment {
         for kind in FileKind::ALL.into_iter().filter(|kind| *kind != FileKind::Log) {
             folder.remove(&file_name(base_offset, kind.suffix()))?;
         }
-        if config.preallocate {
+        if settings.preallocate {
             // The file has its full length, but blocks only where it was written, as in Apache Kafka. If the file system cannot do that,
             // the file grows as it is written.
-            if let Err(err) = file.set_size(u64::from(config.segment_bytes)) {
+            if let Err(err) = file.set_size(u64::from(settings.segment_bytes)) {
                 folder.volume.cannot_preallocate(&err);
             }
         }
-        let mut active = ActiveSegment::resume(Arc::new(segment), config, now);
-        active.preallocated = config.preallocate;
+        let mut active = ActiveSegment::resume(Arc::new(segment), settings, now);
+        active.preallocated = settings.preallocate;
         Ok(active)
     }
 
@@ -76,18 +76,18 @@ impl ActiveSegment {
     pub(crate) fn create_cleaned(
         folder: &Arc<LogFolder>,
         base_offset: i64,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<ActiveSegment, Error> {
         let segment = Segment::cleaned(folder, base_offset);
         // An earlier attempt may have left files.
         segment.remove()?;
         segment.log.create(folder)?;
-        Ok(ActiveSegment::resume(Arc::new(segment), config, now))
+        Ok(ActiveSegment::resume(Arc::new(segment), settings, now))
     }
 
     /// Continues writing at the end of a segment.
-    pub(crate) fn resume(segment: Arc<Segment>, config: &Config, now: i64) -> ActiveSegment {
+    pub(crate) fn resume(segment: Arc<Segment>, settings: &LogSettings, now: i64) -> ActiveSegment {
         ActiveSegment {
             size: segment.size(),
             bytes_since_index: 0,
@@ -96,7 +96,7 @@ impl ActiveSegment {
             first_timestamp: None,
             created_ms: now,
             is_resumed: 0 < segment.size(),
-            jitter_ms: jitter(&segment, config),
+            jitter_ms: jitter(&segment, settings),
             preallocated: false,
             segment,
         }
@@ -108,17 +108,17 @@ impl ActiveSegment {
         size: usize,
         last_offset: i64,
         max_timestamp: i64,
-        config: &Config,
+        settings: &LogSettings,
         now: i64,
     ) -> Result<bool, Error> {
         let segment = &self.segment;
         let relative = last_offset - segment.base_offset;
-        if self.size + size as u64 > u64::from(config.segment_bytes)
+        if self.size + size as u64 > u64::from(settings.segment_bytes)
             || i32::try_from(relative).is_err()
         {
             return Ok(true);
         }
-        let index_bytes = config.segment_index_bytes as usize;
+        let index_bytes = settings.segment_index_bytes as usize;
         if segment.offset_index.count(&segment.folder)? >= index_bytes / OffsetEntry::SIZE
             // One entry is reserved for the one that sealing adds.
             || segment.time_index.count(&segment.folder)? >= (index_bytes / TimeEntry::SIZE).saturating_sub(1)
@@ -126,7 +126,7 @@ impl ActiveSegment {
             return Ok(true);
         }
         Ok(self.size > 0
-            && self.age_ms(max_timestamp, now)? > config.roll_ms().saturating_sub(self.jitter_ms))
+            && self.age_ms(max_timestamp, now)? > settings.roll_ms().saturating_sub(self.jitter_ms))
     }
 
     /// Whether the first record is older than `lag_ms`. Records that are written with old timestamps do not make every segment overdue.
@@ -156,7 +156,7 @@ impl ActiveSegment {
         &mut self,
         parts: &mut [IoSlice<'_>],
         headers: impl Iterator<Item = BatchHeader>,
-        config: &Config,
+        settings: &LogSettings,
     ) -> Result<(), Error> {
         let folder = &self.segment.folder;
         let file = self.segment.log.open(folder)?;
@@ -173,7 +173,7 @@ impl ActiveSegment {
         self.segment.log.check_io(folder, "write", done)?;
         drop(file);
         for header in headers {
-            self.index(&header, config)?;
+            self.index(&header, settings)?;
         }
         if self.bytes_since_spill > SPILL_INTERVAL_BYTES {
             self.spill()?;
@@ -182,7 +182,11 @@ impl ActiveSegment {
     }
 
     /// Updates the size, the timestamps and the indexes for a batch at the end of the file.
-    pub(crate) fn index(&mut self, header: &BatchHeader, config: &Config) -> Result<(), Error> {
+    pub(crate) fn index(
+        &mut self,
+        header: &BatchHeader,
+        settings: &LogSettings,
+    ) -> Result<(), Error> {
         let segment = &self.segment;
         let folder = &segment.folder;
         let last_offset = header.last_offset();
@@ -200,11 +204,11 @@ impl ActiveSegment {
             && let Ok(position) = i32::try_from(self.size)
         {
             let entry = OffsetEntry { relative_offset, position };
-            if self.bytes_since_index > u64::from(config.index_interval_bytes) {
+            if self.bytes_since_index > u64::from(settings.index_interval_bytes) {
                 segment.offset_index.push(folder, entry)?;
                 self.index_max_timestamp(newest)?;
                 self.bytes_since_index = 0;
-            } else if config.compact && 0 < position {
+            } else if settings.compact && 0 < position {
                 self.last_entry = Some(entry);
             }
         }
@@ -265,8 +269,8 @@ impl ActiveSegment {
 }
 
 /// Returns the segment's fixed share of `segment.jitter.ms`, so that partitions that were created together do not all roll together.
-fn jitter(segment: &Segment, config: &Config) -> i64 {
-    let max_jitter_ms = config.segment_jitter_ms.min(config.segment_ms);
+fn jitter(segment: &Segment, settings: &LogSettings) -> i64 {
+    let max_jitter_ms = settings.segment_jitter_ms.min(settings.segment_ms);
     if max_jitter_ms <= 0 {
         return 0;
     }

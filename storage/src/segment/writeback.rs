@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::Segment;
-use crate::{config::Config, directory::JOURNAL_ENTRY_BYTES_MAX};
+use crate::{config::LogSettings, directory::JOURNAL_ENTRY_BYTES_MAX};
 
 /// The number of bytes that a segment grows by between two write-backs.
 const STEP_BYTES: u64 = 1 << 20;
@@ -29,13 +29,13 @@ const WRITE_BYTES_MAX: u64 = 64 << 10;
 
 impl Segment {
     /// Queues the segment for write-back if the write at these positions completes a step.
-    pub(crate) fn note_written(self: &Arc<Self>, positions: Range<u64>, config: &Config) {
+    pub(crate) fn note_written(self: &Arc<Self>, positions: Range<u64>, settings: &LogSettings) {
         let Range { start, end } = positions;
-        let step = match (config.has_flush_policy(), end - start) {
+        let step = match (settings.has_flush_policy(), end - start) {
             (true, ..=JOURNAL_ENTRY_BYTES_MAX) => JOURNALED_STEP_BYTES,
             (false, ..=WRITE_BYTES_MAX) => STEP_BYTES,
             // A compacted log syncs the segment when it rolls, and appends wait for that.
-            _ if config.compact => STEP_BYTES,
+            _ if settings.compact => STEP_BYTES,
             _ => return,
         };
         let shift = self.path_hash % SHIFTS * (step / SHIFTS);

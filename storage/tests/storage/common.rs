@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use protocol::batch::{Batch, BatchBuilder, BatchHeader};
 use storage::{
-    config::Config,
+    config::LogSettings,
     directory::{Directory, FlushCallback},
     disk,
     error::Error,
@@ -27,8 +27,8 @@ pub(crate) fn directory(path: &Path) -> Directory {
 }
 
 /// Rolls and indexes often.
-pub(crate) fn small() -> Config {
-    Config { segment_bytes: 4096, index_interval_bytes: 256, ..Config::default() }
+pub(crate) fn small() -> LogSettings {
+    LogSettings { segment_bytes: 4096, index_interval_bytes: 256, ..LogSettings::default() }
 }
 
 /// A batch of `count` records whose times ascend by one from `timestamp`.

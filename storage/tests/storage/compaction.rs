@@ -19,7 +19,7 @@ use protocol::{
 };
 use storage::{
     compaction::{CompactionSettings, CompactionStats, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     disk::{self, Disk},
     error::Error,
@@ -37,8 +37,8 @@ const ROOT: &str = "/data";
 const NAME: &str = "accounts-0";
 const COORDINATOR: AppendOrigin = AppendOrigin::Coordinator { transaction_version: 0 };
 
-fn config() -> Config {
-    Config {
+fn settings() -> LogSettings {
+    LogSettings {
         segment_bytes: 2000,
         index_interval_bytes: 200,
         delete: false,
@@ -47,7 +47,7 @@ fn config() -> Config {
         file_delete_delay_ms: 10,
         min_cleanable_dirty_ratio: 0.0,
         retention_ms: -1,
-        ..Config::default()
+        ..LogSettings::default()
     }
 }
 
@@ -184,8 +184,8 @@ fn appends_go_on_while_many_segments_are_replaced_and_flushes_wait_for_few() {
     });
     let dir = tempfile::tempdir().unwrap();
     let directory = open(disk, dir.path());
-    let config = Config { segment_bytes: 1 << 20, segment_ms: 1, ..config() };
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let settings = LogSettings { segment_bytes: 1 << 20, segment_ms: 1, ..settings() };
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     for time in (NOW..).step_by(2).take(151) {
         log.append(&keyed(time, &[("k", Some("v"))]), 0, NOW).unwrap();
     }
@@ -204,14 +204,14 @@ fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
     });
     let dir = tempfile::tempdir().unwrap();
     let directory = open(disk, dir.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     let (expected, dirty) = (content(&log), log.dirty(None, log.end_offset(), NOW).unwrap());
     log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
     drop((log, directory));
     let directory = open(disk::real(), dir.path());
-    assert_eq!(content(&directory.open_log(NAME, config(), NOW).unwrap()), expected);
+    assert_eq!(content(&directory.load_log(NAME, settings(), NOW).unwrap()), expected);
 }
 
 /// A damaged record in a copy would have a right CRC, and be believed for ever.
@@ -220,7 +220,7 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
     for is_cleaned in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let directory = open(disk::real(), dir.path());
-        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings(), NOW).unwrap();
         let fill = || {
             for at in 0..100 {
                 let key = format!("key-{}", at % 10);
@@ -269,7 +269,7 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
         let mut now = NOW;
         for _ in 0..4 {
             let directory = open(disk.disk(), Path::new(ROOT));
-            let log = directory.open_log(NAME, config(), now).unwrap();
+            let log = directory.load_log(NAME, settings(), now).unwrap();
             assert_eq!(content(&log), expected, "seed {seed}, after opening");
             for _ in 0..150 {
                 now += 1;
@@ -319,7 +319,7 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
         // All tombstones but those that were just found go when their time is over.
         now += 5000;
         let directory = open(disk.disk(), Path::new(ROOT));
-        let log = directory.open_log(NAME, config(), now).unwrap();
+        let log = directory.load_log(NAME, settings(), now).unwrap();
         seal(&log, now);
         compact(&directory, &log, now);
         now += 1001;
@@ -350,7 +350,7 @@ fn times(log: &Log, now: i64) {
 fn what_is_below_the_start_does_not_come_back_after_a_compaction() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     for record in [("a", Some("1")), ("a", None), ("b", Some("1"))] {
         log.append(&keyed(NOW, &[record]), 0, NOW).unwrap();
     }
@@ -362,7 +362,7 @@ fn what_is_below_the_start_does_not_come_back_after_a_compaction() {
     // Killed.
     drop((log, directory));
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     assert_eq!(content(&log).get("a"), None);
     assert_eq!(log.start_offset(), 2);
 }
@@ -371,7 +371,7 @@ fn what_is_below_the_start_does_not_come_back_after_a_compaction() {
 fn a_tombstone_gets_a_horizon_and_goes_after_it() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("1")), ("b", Some("1"))]), 7, NOW).unwrap();
     log.append(&keyed(NOW + 1, &[("b", Some("2")), ("a", None)]), 7, NOW).unwrap();
     seal(&log, NOW);
@@ -403,7 +403,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
     for codec in Compression::ALL {
         let root = tempfile::tempdir().unwrap();
         let directory = open(disk::real(), root.path());
-        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings(), NOW).unwrap();
         let builder = || BatchBuilder::new().compression(codec, None);
         let value = "v".repeat(100);
         let batch = keyed_in(
@@ -449,7 +449,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
     };
     {
         let directory = open(disk::real(), root.path());
-        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings(), NOW).unwrap();
         for at in 0..5 {
             log.append(&produced(2 * at), 0, NOW).unwrap();
         }
@@ -474,7 +474,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
         }
     }
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     assert!(log.append(&produced(8), 0, NOW).unwrap().duplicate.is_some());
     assert!(log.append(&produced(12), 0, NOW).is_err(), "a gap");
     assert!(log.append(&produced(10), 0, NOW).unwrap().duplicate.is_none());
@@ -493,7 +493,7 @@ fn end(log: &Log, producer: i64, commit: bool) {
 fn what_was_aborted_goes_and_its_marker_later() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
     log.append(&in_transaction(2, 0, &[("a", Some("no"))]), 0, NOW).unwrap();
     end(&log, 2, false);
@@ -542,7 +542,7 @@ fn what_was_aborted_goes_and_its_marker_later() {
 fn endless_transactions_leave_a_log_that_does_not_grow() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     let mut now = NOW;
     let mut sizes = Vec::new();
     let mut sequence = 0;
@@ -571,7 +571,7 @@ fn endless_transactions_leave_a_log_that_does_not_grow() {
 fn a_transaction_across_segments_stays_hidden_until_it_ends_and_after() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("0"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
@@ -596,7 +596,7 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
             let disk = FaultyDisk::new(seed, Path::new(ROOT));
             {
                 let directory = open(disk.disk(), Path::new(ROOT));
-                let log = directory.open_log(NAME, config(), NOW).unwrap();
+                let log = directory.load_log(NAME, settings(), NOW).unwrap();
                 log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
                 log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
                 seal(&log, NOW);
@@ -606,7 +606,7 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
             }
             disk.lose_power();
             let directory = open(disk.disk(), Path::new(ROOT));
-            let log = directory.open_log(NAME, config(), NOW).unwrap();
+            let log = directory.load_log(NAME, settings(), NOW).unwrap();
             let stable_offset = log.last_stable_offset(log.end_offset(), NOW).unwrap();
             assert_eq!(stable_offset, log.end_offset(), "commit {commit}, seed {seed}");
             assert_eq!(content(&log)["a"], expected);
@@ -621,7 +621,7 @@ fn a_power_cut_reopens_no_transaction_whose_marker_was_compacted() {
         let disk = FaultyDisk::new(seed, Path::new(ROOT));
         let reopen = || {
             let directory = open(disk.disk(), Path::new(ROOT));
-            let log = directory.open_log(NAME, config(), NOW).unwrap();
+            let log = directory.load_log(NAME, settings(), NOW).unwrap();
             (directory, log)
         };
         let (directory, log) = reopen();
@@ -649,7 +649,7 @@ fn a_power_cut_reopens_no_transaction_whose_marker_was_compacted() {
 fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
     log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
     seal(&log, NOW);
@@ -665,7 +665,7 @@ fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
 fn with_little_memory_it_takes_more_than_one_turn() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     let mut expected = Content::new();
     for round in 0..3 {
         for key in 0..100 {
@@ -715,7 +715,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
 fn it_stops_when_told_to_and_leaves_nothing_behind() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     for at in 0..200 {
         log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
@@ -739,7 +739,7 @@ fn it_stops_when_told_to_and_leaves_nothing_behind() {
 fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     for at in 0..200 {
         log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
@@ -760,7 +760,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
 fn who_reads_an_old_segment_reads_on() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     for at in 0..100 {
         log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
@@ -779,7 +779,7 @@ fn who_reads_an_old_segment_reads_on() {
 fn nothing_is_left_below_an_older_end() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     for _ in 0..100 {
         log.append(&keyed(NOW, &[("a", Some("1"))]), 0, NOW).unwrap();
     }
@@ -799,8 +799,8 @@ fn nothing_is_left_below_an_older_end() {
 fn small_segments_become_one_and_old_ones_are_still_deleted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let both = Config { delete: true, retention_ms: 5000, ..config() };
-    let log = directory.open_log(NAME, both, NOW).unwrap();
+    let both = LogSettings { delete: true, retention_ms: 5000, ..settings() };
+    let log = directory.load_log(NAME, both, NOW).unwrap();
     for at in 0..300 {
         log.append(&keyed(NOW + at, &[("a", Some("x"))]), 0, NOW).unwrap();
     }
@@ -820,8 +820,8 @@ fn small_segments_become_one_and_old_ones_are_still_deleted() {
 fn what_is_younger_than_the_least_lag_is_left_alone() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let lagging = Config { min_compaction_lag_ms: 1000, ..config() };
-    let log = directory.open_log(NAME, lagging, NOW).unwrap();
+    let lagging = LogSettings { min_compaction_lag_ms: 1000, ..settings() };
+    let log = directory.load_log(NAME, lagging, NOW).unwrap();
     seal(&log, NOW);
     let first = log.end_offset() - 1;
     log.append(&keyed(NOW + 500, &[("a", Some("x"))]), 0, NOW).unwrap();
@@ -838,8 +838,8 @@ fn what_is_younger_than_the_least_lag_is_left_alone() {
 fn what_is_older_than_the_greatest_lag_is_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let prompt = Config { max_compaction_lag_ms: 1000, ..config() };
-    let log = directory.open_log(NAME, prompt, NOW).unwrap();
+    let prompt = LogSettings { max_compaction_lag_ms: 1000, ..settings() };
+    let log = directory.load_log(NAME, prompt, NOW).unwrap();
     seal(&log, NOW);
     let is_due = |now| {
         let dirty = log.dirty(None, log.end_offset(), now).unwrap();
@@ -890,7 +890,7 @@ fn a_crash_at_any_point_loses_nothing() {
             let disk = FaultyDisk::new(calls, Path::new(ROOT));
             let (expected, stable) = {
                 let directory = open(disk.disk(), Path::new(ROOT));
-                let log = directory.open_log(NAME, config(), NOW).unwrap();
+                let log = directory.load_log(NAME, settings(), NOW).unwrap();
                 let expected = fill(&log);
                 log.flush().unwrap();
                 directory.checkpoint().unwrap();
@@ -899,7 +899,7 @@ fn a_crash_at_any_point_loses_nothing() {
             let died = {
                 disk.restart();
                 let directory = open(disk.disk(), Path::new(ROOT));
-                let log = directory.open_log(NAME, config(), NOW).unwrap();
+                let log = directory.load_log(NAME, settings(), NOW).unwrap();
                 let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
                 disk.fail_in(calls, Fault::Die);
                 let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue);
@@ -911,12 +911,12 @@ fn a_crash_at_any_point_loses_nothing() {
                 disk.restart();
             }
             // The policy may have been changed meanwhile: gaps are still no damage.
-            let deleting = Config { compact: false, ..config() };
+            let deleting = LogSettings { compact: false, ..settings() };
             let directory = open(disk.disk(), Path::new(ROOT));
-            let log = directory.open_log(NAME, deleting, NOW).unwrap();
+            let log = directory.load_log(NAME, deleting, NOW).unwrap();
             assert_eq!(content(&log), expected, "power {power}, call {calls}");
             assert_eq!(log.last_stable_offset(log.end_offset(), NOW).unwrap(), stable);
-            log.set_config(config());
+            log.set_settings(settings());
             let again = in_transaction(1, 14, &[("4", Some("57"))]);
             assert!(log.append(&again, 0, NOW).unwrap().duplicate.is_some());
             compact(&directory, &log, NOW);
@@ -939,7 +939,7 @@ fn a_crash_at_any_point_loses_nothing() {
 fn readers_go_on_while_segments_are_exchanged() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     let compactions = AtomicUsize::new(0);
     // A slice outlives one compaction. The next one removes its file, and a client would then fetch again.
     let read = |offset, end| loop {

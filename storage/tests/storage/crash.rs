@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 use bytes::Bytes;
 use protocol::batch::{Batch, BatchBuilder, BatchHeader};
 use storage::{
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     error::Error,
     log::{Log, ShutdownKind},
@@ -63,12 +63,12 @@ fn a_directory_is_synced_without_syncfs() {
         let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
         {
             let directory = open();
-            let log = directory.open_log(LOGS[0], config(), NOW).unwrap();
+            let log = directory.load_log(LOGS[0], settings(), NOW).unwrap();
             log.append(&common::batch(10, NOW), 0, NOW).unwrap();
             directory.sync().unwrap();
         }
         disk.lose_power();
-        let log = open().open_log(LOGS[0], config(), NOW).unwrap();
+        let log = open().load_log(LOGS[0], settings(), NOW).unwrap();
         assert_eq!(log.end_offset(), 10);
     }
 }
@@ -77,21 +77,21 @@ fn a_directory_is_synced_without_syncfs() {
 #[test]
 fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
     let root = Path::new(ROOT);
-    let compacted = || Config { compact: true, ..config() };
+    let compacted = || LogSettings { compact: true, ..settings() };
     for seed in 0..200 {
         let disk = FaultyDisk::new(seed, root);
         let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
         {
             let directory = open();
-            let log = directory.open_log(LOGS[0], compacted(), NOW).unwrap();
+            let log = directory.load_log(LOGS[0], compacted(), NOW).unwrap();
             for segment in 0..3 {
-                let now = NOW + segment * (config().segment_ms + 1);
+                let now = NOW + segment * (settings().segment_ms + 1);
                 log.append(&common::batch(1, now), 0, now).unwrap();
             }
         }
         disk.lose_power();
         let directory = open();
-        let log = directory.open_log(LOGS[0], compacted(), NOW).unwrap();
+        let log = directory.load_log(LOGS[0], compacted(), NOW).unwrap();
         assert_eq!(common::offsets(&log, 0), Vec::from_iter(0..log.end_offset()));
     }
 }
@@ -133,7 +133,7 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
     let batch = common::batch(10, NOW);
     {
         let directory = open();
-        let log = directory.open_log(LOGS[0], config(), NOW).unwrap();
+        let log = directory.load_log(LOGS[0], settings(), NOW).unwrap();
         for _ in 0..5 {
             log.append(&batch, 0, NOW).unwrap();
         }
@@ -149,7 +149,7 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
     disk.restart();
     let directory = open();
     assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
-    let log = directory.open_log(LOGS[0], config(), NOW).unwrap();
+    let log = directory.load_log(LOGS[0], settings(), NOW).unwrap();
     let end = log.end_offset();
     assert!((50..250).contains(&end), "{end}");
     assert_eq!(common::offsets(&log, 0), (0..end).collect::<Vec<_>>());
@@ -170,7 +170,7 @@ fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
     let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
     {
         let directory = open();
-        directory.open_log(LOGS[0], config(), NOW).unwrap();
+        directory.load_log(LOGS[0], settings(), NOW).unwrap();
         directory.sync().unwrap();
     }
     disk.lose_power();
@@ -286,13 +286,13 @@ impl Life {
     fn try_open(&mut self) -> Result<(Directory, Vec<Arc<Log>>), Error> {
         let root = Path::new(ROOT);
         let directory = Directory::open(self.disk.disk(), root, &identity(), 16, NOW)?;
-        let config = match self.commits_groups {
-            true => Config { flush_messages: 1, segment_bytes: 6000, ..config() },
-            false => config(),
+        let settings = match self.commits_groups {
+            true => LogSettings { flush_messages: 1, segment_bytes: 6000, ..settings() },
+            false => settings(),
         };
         let logs = LOGS
             .iter()
-            .map(|name| directory.open_log(name, config.clone(), self.clock))
+            .map(|name| directory.load_log(name, settings.clone(), self.clock))
             .collect::<Result<Vec<_>, _>>()?;
         directory.recovered()?;
         Ok((directory, logs))
@@ -668,12 +668,12 @@ enum Left {
     PowerLost,
 }
 
-fn config() -> Config {
-    Config {
+fn settings() -> LogSettings {
+    LogSettings {
         segment_bytes: 2000,
         index_interval_bytes: 200,
         retention_ms: -1,
         file_delete_delay_ms: 3,
-        ..Config::default()
+        ..LogSettings::default()
     }
 }

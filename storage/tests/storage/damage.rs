@@ -13,7 +13,7 @@ use std::{
 
 use protocol::batch::{BatchBuilder, BatchHeader};
 use storage::{
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     error::Error,
     log::{Log, ShutdownKind},
@@ -94,8 +94,8 @@ fn consume(log: &Log, from: i64, max_bytes: usize) -> (Vec<i64>, Option<i64>) {
     (offsets, None)
 }
 
-fn filled(directory: &Directory, config: Config, count: i64) -> Arc<Log> {
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+fn filled(directory: &Directory, settings: LogSettings, count: i64) -> Arc<Log> {
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     for at in 0..count {
         log.append(&batch(3, NOW + at), 0, NOW).unwrap();
     }
@@ -140,7 +140,7 @@ fn damaged_headers_are_not_sent_from_the_file() {
         let root = tempfile::tempdir().unwrap();
         let mut opened = directory(root.path());
         let open =
-            |directory: &Directory| directory.open_log(NAME, Config::default(), NOW).unwrap();
+            |directory: &Directory| directory.load_log(NAME, LogSettings::default(), NOW).unwrap();
         let mut log = open(&opened);
         let mut builder = BatchBuilder::new();
         builder.push(NOW, None, Some(&vec![b'v'; size]), &[]);
@@ -222,7 +222,7 @@ fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
                 for next in [Killed, PowerLost, Clean, Killed] {
                     eprintln!("{what}");
                     let opened = directory(root.path());
-                    let log = opened.open_log(NAME, small(), NOW).unwrap();
+                    let log = opened.load_log(NAME, small(), NOW).unwrap();
                     let end = log.end_offset();
                     let (mut read, mut damaged) = consume(&log, 0, 1000);
                     if damaged.is_some() {
@@ -242,7 +242,7 @@ fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
                     what = format!("{what}, then {next:?}");
                 }
                 let opened = directory(root.path());
-                let log = opened.open_log(NAME, small(), NOW).unwrap();
+                let log = opened.load_log(NAME, small(), NOW).unwrap();
                 assert_eq!(log.end_offset(), end + 4 * COUNT, "{what}");
             }
         }
@@ -269,8 +269,8 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     fs::File::options().write(true).open(&file.path).unwrap().set_len(torn).unwrap();
     let whole = fs::read(&file.path).unwrap();
     let opened = directory(root.path());
-    let config = Config { retention_ms: 1000, ..small() };
-    let log = opened.open_log(NAME, config, NOW + 10).unwrap();
+    let settings = LogSettings { retention_ms: 1000, ..small() };
+    let log = opened.load_log(NAME, settings, NOW + 10).unwrap();
     assert_eq!(log.end_offset(), offset);
     let [copy] = &copies(root.path())[..] else {
         panic!("one copy");
@@ -280,8 +280,8 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     // It is found again after a start, and goes when its records would have gone.
     leave(opened, log, ShutdownKind::Killed);
     let opened = directory(root.path());
-    let log = opened.open_log(NAME, small(), NOW + 20).unwrap();
-    log.set_config(Config { retention_ms: 1000, ..small() });
+    let log = opened.load_log(NAME, small(), NOW + 20).unwrap();
+    log.set_settings(LogSettings { retention_ms: 1000, ..small() });
     log.retain(0, NOW + 1010).unwrap();
     assert_eq!(copies(root.path()).len(), 1);
     log.retain(0, NOW + 1011).unwrap();
@@ -304,7 +304,7 @@ fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     let torn = fs::read(&first.path).unwrap()[usize::try_from(position).unwrap()..].to_vec();
     let whole: Vec<_> = rest.iter().map(|file| fs::read(&file.path).unwrap()).collect();
     let opened = directory(root.path());
-    let log = opened.open_log(NAME, small(), NOW).unwrap();
+    let log = opened.load_log(NAME, small(), NOW).unwrap();
     assert_eq!(log.end_offset(), offset);
     assert_eq!(log.segment_count(), 1);
     let kept = copies(root.path()).into_iter();
@@ -327,7 +327,7 @@ fn a_torn_base_offset_takes_no_earlier_batch_along() {
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[1].1, &[0; 8]);
     let opened = directory(root.path());
-    let log = opened.open_log(NAME, small(), NOW).unwrap();
+    let log = opened.load_log(NAME, small(), NOW).unwrap();
     assert_eq!(consume(&log, 0, 1000), ((0..COUNT).collect(), None));
 }
 
@@ -343,7 +343,7 @@ fn zeros_at_the_end_of_a_file_are_no_records() {
         let open = fs::File::options().write(true).open(&file.path).unwrap();
         open.set_len(1 << 40).unwrap();
         let opened = directory(root.path());
-        let log = opened.open_log(NAME, small(), NOW).unwrap();
+        let log = opened.load_log(NAME, small(), NOW).unwrap();
         assert_eq!((log.end_offset(), log.size()), (15, 5 * 139), "{left:?}");
         assert_eq!(copies(root.path()).len(), 0);
     }
@@ -353,7 +353,7 @@ fn zeros_at_the_end_of_a_file_are_no_records() {
 fn producers_go_on_after_damage() {
     let root = tempfile::tempdir().unwrap();
     let opened = directory(root.path());
-    let log = opened.open_log(NAME, small(), NOW).unwrap();
+    let log = opened.load_log(NAME, small(), NOW).unwrap();
     for at in 0..10 {
         log.append(&idempotent(9, 0, at, 1), 0, NOW).unwrap();
     }
@@ -361,7 +361,7 @@ fn producers_go_on_after_damage() {
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[4].1, &[0; 30]);
     let opened = directory(root.path());
-    let log = opened.open_log(NAME, small(), NOW).unwrap();
+    let log = opened.load_log(NAME, small(), NOW).unwrap();
     assert_eq!(log.last_stable_offset(10, NOW).unwrap(), 10);
     let again = log.append(&idempotent(9, 0, 9, 1), 0, NOW).unwrap();
     assert_eq!(again.duplicate, Some(NOW));
@@ -375,7 +375,7 @@ fn a_damaged_index_of_aborted_transactions_is_made_again() {
     for left in [ShutdownKind::Clean, ShutdownKind::Killed] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
-        let log = opened.open_log(NAME, small(), NOW).unwrap();
+        let log = opened.load_log(NAME, small(), NOW).unwrap();
         for at in 0..60 {
             log.append(&transactional(1, at, 1), 0, NOW).unwrap();
             log.append(&marker(1, 0, 0, at % 3 == 0), 0, NOW).unwrap();
@@ -387,7 +387,7 @@ fn a_damaged_index_of_aborted_transactions_is_made_again() {
         let segments = files(root.path());
         overwrite(&segments[1].path.with_extension("txnindex"), 34, &[0; 34]);
         let opened = directory(root.path());
-        let log = opened.open_log(NAME, small(), NOW).unwrap();
+        let log = opened.load_log(NAME, small(), NOW).unwrap();
         assert_eq!(log.aborted(0, end, NOW).unwrap(), aborted, "{left:?}");
     }
 }
@@ -411,8 +411,8 @@ fn a_follower_keeps_what_it_cuts_off_until_retention_removes_it() {
     for (segment, at) in [(0, 0), (0, 2), (1, 0), (1, 2)] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
-        let config = Config { retention_ms: 1000, ..small() };
-        let log = filled(&opened, config, 70);
+        let settings = LogSettings { retention_ms: 1000, ..small() };
+        let log = filled(&opened, settings, 70);
         let read = |paths: &[PathBuf]| -> Vec<u8> {
             paths.iter().flat_map(|it| fs::read(it).unwrap()).collect()
         };
@@ -482,11 +482,11 @@ fn small_batches_are_looked_at_once_after_a_start() {
         reads.load(Ordering::Relaxed)
     };
     let opened = open();
-    let log = filled(&opened, Config::default(), 1000);
+    let log = filled(&opened, LogSettings::default(), 1000);
     assert_eq!(reads_for(&log), 1, "written by this process");
     leave(opened, log, ShutdownKind::Killed);
     let opened = open();
-    let log = opened.open_log(NAME, Config::default(), NOW).unwrap();
+    let log = opened.load_log(NAME, LogSettings::default(), NOW).unwrap();
     let first = reads_for(&log);
     assert!((2..50).contains(&first), "{first}");
     assert_eq!(reads_for(&log), 1);

@@ -14,7 +14,7 @@ use std::{
 
 use protocol::batch::BatchBuilder;
 use storage::{
-    config::Config,
+    config::LogSettings,
     directory::{Directory, StoredRegistration},
     disk::Disk,
     log::{Log, ShutdownKind},
@@ -29,8 +29,8 @@ const NAME: &str = "orders-0";
 
 const SEGMENT: u32 = 1 << 20;
 
-fn preallocated() -> Config {
-    Config { segment_bytes: SEGMENT, preallocate: true, ..Config::default() }
+fn preallocated() -> LogSettings {
+    LogSettings { segment_bytes: SEGMENT, preallocate: true, ..LogSettings::default() }
 }
 
 fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
@@ -57,7 +57,7 @@ fn segments(log: &Log) -> Vec<(u64, u64)> {
 fn a_preallocated_segment_takes_no_space_and_is_trimmed_when_it_is_done() {
     let root = tempfile::tempdir().unwrap();
     let old = directory(root.path());
-    let log = old.open_log(NAME, preallocated(), NOW).unwrap();
+    let log = old.load_log(NAME, preallocated(), NOW).unwrap();
     fill(&log, 10);
     let size = log.size();
     let [(length, taken)] = segments(&log)[..] else {
@@ -84,7 +84,7 @@ fn what_is_in_a_preallocated_segment_survives_a_kill() {
     let root = tempfile::tempdir().unwrap();
     for round in 1..4 {
         let directory = directory(root.path());
-        let log = directory.open_log(NAME, preallocated(), NOW).unwrap();
+        let log = directory.load_log(NAME, preallocated(), NOW).unwrap();
         fill(&log, 10);
         assert_eq!(offsets(&log, 0).len(), round * 100);
     }
@@ -105,7 +105,7 @@ fn a_disk_that_cannot_preallocate_is_used_all_the_same() {
         })
     };
     let directory = open(disk, root.path());
-    let log = directory.open_log(NAME, preallocated(), NOW).unwrap();
+    let log = directory.load_log(NAME, preallocated(), NOW).unwrap();
     refuses.store(false, Ordering::Relaxed);
     fill(&log, 10);
     assert_eq!(offsets(&log, 0).len(), 100);
@@ -149,7 +149,7 @@ fn where_a_sync_of_all_tells_nothing_each_file_is_synced_before_a_stop_counts_as
             false => watched(watch),
         };
         let directory = open(disk, root.path());
-        let log = directory.open_log(NAME, small(), NOW).unwrap();
+        let log = directory.load_log(NAME, small(), NOW).unwrap();
         fill(&log, 40);
         directory.close(1).unwrap();
         let unsynced = unsynced.lock().unwrap();
@@ -167,7 +167,7 @@ fn a_write_that_failed_on_an_old_kernel_makes_a_stop_unclean() {
         }
     });
     let failing = open(disk, root.path());
-    let log = failing.open_log(NAME, small(), NOW).unwrap();
+    let log = failing.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 1);
     failing.close(1).unwrap_err();
     drop((log, failing));
@@ -185,7 +185,7 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_background_task() {
         Ok(())
     });
     let directory = open(disk, root.path());
-    let log = directory.open_log(NAME, Config::default(), NOW).unwrap();
+    let log = directory.load_log(NAME, LogSettings::default(), NOW).unwrap();
     let mut builder = BatchBuilder::new();
     builder.push(NOW, None, Some(&vec![0; 128 << 10]), &[]);
     let batch = builder.build().unwrap();

@@ -2,7 +2,7 @@
 
 use protocol::batch::BatchBuilder;
 use storage::{
-    config::Config,
+    config::LogSettings,
     disk,
     log::{Log, LogSlice, RecoveryInput},
 };
@@ -28,8 +28,8 @@ fn a_slice_with_very_many_gaps_ends_early() {
 /// Writes a batch for each character, with a record for `r`. Returns the offsets of the batches that a consumer gets.
 fn sent(batches: &str) -> Vec<i64> {
     let dir = tempfile::tempdir().unwrap();
-    let config = Config::default();
-    let log = Log::open(disk::real(), dir.path(), config, RecoveryInput::clean(), NOW).unwrap();
+    let settings = LogSettings::default();
+    let log = Log::load(disk::real(), dir.path(), settings, RecoveryInput::clean(), NOW).unwrap();
     for (offset, kind) in (0..).zip(batches.chars()) {
         let mut batch = BatchBuilder::new().base_offset(offset).spanning(0);
         if kind == 'r' {

@@ -49,7 +49,7 @@ fn only_the_full_name_of_a_renamed_log_counts() {
 
 /// Writes to the log `t-0`, and deletes it.
 fn delete(directory: &Directory) {
-    let log = directory.open_log("t-0", small(), NOW).unwrap();
+    let log = directory.load_log("t-0", small(), NOW).unwrap();
     log.append(&batch(1, NOW), 0, NOW).unwrap();
     let renamed = directory.rename(&log, "t-0", FolderState::Deleted).unwrap();
     directory.remove(&renamed).unwrap();

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::{config::Config, log::Log, producers::AppendOrigin};
+use storage::{config::LogSettings, log::Log, producers::AppendOrigin};
 
 use crate::common::{NOW, batch, directory, idempotent, marker, transactional};
 
@@ -15,9 +15,10 @@ const COORDINATOR: AppendOrigin = AppendOrigin::Coordinator { transaction_versio
 /// A log with two segments, an index entry for each batch but the first, one producer, a
 /// transaction committed and one aborted, and two leader epochs; closed.
 fn make(root: &Path) -> PathBuf {
-    let config = Config { segment_bytes: 1000, index_interval_bytes: 1, ..Config::default() };
+    let settings =
+        LogSettings { segment_bytes: 1000, index_interval_bytes: 1, ..LogSettings::default() };
     let directory = directory(root);
-    let log = directory.open_log("orders-0", config, NOW).unwrap();
+    let log = directory.load_log("orders-0", settings, NOW).unwrap();
     directory.set_topic_id("orders-0", uuid::Uuid::from_u128(0x0123_4567_89ab_cdef)).unwrap();
     log.append(&batch(3, NOW), 0, NOW).unwrap();
     log.append(&idempotent(5, 2, 0, 2), 0, NOW).unwrap();

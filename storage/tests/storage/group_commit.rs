@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use protocol::batch::BatchBuilder;
 use storage::{
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::{Directory, FolderState, StoredRegistration},
     disk::{Disk, OpenMode},
     log::{Log, ShutdownKind},
@@ -25,8 +25,8 @@ const KEPT: &str = ".kept-";
 /// A power cut keeps some of what was not synced, so each story runs with several seeds.
 const SEEDS: std::ops::Range<u64> = 0..20;
 
-fn config() -> Config {
-    Config { flush_messages: 1, ..Config::default() }
+fn settings() -> LogSettings {
+    LogSettings { flush_messages: 1, ..LogSettings::default() }
 }
 
 fn open(disk: &FaultyDisk) -> Directory {
@@ -45,10 +45,10 @@ fn commit(directory: &Directory, log: &Arc<Log>, value: &str) {
 }
 
 /// The first of five records is in the segment, and the others are durable only by the journal.
-fn committed(seed: u64, config: Config) -> (FaultyDisk, Directory, Arc<Log>) {
+fn committed(seed: u64, settings: LogSettings) -> (FaultyDisk, Directory, Arc<Log>) {
     let disk = FaultyDisk::new(seed, Path::new(ROOT));
     let directory = open(&disk);
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     (0..5).for_each(|_| commit(&directory, &log, "old"));
     assert_eq!(journal_files(&disk), 1);
     (disk, directory, log)
@@ -58,7 +58,7 @@ fn after_power_cut(disk: &FaultyDisk, name: &str) -> (Directory, Arc<Log>) {
     disk.lose_power();
     let directory = open(disk);
     assert_eq!(journal_files(disk), 0);
-    let log = directory.open_log(name, config(), NOW).unwrap();
+    let log = directory.load_log(name, settings(), NOW).unwrap();
     (directory, log)
 }
 
@@ -75,7 +75,7 @@ fn one_sync_makes_many_logs_durable() {
     let disk = FaultyDisk::new(1, Path::new(ROOT));
     let directory = open(&disk);
     let logs = Vec::from_iter(
-        (0..50).map(|index| directory.open_log(&format!("t-{index}"), config(), NOW).unwrap()),
+        (0..50).map(|index| directory.load_log(&format!("t-{index}"), settings(), NOW).unwrap()),
     );
     let mut syncs = 0;
     for _ in 0..3 {
@@ -89,7 +89,7 @@ fn one_sync_makes_many_logs_durable() {
     let (directory, _) = after_power_cut(&disk, NAME);
     for index in 1..50 {
         assert_eq!(
-            directory.open_log(&format!("t-{index}"), config(), NOW).unwrap().end_offset(),
+            directory.load_log(&format!("t-{index}"), settings(), NOW).unwrap().end_offset(),
             3
         );
     }
@@ -98,7 +98,7 @@ fn one_sync_makes_many_logs_durable() {
 #[test]
 fn a_kill_and_then_a_power_cut_lose_nothing_and_a_clean_stop_leaves_no_journal() {
     for seed in SEEDS {
-        let (disk, directory, log) = committed(seed, config());
+        let (disk, directory, log) = committed(seed, settings());
         drop((log, directory));
         drop(open(&disk));
         let (directory, log) = after_power_cut(&disk, NAME);
@@ -112,7 +112,7 @@ fn a_kill_and_then_a_power_cut_lose_nothing_and_a_clean_stop_leaves_no_journal()
 #[test]
 fn a_replay_undoes_no_truncation() {
     for seed in SEEDS {
-        let (disk, directory, log) = committed(seed, config());
+        let (disk, directory, log) = committed(seed, settings());
         log.truncate(2, NOW).unwrap();
         drop((log, directory));
         assert_eq!(after_power_cut(&disk, NAME).1.end_offset(), 2);
@@ -123,37 +123,37 @@ fn a_replay_undoes_no_truncation() {
 #[test]
 fn a_replay_gives_a_new_log_nothing_of_a_deleted_or_moved_one_which_keeps_its_records() {
     for seed in SEEDS {
-        let (disk, directory, log) = committed(seed, config());
+        let (disk, directory, log) = committed(seed, settings());
         let renamed = directory.rename(&log, NAME, FolderState::Deleted).unwrap();
-        let new = directory.open_log(NAME, config(), NOW).unwrap();
+        let new = directory.load_log(NAME, settings(), NOW).unwrap();
         commit(&directory, &new, "old");
         drop((log, new, directory));
         let (directory, new) = after_power_cut(&disk, NAME);
         assert_eq!(new.end_offset(), 1);
-        assert_eq!(directory.open_log(&renamed, config(), NOW).unwrap().end_offset(), 5);
+        assert_eq!(directory.load_log(&renamed, settings(), NOW).unwrap().end_offset(), 5);
     }
 }
 
 #[test]
 fn a_replay_undoes_no_compaction() {
-    let config = Config {
+    let settings = LogSettings {
         segment_bytes: 400,
         compact: true,
         delete: false,
         min_cleanable_dirty_ratio: 0.0,
-        ..config()
+        ..settings()
     };
-    let settings = CompactionSettings {
+    let compaction = CompactionSettings {
         map_bytes: 1 << 20,
         map_load_factor: 0.9,
         buffer_bytes: 700,
         decompressed_max: 1 << 20,
     };
-    let (disk, directory, log) = committed(1, config);
+    let (disk, directory, log) = committed(1, settings);
     directory.note_registration(&StoredRegistration::default()).unwrap();
     commit(&directory, &log, "in the next segment");
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
-    log.compact(&dirty, &settings, NOW, &mut |_| PaceDecision::Continue).unwrap();
+    log.compact(&dirty, &compaction, NOW, &mut |_| PaceDecision::Continue).unwrap();
     drop((log, directory));
     let (directory, log) = after_power_cut(&disk, NAME);
     assert_eq!((offsets(&log, 0), directory.registration().is_some()), (vec![4, 5], true));
@@ -162,13 +162,18 @@ fn a_replay_undoes_no_compaction() {
 /// Apache Kafka may have run in between.
 #[test]
 fn a_replay_overwrites_no_records_of_another_program_and_then_claims_nothing() {
-    let (disk, directory, log) = committed(1, config());
+    let (disk, directory, log) = committed(1, settings());
     directory.note_registration(&StoredRegistration::default()).unwrap();
     drop((log, directory));
     let start = storage::log::RecoveryInput::clean();
-    let foreign =
-        Log::open(disk.disk(), Path::new(SEGMENT).parent().unwrap(), Config::default(), start, NOW)
-            .unwrap();
+    let foreign = Log::load(
+        disk.disk(),
+        Path::new(SEGMENT).parent().unwrap(),
+        LogSettings::default(),
+        start,
+        NOW,
+    )
+    .unwrap();
     foreign.truncate(1, NOW).unwrap();
     append(&foreign, "new");
     foreign.close().unwrap();
@@ -193,13 +198,13 @@ fn shorten_segment(disk: &FaultyDisk) {
 #[test]
 fn a_journal_is_replayed_under_the_same_boot_and_shows_that_the_page_cache_is_lost() {
     for (is_short, shutdown) in [(false, ShutdownKind::Killed), (true, ShutdownKind::PowerLost)] {
-        let (disk, directory, log) = committed(1, config());
+        let (disk, directory, log) = committed(1, settings());
         drop((log, directory));
         if is_short {
             shorten_segment(&disk);
         }
         let directory = open(&disk);
-        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings(), NOW).unwrap();
         assert_eq!((log.end_offset(), directory.shutdown()), (5, shutdown));
         assert!(!is_journal_kept(&disk));
     }
@@ -209,7 +214,7 @@ fn a_journal_is_replayed_under_the_same_boot_and_shows_that_the_page_cache_is_lo
 #[test]
 fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
     for (has_rolled, end_offset) in [(false, 5), (true, 1)] {
-        let (disk, directory, log) = committed(1, config());
+        let (disk, directory, log) = committed(1, settings());
         drop((log, directory));
         shorten_segment(&disk);
         let create = |name| drop(disk.open(&Path::new(ROOT).join(name), OpenMode::Create).unwrap());
@@ -218,14 +223,14 @@ fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
             create("t-0/00000000000000000001.log");
         }
         let directory = open(&disk);
-        let log = directory.open_log(NAME, config(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings(), NOW).unwrap();
         assert_eq!((log.end_offset(), is_journal_kept(&disk)), (end_offset, has_rolled));
     }
 }
 
 #[test]
 fn a_damaged_journal_is_kept() {
-    let (disk, directory, log) = committed(1, config());
+    let (disk, directory, log) = committed(1, settings());
     drop((log, directory));
     let journal = disk.open(&Path::new(ROOT).join(".sordini_journal_1"), OpenMode::Open);
     let junk = std::io::IoSlice::new(b"junk");
@@ -239,7 +244,7 @@ fn the_journal_is_bounded() {
     let disk = FaultyDisk::new(1, Path::new(ROOT));
     disk.set_size(16 << 20);
     let directory = open(&disk);
-    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let log = directory.load_log(NAME, settings(), NOW).unwrap();
     (0..500).for_each(|_| commit(&directory, &log, "v"));
     for name in [".sordini_journal_0", ".sordini_journal_1"] {
         assert!(disk.size(&Path::new(ROOT).join(name)).unwrap() <= 64 << 10);
@@ -251,7 +256,7 @@ fn the_journal_is_bounded() {
 /// Otherwise requests that keep coming would hide a flusher that hangs.
 #[test]
 fn a_commit_without_a_write_does_not_count_as_progress_of_the_disk() {
-    let (_disk, directory, log) = committed(1, config());
+    let (_disk, directory, log) = committed(1, settings());
     let before = directory.progress();
     directory.flush(&log, log.end_offset()).unwrap();
     assert_eq!(directory.progress(), before);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use storage::{config::Config, directory::Directory, log::Log};
+use storage::{config::LogSettings, directory::Directory, log::Log};
 
 use crate::common::{NOW, batch, directory, idempotent, offsets, small};
 
@@ -19,9 +19,9 @@ fn append(log: &Arc<Log>) {
 fn a_log_is_pending_while_flush_ms_has_records_to_flush() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let flushing = Config { flush_ms: 10, ..Config::default() };
-    let plain = directory.open_log("a-0", Config::default(), NOW).unwrap();
-    let log = directory.open_log("b-0", flushing.clone(), NOW).unwrap();
+    let flushing = LogSettings { flush_ms: 10, ..LogSettings::default() };
+    let plain = directory.load_log("a-0", LogSettings::default(), NOW).unwrap();
+    let log = directory.load_log("b-0", flushing.clone(), NOW).unwrap();
     append(&plain);
     for _ in 0..2 {
         assert_eq!(pending(&directory), [""; 0]);
@@ -31,13 +31,13 @@ fn a_log_is_pending_while_flush_ms_has_records_to_flush() {
         assert_eq!(pending(&directory), ["b-0"]);
         log.flush().unwrap();
     }
-    plain.set_config(flushing.clone());
+    plain.set_settings(flushing.clone());
     assert_eq!(pending(&directory), ["a-0"]);
 
     // The process is killed with the record of a-0 unflushed.
     drop((plain, log, directory));
     let directory = crate::common::directory(root.path());
-    let _log = directory.open_log("a-0", flushing, NOW).unwrap();
+    let _log = directory.load_log("a-0", flushing, NOW).unwrap();
     assert_eq!(pending(&directory), ["a-0"]);
 }
 
@@ -45,7 +45,7 @@ fn a_log_is_pending_while_flush_ms_has_records_to_flush() {
 fn a_log_is_pending_until_its_deleted_segments_are_removed() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let log = directory.open_log("a-0", small(), NOW).unwrap();
+    let log = directory.load_log("a-0", small(), NOW).unwrap();
     while log.segment_count() < 3 {
         append(&log);
     }
@@ -63,7 +63,7 @@ fn a_log_is_pending_until_its_stale_snapshot_is_removed() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     for sequence in 0..2 {
-        let log = directory.open_log("a-0", small(), NOW).unwrap();
+        let log = directory.load_log("a-0", small(), NOW).unwrap();
         log.append(&idempotent(7, 0, sequence, 1), 0, NOW).unwrap();
         if sequence == 0 {
             log.close().unwrap();
@@ -85,13 +85,13 @@ fn a_start_after_a_kill_creates_no_index_files() {
     let has_index = || root.path().join("a-0/00000000000000000000.index").exists();
     for count in 1..=2 {
         let directory = directory(root.path());
-        let log = directory.open_log("a-0", small(), NOW).unwrap();
+        let log = directory.load_log("a-0", small(), NOW).unwrap();
         append(&log);
         assert_eq!(offsets(&log, 0).len(), count);
         assert!(!has_index());
     }
     let directory = directory(root.path());
-    let _log = directory.open_log("a-0", small(), NOW).unwrap();
+    let _log = directory.load_log("a-0", small(), NOW).unwrap();
     directory.close(0).unwrap();
     assert!(has_index(), "Apache Kafka expects it after a clean stop");
 }

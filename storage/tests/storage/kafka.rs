@@ -5,7 +5,7 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use storage::{compaction::PaceDecision, config::Config, log::Log};
+use storage::{compaction::PaceDecision, config::LogSettings, log::Log};
 use tempfile::TempDir;
 
 use crate::common::{NOW, directory, whole_batches};
@@ -74,9 +74,9 @@ fn copy(is_wanted: impl Fn(&str) -> bool) -> TempDir {
 }
 
 fn with_log<T>(root: &TempDir, name: &str, look: impl FnOnce(&Arc<Log>) -> T) -> T {
-    let config = Config { compact: name.starts_with("compacted"), ..Config::default() };
+    let settings = LogSettings { compact: name.starts_with("compacted"), ..LogSettings::default() };
     let directory = directory(root.path());
-    let seen = look(&directory.open_log(name, config, NOW).unwrap());
+    let seen = look(&directory.load_log(name, settings, NOW).unwrap());
     directory.close(0).unwrap();
     seen
 }

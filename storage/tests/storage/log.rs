@@ -12,7 +12,7 @@ use std::{
 use protocol::batch::{Batch, BatchBuilder};
 use storage::{
     aborted::AbortedTxn,
-    config::Config,
+    config::LogSettings,
     directory::{Directory, FolderState},
     disk,
     error::Error,
@@ -35,7 +35,7 @@ fn what_was_appended_is_read_before_and_after_reopening() {
     {
         let directory = directory(dir.path());
         assert_eq!(directory.shutdown(), ShutdownKind::PowerLost, "the last shutdown is unknown");
-        let log = directory.open_log("orders-0", small(), NOW).unwrap();
+        let log = directory.load_log("orders-0", small(), NOW).unwrap();
         for at in 0..100 {
             let appended = log.append(&batch(3, NOW + at), 5, NOW).unwrap();
             assert_eq!(appended.base_offset, at * 3);
@@ -49,7 +49,7 @@ fn what_was_appended_is_read_before_and_after_reopening() {
     let directory = directory(dir.path());
     assert_eq!(directory.shutdown(), ShutdownKind::Clean);
     assert_eq!(directory.previous_broker_epoch(), Some(7));
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (0, 300));
     assert_eq!(log.flushed_offset(), 300);
     assert_eq!(log.epochs(), [(5, 0)]);
@@ -77,7 +77,7 @@ fn the_epoch_of_a_clean_stop_is_kept_until_a_start_has_opened_all_logs() {
 fn the_two_checkpoints_are_written_each_in_its_own_time() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     log.append(&batch(10, NOW), 0, NOW).unwrap();
     log.delete_records(4).unwrap();
     directory.flush(&log, 10).unwrap();
@@ -100,7 +100,7 @@ fn the_two_checkpoints_are_written_each_in_its_own_time() {
 fn epochs_may_begin_while_others_flush() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let epochs = 300;
     std::thread::scope(|scope| {
         let flushing = scope.spawn(|| while log.flush().unwrap() < epochs {});
@@ -120,7 +120,7 @@ fn a_killed_broker_finds_all_it_wrote_but_a_torn_end() {
     let dir = tempfile::tempdir().unwrap();
     {
         let directory = directory(dir.path());
-        let log = directory.open_log("orders-0", small(), NOW).unwrap();
+        let log = directory.load_log("orders-0", small(), NOW).unwrap();
         for at in 0..200 {
             log.append(&batch(3, NOW + at), 0, NOW).unwrap();
         }
@@ -132,7 +132,7 @@ fn a_killed_broker_finds_all_it_wrote_but_a_torn_end() {
     file.set_len(size - 5).unwrap();
     let directory = directory(dir.path());
     assert_eq!(directory.shutdown(), ShutdownKind::Killed);
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     assert_eq!(log.end_offset(), 597);
     assert_eq!(offsets(&log, 0), (0..597).collect::<Vec<_>>());
     log.append(&batch(3, NOW), 0, NOW).unwrap();
@@ -146,7 +146,7 @@ fn zeros_at_the_end_of_kafkas_indexes_are_no_entries() {
     let dir = tempfile::tempdir().unwrap();
     {
         let directory = directory(dir.path());
-        let log = directory.open_log("orders-0", small(), NOW).unwrap();
+        let log = directory.load_log("orders-0", small(), NOW).unwrap();
         for at in 0..20 {
             log.append(&batch(1, NOW + at), 0, NOW).unwrap();
         }
@@ -163,7 +163,7 @@ fn zeros_at_the_end_of_kafkas_indexes_are_no_entries() {
     }
     let directory = directory(dir.path());
     assert_eq!(directory.shutdown(), ShutdownKind::Clean);
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     log.append(&batch(1, NOW + 20), 0, NOW).unwrap();
     assert_eq!(log.segment_count(), 1, "the indexes are not full");
     assert_eq!(offsets(&log, 0), (0..21).collect::<Vec<_>>());
@@ -176,7 +176,7 @@ fn duplicates_are_acknowledged_and_gaps_refused_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for start in ["fresh", "killed", "closed"] {
         let directory = directory(dir.path());
-        let log = directory.open_log("orders-0", small(), NOW).unwrap();
+        let log = directory.load_log("orders-0", small(), NOW).unwrap();
         if start == "fresh" {
             for at in 0..7 {
                 log.append(&idempotent(9, 0, at * 2, 2), 0, NOW).unwrap();
@@ -205,7 +205,7 @@ fn duplicates_are_acknowledged_and_gaps_refused_across_a_restart() {
 fn an_open_transaction_holds_back_the_last_stable_offset() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let append = |batch: &Batch| log.append(batch, 0, NOW).unwrap();
     let end = |producer, commit| {
         let origin = AppendOrigin::Coordinator { transaction_version: 0 };
@@ -235,7 +235,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
     const COUNT: i64 = 600;
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let append = |batch| log.append(&batch, 0, NOW).unwrap();
     let end = |producer, commit| append(marker(producer, 0, 0, commit));
     // Ends in another segment than it begins in.
@@ -279,7 +279,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
 fn ended_transactions_are_forgotten_with_each_round_of_retention() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     log.append(&transactional(1, 0, 2), 0, NOW).unwrap();
     log.append(&marker(1, 0, 0, true), 0, NOW).unwrap();
     log.retain(3, NOW).unwrap();
@@ -291,7 +291,7 @@ fn ended_transactions_are_forgotten_with_each_round_of_retention() {
 fn the_last_stable_offset_is_never_below_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     log.append(&transactional(1, 0, 2), 0, NOW).unwrap();
     log.append(&batch(8, NOW), 0, NOW).unwrap();
     assert_eq!(log.last_stable_offset(10, NOW).unwrap(), 0);
@@ -340,8 +340,8 @@ impl tracing::Subscriber for Lines {
 fn what_has_waited_for_flush_ms_is_due() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let config = Config { flush_ms: 1000, ..small() };
-    let log = directory.open_log("orders-0", config, NOW).unwrap();
+    let settings = LogSettings { flush_ms: 1000, ..small() };
+    let log = directory.load_log("orders-0", settings, NOW).unwrap();
     assert!(!log.flush_due(NOW + 5000), "there is nothing to flush");
     log.append(&batch(1, NOW), 0, NOW).unwrap();
     log.append(&batch(1, NOW), 0, NOW + 900).unwrap();
@@ -360,8 +360,8 @@ fn a_segment_that_was_written_to_for_segment_ms_is_followed_by_another() {
     let segments = |name: &str, jitter_ms: i64, later: i64| {
         let dir = tempfile::tempdir().unwrap();
         let directory = directory(dir.path());
-        let config = Config { segment_ms: 1000, segment_jitter_ms: jitter_ms, ..small() };
-        let log = directory.open_log(name, config, NOW).unwrap();
+        let settings = LogSettings { segment_ms: 1000, segment_jitter_ms: jitter_ms, ..small() };
+        let log = directory.load_log(name, settings, NOW).unwrap();
         log.append(&batch(1, NOW), 0, NOW).unwrap();
         log.append(&batch(1, NOW + later), 0, NOW).unwrap();
         log.segment_count()
@@ -393,8 +393,8 @@ fn whatever_is_deleted_is_said() {
     let _here = tracing::subscriber::set_default(Arc::clone(&lines));
     {
         let directory = directory(dir.path());
-        let config = Config { retention_ms: 1000, ..small() };
-        let log = directory.open_log("orders-0", config, NOW).unwrap();
+        let settings = LogSettings { retention_ms: 1000, ..small() };
+        let log = directory.load_log("orders-0", settings, NOW).unwrap();
         for _ in 0..40 {
             log.append(&batch(10, NOW), 0, NOW).unwrap();
         }
@@ -428,7 +428,7 @@ fn whatever_is_deleted_is_said() {
     std::fs::write(dir.path().join(".lock"), "another start of the machine").unwrap();
     let directory = directory(dir.path());
     assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
-    directory.open_log("orders-0", small(), NOW).unwrap();
+    directory.load_log("orders-0", small(), NOW).unwrap();
     said(&["WARN", "cut the log", damaged.to_str().unwrap()]);
     said(&["WARN", "removed a segment", lost.to_str().unwrap()]);
 }
@@ -455,14 +455,14 @@ fn an_abort_does_not_read_those_before_it() {
     let open = || Directory::open(Arc::clone(&disk), dir.path(), &identity(), 64, NOW).unwrap();
     {
         let directory = open();
-        let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
+        let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
         (0..100).for_each(|at| abort(&log, at));
         assert!(reads.load(Ordering::Relaxed) <= 1);
         assert_eq!(log.aborted(0, 200, NOW).unwrap().len(), 100);
     }
     reads.store(0, Ordering::Relaxed);
     let directory = open();
-    let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
+    let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
     (100..200).for_each(|at| abort(&log, at));
     // Recovery looks for what is too much at its end.
     assert!(reads.load(Ordering::Relaxed) <= 3);
@@ -492,7 +492,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
     let batches = 300;
     {
         let directory = open();
-        let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
+        let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
         for _ in 0..batches {
             log.append(&large, 0, NOW).unwrap();
         }
@@ -502,7 +502,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
         // Killed.
     }
     let directory = open();
-    let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
+    let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
     reads.store(0, Ordering::Relaxed);
     assert_eq!(log.last_stable_offset(batches, NOW).unwrap(), batches);
     let reads = reads.load(Ordering::Relaxed);
@@ -517,14 +517,14 @@ fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
     let mut builder = BatchBuilder::new().producer(1, 0, 0);
     builder.push(NOW - 2 * DAY, None, Some(b"v"), &[]);
     let old = builder.build().unwrap();
-    let config = || Config { retention_ms: -1, ..small() };
+    let settings = || LogSettings { retention_ms: -1, ..small() };
     {
         let directory = directory(dir.path());
-        let log = directory.open_log("orders-0", config(), NOW).unwrap();
+        let log = directory.load_log("orders-0", settings(), NOW).unwrap();
         assert_eq!(log.append(&old, 0, NOW).unwrap().duplicate, None);
     }
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", config(), NOW).unwrap();
+    let log = directory.load_log("orders-0", settings(), NOW).unwrap();
     let again = || log.append(&old, 0, NOW).unwrap().duplicate.is_some();
     assert!(again());
     log.retain(1, NOW + DAY - 1).unwrap();
@@ -540,7 +540,7 @@ fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
 fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let standing = |bumps| log.verification_guard(1, 0, bumps, NOW);
     let append = |standing, bumps, sequence| {
         let origin = AppendOrigin::Transaction { standing, bumps };
@@ -581,7 +581,7 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
 fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let late = log.verification_guard(1, 0, false, NOW).unwrap();
     let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
@@ -603,7 +603,7 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
 fn a_log_that_starts_over_does_not_wait_for_an_announced_batch() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     log.announce(transactional(1, 0, 2).header(), false, NOW).unwrap();
     log.truncate_fully(2, NOW).unwrap();
     log.append(&transactional(1, 2, 2), 0, NOW).unwrap();
@@ -613,10 +613,10 @@ fn a_log_that_starts_over_does_not_wait_for_an_announced_batch() {
 fn a_verification_outlasts_the_expiry_of_its_producer() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
-    let later = NOW + log.config().producer_id_expiration_ms;
+    let later = NOW + log.settings().producer_id_expiration_ms;
     let origin = AppendOrigin::Transaction {
         standing: log.verification_guard(1, 0, false, later).unwrap(),
         bumps: false,
@@ -630,7 +630,7 @@ fn a_verification_outlasts_the_expiry_of_its_producer() {
 fn offsets_in_a_transaction_have_no_sequence() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let origin = AppendOrigin::Offsets { standing: VerificationGuard::Unverified };
     for at in 0..3 {
         let mut batch = BatchBuilder::new().producer(1, 0, -1).transactional();
@@ -644,7 +644,7 @@ fn offsets_in_a_transaction_have_no_sequence() {
 fn records_are_found_by_their_time() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     assert_eq!(log.offset_for_timestamp(0).unwrap(), None);
     assert_eq!(log.offset_of_max_timestamp().unwrap(), None);
     for at in 0..100 {
@@ -671,8 +671,8 @@ fn records_are_found_by_their_time() {
 fn retention_deletes_from_the_start_and_readers_finish() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let config = Config { retention_bytes: 8192, ..small() };
-    let log = directory.open_log("orders-0", config, NOW).unwrap();
+    let settings = LogSettings { retention_bytes: 8192, ..small() };
+    let log = directory.load_log("orders-0", settings, NOW).unwrap();
     for at in 0..300 {
         log.append(&batch(3, NOW + at), 0, NOW).unwrap();
     }
@@ -700,7 +700,7 @@ fn retention_deletes_from_the_start_and_readers_finish() {
 fn a_follower_takes_batches_from_a_time_of_larger_segments() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let size = small().segment_bytes as usize;
     let mut large = BatchBuilder::new().leader_epoch(1);
     large.push(NOW, None, Some(&vec![7; size]), &[]);
@@ -713,7 +713,7 @@ fn a_follower_takes_batches_from_a_time_of_larger_segments() {
     drop(log);
     drop(directory);
     let log = self::directory(dir.path());
-    let log = log.open_log("orders-0", small(), NOW).unwrap();
+    let log = log.load_log("orders-0", small(), NOW).unwrap();
     assert_eq!(offsets(&log, 0), [0, 1]);
 }
 
@@ -721,7 +721,7 @@ fn a_follower_takes_batches_from_a_time_of_larger_segments() {
 fn nothing_is_called_committed_that_was_truncated_or_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     for _ in 0..8 {
         log.append(&batch(1, NOW), 1, NOW).unwrap();
     }
@@ -736,7 +736,7 @@ fn nothing_is_called_committed_that_was_truncated_or_deleted() {
     assert_eq!(directory.committed_offset("orders-0"), Some(5));
     assert_eq!(directory.committed_offset("orders-1"), Some(3));
     // A log of another topic with the same name.
-    directory.open_log("orders-1", small(), NOW).unwrap();
+    directory.load_log("orders-1", small(), NOW).unwrap();
     assert_eq!(directory.committed_offset("orders-1"), None);
 }
 
@@ -744,7 +744,7 @@ fn nothing_is_called_committed_that_was_truncated_or_deleted() {
 fn a_follower_truncates_and_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     for at in 0..100 {
         let epoch = if at < 50 { 1 } else { 2 };
         log.append(&batch(3, NOW + at), epoch, NOW).unwrap();
@@ -773,7 +773,7 @@ fn a_follower_truncates_and_goes_on() {
 fn one_sync_serves_all_who_wait() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let (sender, receiver) = std::sync::mpsc::channel();
     for _ in 0..10 {
         let end = log.append(&batch(3, NOW), 0, NOW).unwrap().last_offset + 1;
@@ -796,7 +796,7 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
     let held = directory(dir.path());
     let again = Directory::open(disk::real(), dir.path(), &identity(), 64, NOW).unwrap_err();
     assert!(matches!(again, Error::InUse { .. }));
-    let log = held.open_log("a-b-0", small(), NOW).unwrap();
+    let log = held.load_log("a-b-0", small(), NOW).unwrap();
     let id = uuid::Uuid::from_u128(77);
     held.set_topic_id("a-b-0", id).unwrap();
     assert_eq!(held.topic_id("a-b-0").unwrap(), Some(id));
@@ -811,7 +811,7 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
     held.remove(&name).unwrap();
     assert!(held.logs().unwrap().is_empty());
     // The same name begins anew.
-    let log = held.open_log("a-b-0", small(), NOW).unwrap();
+    let log = held.load_log("a-b-0", small(), NOW).unwrap();
     assert_eq!(log.end_offset(), 0);
     drop((log, slice, held));
     let stranger = NodeIdentity { node_id: 2, ..identity() };
@@ -824,7 +824,7 @@ fn ten_times_as_many_logs_as_open_files() {
     let dir = tempfile::tempdir().unwrap();
     let directory = Directory::open(disk::real(), dir.path(), &identity(), 8, NOW).unwrap();
     let logs: Vec<Arc<Log>> =
-        (0..80).map(|at| directory.open_log(&format!("t-{at}"), small(), NOW).unwrap()).collect();
+        (0..80).map(|at| directory.load_log(&format!("t-{at}"), small(), NOW).unwrap()).collect();
     for _ in 0..3 {
         for log in &logs {
             log.append(&batch(1, NOW), 0, NOW).unwrap();

@@ -17,7 +17,7 @@ use protocol::{
 use storage::{
     aborted::AbortedTxn,
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     disk::OpenMode,
     error::Error,
@@ -173,7 +173,7 @@ struct Life {
     seed: u64,
     random: Random,
     disk: FaultyDisk,
-    config: Config,
+    settings: LogSettings,
     clock: i64,
     leader_epoch: i32,
     high_watermark: i64,
@@ -198,7 +198,7 @@ impl Life {
         let delete = random.chance(60);
         let compact = !delete || random.chance(30);
         let either = |random: &mut Random, value| if random.chance(70) { value } else { -1 };
-        let config = Config {
+        let settings = LogSettings {
             segment_bytes: 700 + u32::try_from(random.below(2000)).unwrap(),
             index_interval_bytes: 1 + u32::try_from(random.below(600)).unwrap(),
             segment_ms: if random.chance(30) { 40 } else { i64::MAX },
@@ -209,13 +209,13 @@ impl Life {
             min_cleanable_dirty_ratio: 0.0,
             delete,
             compact,
-            ..Config::default()
+            ..LogSettings::default()
         };
         Life {
             seed,
             disk: FaultyDisk::new(seed, Path::new(ROOT)),
             random,
-            config,
+            settings,
             clock: NOW,
             leader_epoch: 0,
             high_watermark: 0,
@@ -266,7 +266,7 @@ impl Life {
         let directory =
             Directory::open(self.disk.disk(), root, &identity(), 8, self.clock).unwrap();
         assert_eq!(directory.shutdown(), expected);
-        let log = directory.open_log(NAME, self.config.clone(), self.clock).unwrap();
+        let log = directory.load_log(NAME, self.settings.clone(), self.clock).unwrap();
         directory.recovered().unwrap();
         (directory, log)
     }
@@ -544,17 +544,19 @@ impl Life {
             }
         };
         delete_while(&mut |at| at + 1 < segments.len() && end_of(at) <= self.start);
-        if let (true, Ok(keep)) = (self.config.delete, u64::try_from(self.config.retention_bytes)) {
+        if let (true, Ok(keep)) =
+            (self.settings.delete, u64::try_from(self.settings.retention_bytes))
+        {
             let size_from = |at: usize| segments[at..].iter().map(|(_, size)| *size).sum::<u64>();
             delete_while(&mut |at| size_from(at + 1) >= keep);
         }
-        if self.config.delete && self.config.retention_ms >= 0 {
+        if self.settings.delete && self.settings.retention_ms >= 0 {
             delete_while(&mut |at| {
                 let inside = segments[at].0..end_of(at);
                 let entries = self.entries.iter().map(|entry| &entry.header);
                 let inside = entries.filter(|header| inside.contains(&header.base_offset));
                 let newest = inside.map(|header| header.max_timestamp).max();
-                newest.is_none_or(|newest| self.clock - newest > self.config.retention_ms)
+                newest.is_none_or(|newest| self.clock - newest > self.settings.retention_ms)
             });
         }
         let start = match gone.checked_sub(1) {
@@ -577,7 +579,7 @@ impl Life {
     }
 
     fn compact(&mut self, directory: &Directory, log: &Log) {
-        if !self.config.compact {
+        if !self.settings.compact {
             return;
         }
         let cleaned = directory.cleaned_offset(NAME);

@@ -9,7 +9,7 @@ use std::{
 use protocol::batch::{Batch, BatchBuilder};
 use storage::{
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     disk,
     error::Error,
@@ -28,15 +28,15 @@ const SETTINGS: CompactionSettings = CompactionSettings {
     decompressed_max: 1 << 20,
 };
 
-fn config() -> Config {
-    Config {
+fn settings() -> LogSettings {
+    LogSettings {
         segment_bytes: 3000,
         index_interval_bytes: 300,
         min_cleanable_dirty_ratio: 0.0,
         retention_ms: -1,
         // Deleted files are never removed here, because a slow reader may still use them.
         file_delete_delay_ms: i64::MAX / 2,
-        ..Config::default()
+        ..LogSettings::default()
     }
 }
 
@@ -143,11 +143,15 @@ fn check(batch: &Batch) {
 }
 
 /// Appends so many batches and calls `change` after each, with readers at work.
-fn with_readers(config: Config, batches: i64, change: impl Fn(&Directory, &Changing<'_>, i64)) {
+fn with_readers(
+    settings: LogSettings,
+    batches: i64,
+    change: impl Fn(&Directory, &Changing<'_>, i64),
+) {
     let root = tempfile::tempdir().unwrap();
     // Few files at a time: they are opened again and again, under whatever name they have by then.
     let directory = open(root.path(), 4);
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     let changing =
         Changing { log: &log, holes_below: AtomicI64::new(0), ended: AtomicBool::new(false) };
     std::thread::scope(|scope| {
@@ -185,7 +189,7 @@ impl Drop for Ends<'_> {
 
 #[test]
 fn of_a_log_that_grows() {
-    with_readers(config(), 1500, |_, changing, at| {
+    with_readers(settings(), 1500, |_, changing, at| {
         if at % 100 == 0 {
             changing.log.flush().unwrap();
         }
@@ -194,7 +198,7 @@ fn of_a_log_that_grows() {
 
 #[test]
 fn of_a_log_whose_oldest_segments_go() {
-    let small = Config { retention_bytes: 12_000, ..config() };
+    let small = LogSettings { retention_bytes: 12_000, ..settings() };
     with_readers(small, 1000, |_, changing, at| {
         let log = changing.log;
         if at % 20 == 0 {
@@ -209,13 +213,13 @@ fn of_a_log_whose_oldest_segments_go() {
 
 #[test]
 fn of_a_log_that_is_compacted() {
-    let compacted = Config { delete: false, compact: true, ..config() };
+    let compacted = LogSettings { delete: false, compact: true, ..settings() };
     with_readers(compacted, 800, compact);
 }
 
 #[test]
 fn of_a_log_that_is_compacted_and_whose_oldest_segments_go() {
-    let both = Config { retention_bytes: 9000, compact: true, ..config() };
+    let both = LogSettings { retention_bytes: 9000, compact: true, ..settings() };
     with_readers(both, 800, |directory, changing, at| {
         compact(directory, changing, at);
         if at % 30 == 0 {

@@ -17,7 +17,7 @@ use std::{
 use storage::{
     checkpoint,
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::{Directory, FolderState},
     disk::{self, Disk},
     error::Error,
@@ -59,7 +59,7 @@ fn naming(root: &Path, name: &str) -> Vec<&'static str> {
 
 /// A log with an entry in each checkpoint, which is then deleted.
 fn checkpointed_and_deleted(directory: &Directory, name: &str) {
-    let log = directory.open_log(name, small(), NOW).unwrap();
+    let log = directory.load_log(name, small(), NOW).unwrap();
     fill(&log, 5);
     directory.flush(&log, 50).unwrap();
     log.delete_records(20).unwrap();
@@ -74,7 +74,7 @@ fn a_log_made_anew_has_nothing_of_its_namesake_after_a_kill() {
     let root = tempfile::tempdir().unwrap();
     let old = directory(root.path());
     checkpointed_and_deleted(&old, NAME);
-    let log = old.open_log(NAME, small(), NOW).unwrap();
+    let log = old.load_log(NAME, small(), NOW).unwrap();
     assert_eq!(naming(root.path(), NAME), [""; 0]);
     fill(&log, 1);
     drop((log, old));
@@ -82,7 +82,7 @@ fn a_log_made_anew_has_nothing_of_its_namesake_after_a_kill() {
     let directory = directory(root.path());
     assert_eq!(directory.shutdown(), ShutdownKind::Killed);
     assert_eq!(directory.cleaned_offset(NAME), None);
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (0, 10));
     assert_eq!(offsets(&log, 0).len(), 10);
 }
@@ -93,7 +93,7 @@ fn a_log_that_is_moved_to_where_its_namesake_was_has_nothing_of_it() {
     let directory = directory(root.path());
     checkpointed_and_deleted(&directory, NAME);
     let copy = FolderState::Future.name_of(NAME);
-    let copy = directory.open_log(&copy, small(), NOW).unwrap();
+    let copy = directory.load_log(&copy, small(), NOW).unwrap();
     fill(&copy, 1);
     directory.rename(&copy, NAME, FolderState::Live).unwrap();
     assert_eq!(naming(root.path(), NAME), [CHECKPOINTS[0]]);
@@ -117,12 +117,12 @@ fn records_deleted_from_a_log_that_is_moved_stay_deleted_after_a_kill() {
     let root = tempfile::tempdir().unwrap();
     let old = directory(root.path());
     let copy = FolderState::Future.name_of(NAME);
-    let copy = old.open_log(&copy, small(), NOW).unwrap();
+    let copy = old.load_log(&copy, small(), NOW).unwrap();
     fill(&copy, 3);
     copy.delete_records(25).unwrap();
     old.rename(&copy, NAME, FolderState::Live).unwrap();
     drop((copy, old));
-    let log = directory(root.path()).open_log(NAME, small(), NOW).unwrap();
+    let log = directory(root.path()).load_log(NAME, small(), NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (25, 30));
 }
 
@@ -133,7 +133,7 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
     for calls in 1.. {
         let disk = FaultyDisk::new(calls, root);
         let old = open(disk.disk(), root);
-        let copy = old.open_log(&FolderState::Future.name_of(NAME), small(), NOW).unwrap();
+        let copy = old.load_log(&FolderState::Future.name_of(NAME), small(), NOW).unwrap();
         fill(&copy, 3);
         copy.delete_records(25).unwrap();
         copy.flush().unwrap();
@@ -145,7 +145,7 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
         if is_done || new.logs().unwrap().iter().any(|it| it.name == NAME) {
             let recovery_points =
                 checkpoint::read_offsets(&*disk.disk(), &root.join(CHECKPOINTS[0])).unwrap();
-            let log = new.open_log(NAME, small(), NOW).unwrap();
+            let log = new.load_log(NAME, small(), NOW).unwrap();
             assert_eq!(
                 (log.start_offset(), log.end_offset(), recovery_points.get(NAME)),
                 (25, 30, Some(&30)),
@@ -177,7 +177,7 @@ fn who_flushes_a_log_does_not_wait_while_a_checkpoint_is_written() {
         });
         open(disk, root.path())
     };
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 2);
     log.delete_records(5).unwrap();
     thread::scope(|scope| {
@@ -213,11 +213,11 @@ fn many_logs_made_anew_cost_one_write_of_each_checkpoint_and_new_names_none() {
     writes.store(0, Ordering::Relaxed);
     for at in 0..20 {
         let name = format!("payments-{at}");
-        directory.open_log(&name, small(), NOW).unwrap();
+        directory.load_log(&name, small(), NOW).unwrap();
     }
     assert_eq!(writes.load(Ordering::Relaxed), 0);
     for name in &names {
-        directory.open_log(name, small(), NOW).unwrap();
+        directory.load_log(name, small(), NOW).unwrap();
     }
     assert_eq!(writes.load(Ordering::Relaxed), 3);
 }
@@ -240,7 +240,7 @@ fn a_log_may_be_deleted_while_a_flush_writes_its_leader_epochs() {
         });
         open(disk, root.path())
     };
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 1);
     thread::scope(|scope| {
         let flush = scope.spawn(|| log.flush());
@@ -280,13 +280,13 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
     let root = tempfile::tempdir().unwrap();
     {
         let directory = directory(root.path());
-        let log = directory.open_log(NAME, small(), NOW).unwrap();
+        let log = directory.load_log(NAME, small(), NOW).unwrap();
         fill(&log, 40);
         assert!(log.segment_count() > 2);
         directory.close(1).unwrap();
     }
     let directory = directory(root.path());
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     let slice = log.read(0, 1000, true, 400).unwrap();
     let name = directory.rename(&log, NAME, FolderState::Deleted).unwrap();
     directory.remove(&name).unwrap();
@@ -296,7 +296,7 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
     assert!(matches!(log.flush(), Err(Error::Gone { .. })));
 
     // One that was never read, and whose records have no time.
-    let log = directory.open_log("orders-1", small(), NOW).unwrap();
+    let log = directory.load_log("orders-1", small(), NOW).unwrap();
     log.append(&batch(1, -1), 0, NOW).unwrap();
     let slice = log.read(0, 1000, true, 1).unwrap();
     directory.remove("orders-1").unwrap();
@@ -310,12 +310,12 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
 fn who_still_reads_of_a_removed_log_finds_it_gone_when_its_file_is_not_open_any_more() {
     let root = tempfile::tempdir().unwrap();
     let directory = Directory::open(disk::real(), root.path(), &identity(), 1, NOW).unwrap();
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 1);
     let slice = log.read(0, 1000, true, 10).unwrap();
     drop(log);
     directory.remove(NAME).unwrap();
-    let other = directory.open_log("orders-1", small(), NOW).unwrap();
+    let other = directory.load_log("orders-1", small(), NOW).unwrap();
     fill(&other, 1);
     assert!(matches!(slice.read(), Err(Error::Gone { .. })));
     assert!(!directory.is_offline());
@@ -339,7 +339,7 @@ fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     for kept in ["nothing", "a slice", "the log"] {
-        let log = directory.open_log(NAME, small(), NOW).unwrap();
+        let log = directory.load_log(NAME, small(), NOW).unwrap();
         fill(&log, 40);
         log.flush().unwrap();
         let slice = log.read(0, 1000, true, 400).unwrap();
@@ -358,8 +358,8 @@ fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
 fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let config = Config { retention_ms: 1000, file_delete_delay_ms: 500, ..small() };
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let settings = LogSettings { retention_ms: 1000, file_delete_delay_ms: 500, ..small() };
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     fill(&log, 40);
     let deleted = || {
         let files = std::fs::read_dir(log.dir()).unwrap();
@@ -380,8 +380,8 @@ fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
 fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let config = Config { retention_ms: 1000, ..small() };
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let settings = LogSettings { retention_ms: 1000, ..small() };
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     let later = NOW + 3_600_000;
     log.append(&batch(1, later), 0, NOW).unwrap();
     while log.segment_count() < 2 {
@@ -400,7 +400,7 @@ fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
 fn a_dropped_log_has_no_open_files() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 40);
     let name = directory.rename(&log, NAME, FolderState::Stray).unwrap();
     drop(log);
@@ -412,24 +412,25 @@ fn a_dropped_log_has_no_open_files() {
 #[test]
 fn a_compaction_stops_when_retention_has_removed_what_it_was_about_to_read() {
     let root = tempfile::tempdir().unwrap();
-    let config = Config { compact: true, retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
+    let settings =
+        LogSettings { compact: true, retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     {
         let directory = directory(root.path());
-        let log = directory.open_log(NAME, config.clone(), NOW).unwrap();
+        let log = directory.load_log(NAME, settings.clone(), NOW).unwrap();
         fill(&log, 40);
         directory.close(1).unwrap();
     }
     let directory = directory(root.path());
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     let dirty = log.dirty(None, 400, NOW).unwrap();
-    let settings = CompactionSettings {
+    let compaction = CompactionSettings {
         map_bytes: 1 << 16,
         map_load_factor: 0.9,
         buffer_bytes: 1 << 12,
         decompressed_max: 1 << 20,
     };
     let removed = AtomicBool::new(false);
-    log.compact(&dirty, &settings, NOW, &mut |_| {
+    log.compact(&dirty, &compaction, NOW, &mut |_| {
         if !removed.swap(true, Ordering::Relaxed) {
             assert!(log.retain(400, NOW + 5000).unwrap() > 2);
             log.retain(400, NOW + 5000).unwrap();
@@ -446,7 +447,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
     let root = tempfile::tempdir().unwrap();
     {
         let directory = directory(root.path());
-        let log = directory.open_log(NAME, small(), NOW).unwrap();
+        let log = directory.load_log(NAME, small(), NOW).unwrap();
         fill(&log, 40);
         directory.close(1).unwrap();
     }
@@ -486,9 +487,9 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
             Ok(())
         })
     };
-    let config = Config { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
+    let settings = LogSettings { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     let directory = open(disk, root.path());
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     fill(&log, 1);
     thread::scope(|scope| {
         let appending = scope.spawn(|| {
@@ -529,9 +530,9 @@ fn retention_does_not_wait_for_a_flush_and_the_flush_passes_over_what_it_has_del
         }
         Ok(())
     });
-    let config = Config { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
+    let settings = LogSettings { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     let directory = open(disk, root.path());
-    let log = directory.open_log(NAME, config, NOW).unwrap();
+    let log = directory.load_log(NAME, settings, NOW).unwrap();
     fill(&log, 60);
     log.append(&batch(1, NOW + 9000), 0, NOW).unwrap();
     thread::scope(|scope| {

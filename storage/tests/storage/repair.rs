@@ -13,7 +13,7 @@ use std::{
 use protocol::batch::{Batch, BatchBuilder, BatchHeader, HEADER_SIZE};
 use storage::{
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     disk::{OpenMode, write_all},
     error::Error,
@@ -293,9 +293,9 @@ fn compacted_logs_that_differ_repair_each_other() {
 
 #[test]
 fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
-    for (config, rounds) in [(small(), 0), (compacted(), 4)] {
+    for (settings, rounds) in [(small(), 0), (compacted(), 4)] {
         let (good, other) =
-            (Node::filled(config.clone()), Node::filled(config.clone()).compact(rounds));
+            (Node::filled(settings.clone()), Node::filled(settings.clone()).compact(rounds));
         for step in 0.. {
             let node = good.with_flip(&good.files("log")[0], 70, 0);
             let before = read(&node.log);
@@ -311,7 +311,7 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
             } else {
                 disk.lose_power()
             }
-            let node = Node::open(disk, config.clone());
+            let node = Node::open(disk, settings.clone());
             assert!([before, read(&other.log)].contains(&read(&node.log)), "step {step}");
             scrub(&node.log, &[&other]).unwrap();
             assert_eq!(read(&node.log), read(&other.log), "step {step}");
@@ -387,7 +387,7 @@ fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key(
 
 #[test]
 fn no_crash_makes_deleted_segments_look_lost() {
-    let old = Node::filled(Config { retention_ms: 1000, ..small() });
+    let old = Node::filled(LogSettings { retention_ms: 1000, ..small() });
     let deletions: [fn(&Log) -> bool; 2] = [
         |log| log.truncate_fully(1000, NOW).is_ok(),
         |log| log.retain(log.end_offset(), NOW + 2000).is_ok(),
@@ -413,7 +413,7 @@ fn no_crash_makes_deleted_segments_look_lost() {
 
 #[test]
 fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
-    let good = Node::filled(Config { retention_ms: 1000, ..small() });
+    let good = Node::filled(LogSettings { retention_ms: 1000, ..small() });
     let node = good.restarted(|disk| {
         let file = disk.disk().open(&good.files("log")[0], OpenMode::Open).unwrap();
         file.set_size(0).unwrap();
@@ -469,8 +469,8 @@ fn purges_survive_a_restart_and_a_compaction_by_another_program_counts_as_one() 
 
 #[test]
 fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches() {
-    for (config, rounds) in [(small(), 0), (compacted(), 0), (compacted(), 1), (compacted(), 4)] {
-        let good = Node::filled(config).compact(rounds);
+    for (settings, rounds) in [(small(), 0), (compacted(), 0), (compacted(), 1), (compacted(), 4)] {
+        let good = Node::filled(settings).compact(rounds);
         let path = &good.files("log")[0];
         for (size, header) in headers(&good.bytes(path)) {
             let case = format!("{rounds} compactions, offset {}", header.base_offset);
@@ -503,7 +503,7 @@ fn a_sector_that_the_scrub_cannot_read_is_repaired_and_its_directory_stays_onlin
     });
     let (root, good) = (tempfile::tempdir().unwrap(), Node::filled(small()));
     let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
-    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    let log = directory.load_log(NAME, small(), NOW).unwrap();
     fill(&log, 0);
     IS_BAD.store(true, Ordering::Relaxed);
     assert_eq!(scrub(&log, &[&good]).unwrap(), 1);
@@ -512,15 +512,15 @@ fn a_sector_that_the_scrub_cannot_read_is_repaired_and_its_directory_stays_onlin
 }
 
 impl Node {
-    fn open(disk: FaultyDisk, config: Config) -> Self {
+    fn open(disk: FaultyDisk, settings: LogSettings) -> Self {
         let directory = Directory::open(disk.disk(), ROOT.as_ref(), &identity(), 64, NOW).unwrap();
-        let log = directory.open_log(NAME, config, NOW).unwrap();
+        let log = directory.load_log(NAME, settings, NOW).unwrap();
         Self { disk, directory, log }
     }
 
     /// Its files are as a clean stop leaves them.
-    fn filled(config: Config) -> Self {
-        let node = Self::open(FaultyDisk::new(0, ROOT.as_ref()), config);
+    fn filled(settings: LogSettings) -> Self {
+        let node = Self::open(FaultyDisk::new(0, ROOT.as_ref()), settings);
         fill(&node.log, 0);
         node.compact(0)
     }
@@ -550,7 +550,7 @@ impl Node {
         let disk = self.disk.copy();
         disk.restart();
         change(&disk);
-        Self::open(disk, Config::clone(&self.log.config()))
+        Self::open(disk, LogSettings::clone(&self.log.settings()))
     }
 
     fn with_flip(&self, path: &Path, position: usize, bit: usize) -> Self {
@@ -601,8 +601,8 @@ impl RepairSource for Node {
     }
 }
 
-fn compacted() -> Config {
-    Config { compact: true, delete_retention_ms: 0, ..small() }
+fn compacted() -> LogSettings {
+    LogSettings { compact: true, delete_retention_ms: 0, ..small() }
 }
 
 /// Three segments with several epochs, tombstones, and transactions that span segments. Every other one is aborted.

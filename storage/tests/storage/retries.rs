@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use protocol::batch::{Batch, BatchBuilder};
 use storage::{
     compaction::{CompactionSettings, PaceDecision},
-    config::Config,
+    config::LogSettings,
     directory::Directory,
     log::Log,
     producers::{AppendOrigin, ProducerTable},
@@ -57,7 +57,7 @@ fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
             node.directory.checkpoint_start_offsets().unwrap();
         } else {
             // This writes the checkpoint too.
-            let other = node.directory.open_log("t-1", small(), NOW).unwrap();
+            let other = node.directory.load_log("t-1", small(), NOW).unwrap();
             other.truncate_fully(5, NOW).unwrap();
         }
         let Node { log, .. } = &node.reopen(FaultyDisk::lose_power);
@@ -169,8 +169,8 @@ impl Node {
     fn open(disk: FaultyDisk) -> Self {
         let directory =
             Directory::open(disk.disk(), Path::new(ROOT), &identity(), 64, NOW).unwrap();
-        let config = Config { compact: true, min_cleanable_dirty_ratio: 0.0, ..small() };
-        Self { log: directory.open_log("t-0", config, NOW).unwrap(), directory, disk }
+        let settings = LogSettings { compact: true, min_cleanable_dirty_ratio: 0.0, ..small() };
+        Self { log: directory.load_log("t-0", settings, NOW).unwrap(), directory, disk }
     }
 
     fn restart(self) -> Self {
@@ -226,14 +226,14 @@ impl Node {
     }
 
     fn compact(self) -> Self {
-        let settings = CompactionSettings {
+        let compaction = CompactionSettings {
             map_bytes: 1 << 12,
             map_load_factor: 0.9,
             buffer_bytes: 1 << 12,
             decompressed_max: 1 << 20,
         };
         let dirty = self.log.dirty(None, self.log.end_offset(), NOW).unwrap();
-        let done = (self.log).compact(&dirty, &settings, NOW, &mut |_| PaceDecision::Continue);
+        let done = (self.log).compact(&dirty, &compaction, NOW, &mut |_| PaceDecision::Continue);
         done.unwrap();
         self
     }

@@ -22,7 +22,7 @@ fn a_reader_at_the_end_reads_no_file_also_after_a_roll_and_a_truncation() {
         Ok(())
     });
     let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
-    let log = directory.open_log("a-0", small(), NOW).unwrap();
+    let log = directory.load_log("a-0", small(), NOW).unwrap();
     // Returns whether a file was read.
     let append_and_read = |log: &Log, count: i32| {
         let offset = log.end_offset();

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use storage::{
-    config::{Config, Tiering},
+    config::{LogSettings, Tiering},
     directory::Directory,
     error::Error,
     log::Log,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Keeps nothing on the disk that is copied.
-fn tiered() -> Config {
+fn tiered() -> LogSettings {
     let tiering = Tiering {
         local_retention_ms: -1,
         local_retention_bytes: 0,
@@ -23,7 +23,7 @@ fn tiered() -> Config {
         copy_lag_bytes: -1,
         copy_disable: false,
     };
-    Config { tiering: Some(tiering), ..small() }
+    LogSettings { tiering: Some(tiering), ..small() }
 }
 
 /// 600 records of producer 7, half of them in each of the epochs 1 and 2. Returns the base offsets of the segments.
@@ -44,7 +44,7 @@ fn starts(log: &Log) -> (i64, i64) {
 fn local_retention_deletes_only_copied_segments_and_the_start_stays_over_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let opened = directory(dir.path());
-    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let log = opened.load_log("t-0", tiered(), NOW).unwrap();
     let bases = fill(&log);
     log.delete_records(3).unwrap();
     assert_eq!(log.retain(600, NOW).unwrap(), 0);
@@ -55,10 +55,10 @@ fn local_retention_deletes_only_copied_segments_and_the_start_stays_over_a_resta
     opened.close(1).unwrap();
     drop((log, opened));
 
-    let log = directory(dir.path()).open_log("t-0", tiered(), NOW).unwrap();
+    let log = directory(dir.path()).load_log("t-0", tiered(), NOW).unwrap();
     assert_eq!(starts(&log), (3, bases[1]));
     assert_eq!(log.epochs(), [(1, 3), (2, 300)]);
-    log.set_config(small());
+    log.set_settings(small());
     assert_eq!(starts(&log), (bases[1], bases[1]));
 }
 
@@ -67,27 +67,27 @@ fn a_crash_leaves_no_gap_where_deleted_segments_were_never_copied() {
     let (disk, root) = (FaultyDisk::new(0, Path::new("/data")), Path::new("/data"));
     let open = || Directory::open(disk.disk(), root, &identity(), 64, NOW).unwrap();
     let opened = open();
-    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let log = opened.load_log("t-0", tiered(), NOW).unwrap();
     let start = fill(&log)[2];
     log.delete_records(start).unwrap();
     assert_eq!(log.retain(600, NOW).unwrap(), 2);
     disk.kill();
     drop((log, opened));
     disk.lose_power();
-    assert_eq!(starts(&open().open_log("t-0", tiered(), NOW).unwrap()), (start, start));
+    assert_eq!(starts(&open().load_log("t-0", tiered(), NOW).unwrap()), (start, start));
 }
 
 #[test]
 fn the_active_segment_is_rolled_when_it_is_next_and_a_future_timestamp_does_not_keep_it() {
     let dir = tempfile::tempdir().unwrap();
-    let mut config = tiered();
-    config.tiering = config.tiering.map(|it| Tiering {
+    let mut settings = tiered();
+    settings.tiering = settings.tiering.map(|it| Tiering {
         local_retention_ms: 1000,
         local_retention_bytes: -1,
         ..it
     });
     let opened = directory(dir.path());
-    let log = opened.open_log("t-0", config, NOW).unwrap();
+    let log = opened.load_log("t-0", settings, NOW).unwrap();
     log.append(&batch(5, i64::MAX / 2), 0, NOW).unwrap();
     let later = log.modified(&log.local_segments(0).unwrap()[0]).unwrap() + 1001;
     assert_eq!(log.retain_copied(5, 0, later).unwrap(), 0);
@@ -100,7 +100,7 @@ fn the_active_segment_is_rolled_when_it_is_next_and_a_future_timestamp_does_not_
 fn a_truncation_below_the_local_part_does_not_raise_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let opened = directory(dir.path());
-    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let log = opened.load_log("t-0", tiered(), NOW).unwrap();
     let bases = fill(&log);
     log.retain_copied(600, bases[2], NOW).unwrap();
     assert_eq!(log.truncate(bases[1], NOW).unwrap(), 0);
@@ -111,7 +111,7 @@ fn a_truncation_below_the_local_part_does_not_raise_the_start() {
 fn a_lost_producer_snapshot_is_made_again_for_the_copy() {
     let dir = tempfile::tempdir().unwrap();
     let opened = directory(dir.path());
-    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let log = opened.load_log("t-0", tiered(), NOW).unwrap();
     let bases = fill(&log);
     let second = log.local_segments(0).unwrap()[1];
     let state = log.segment_files(&second, NOW).unwrap().state;
@@ -125,12 +125,12 @@ fn a_lost_producer_snapshot_is_made_again_for_the_copy() {
 fn a_missing_file_of_epochs_is_made_again_from_all_local_segments() {
     let dir = tempfile::tempdir().unwrap();
     let opened = directory(dir.path());
-    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let log = opened.load_log("t-0", tiered(), NOW).unwrap();
     fill(&log);
     opened.close(1).unwrap();
     std::fs::remove_file(log.dir().join("leader-epoch-checkpoint")).unwrap();
     drop((log, opened));
-    let log = directory(dir.path()).open_log("t-0", tiered(), NOW).unwrap();
+    let log = directory(dir.path()).load_log("t-0", tiered(), NOW).unwrap();
     assert_eq!(log.epochs(), [(1, 0), (2, 300)]);
 }
 
@@ -139,7 +139,7 @@ fn a_missing_file_of_epochs_is_made_again_from_all_local_segments() {
 fn after_a_crash_the_local_part_is_whole_and_the_start_has_not_risen() {
     let dir = tempfile::tempdir().unwrap();
     let leaders = directory(dir.path());
-    let leader = leaders.open_log("t-0", tiered(), NOW).unwrap();
+    let leader = leaders.load_log("t-0", tiered(), NOW).unwrap();
     fill(&leader);
     leader.retain_copied(600, 0, NOW).unwrap();
     for at in 120..200 {
@@ -152,7 +152,7 @@ fn after_a_crash_the_local_part_is_whole_and_the_start_has_not_risen() {
     let root = Path::new("/data");
     let open = |disk: &FaultyDisk| -> (Directory, Arc<Log>) {
         let opened = Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
-        let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+        let log = opened.load_log("t-0", tiered(), NOW).unwrap();
         (opened, log)
     };
     let mut has_completed = false;

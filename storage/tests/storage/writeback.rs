@@ -7,7 +7,7 @@ use std::{
 };
 
 use protocol::batch::BatchBuilder;
-use storage::{config::Config, directory::Directory, log::Log};
+use storage::{config::LogSettings, directory::Directory, log::Log};
 
 use crate::{
     common::{NOW, identity},
@@ -31,7 +31,7 @@ fn full_megabytes_of_small_batches_are_written_back_by_another_thread() {
         Ok(())
     });
     let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
-    let open = |name| directory.open_log(name, Config::default(), NOW).unwrap();
+    let open = |name| directory.load_log(name, LogSettings::default(), NOW).unwrap();
     let (large, small) = (open("large-0"), open("small-0"));
     let file = root.path().join("small-0/00000000000000000000.log");
     let next = || starts.recv_timeout(Duration::from_secs(60)).unwrap();
@@ -57,7 +57,7 @@ fn logs_that_grow_together_are_written_back_at_different_sizes() {
     });
     let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
     let sizes = BTreeSet::from_iter((0..32).map(|index| {
-        let log = directory.open_log(&format!("t-{index}"), Config::default(), NOW).unwrap();
+        let log = directory.load_log(&format!("t-{index}"), LogSettings::default(), NOW).unwrap();
         fill(&log, 10 << 10, MIB);
         starts.recv_timeout(Duration::from_secs(60)).unwrap()
     }));

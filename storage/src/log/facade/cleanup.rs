@@ -140,13 +140,13 @@ impl Log {
     /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. Otherwise only the next write would.
     #[doc(hidden)]
     pub fn roll_if_overdue(&self, now: i64) -> Result<(), Error> {
-        let config = self.config();
-        if config.max_compaction_lag_ms == i64::MAX {
+        let settings = self.settings();
+        if settings.max_compaction_lag_ms == i64::MAX {
             return Ok(());
         }
         let mut writer = self.writer()?;
-        if writer.active_mut().is_overdue(config.max_compaction_lag_ms, now)? {
-            writer.roll(writer.next_offset(), &config, now)?;
+        if writer.active_mut().is_overdue(settings.max_compaction_lag_ms, now)? {
+            writer.roll(writer.next_offset(), &settings, now)?;
         }
         Ok(())
     }

@@ -20,8 +20,8 @@ impl Log {
 
     /// Whether `flush.messages` or `flush.ms` requires a flush.
     pub fn flush_due(&self, now: i64) -> bool {
-        let config = self.config();
-        if !config.has_flush_policy() {
+        let settings = self.settings();
+        if !settings.has_flush_policy() {
             return false;
         }
         let view = self.view();
@@ -30,11 +30,11 @@ impl Log {
         if unflushed_count == 0 {
             return false;
         }
-        if unflushed_count >= config.flush_messages {
+        if unflushed_count >= settings.flush_messages {
             return true;
         }
         let oldest_ms = LogWriter::lock_unchecked(self).unsynced().oldest_append_ms();
-        oldest_ms.is_some_and(|oldest_ms| now.saturating_sub(oldest_ms) >= config.flush_ms)
+        oldest_ms.is_some_and(|oldest_ms| now.saturating_sub(oldest_ms) >= settings.flush_ms)
     }
 
     /// The bytes that were appended since the last flush of the log's own files began.

@@ -90,7 +90,7 @@ impl Log {
     /// Lets readers skip the segments that are missing now, because the operator has accepted their loss.
     pub fn accept_lost_segments(&self) -> Result<(), Error> {
         self.delete_records(self.start_offset())?;
-        self.marks.note_compacted(self.end_offset(), 0, &self.config())
+        self.marks.note_compacted(self.end_offset(), 0, &self.settings())
     }
 }
 
@@ -123,7 +123,13 @@ impl Log {
         batches: &[Batch],
         high_watermark: i64,
     ) -> Result<(), Error> {
-        self.marks.note_fetched(leader, self.end_offset(), batches, high_watermark, &self.config())
+        self.marks.note_fetched(
+            leader,
+            self.end_offset(),
+            batches,
+            high_watermark,
+            &self.settings(),
+        )
     }
 
     /// Marks an empty log as a complete copy of the `leader`, and returns whether it is empty. The log may then take only batches that the
@@ -131,7 +137,7 @@ impl Log {
     pub fn copy_if_empty(&self, leader: PurgeState) -> Result<bool, Error> {
         let is_empty = self.start_offset() == self.end_offset();
         if is_empty {
-            self.marks.update(&self.config(), |marks| {
+            self.marks.update(&self.settings(), |marks| {
                 marks.begin_copy(leader);
                 marks.finish_copy();
             })?;

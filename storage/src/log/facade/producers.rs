@@ -70,7 +70,7 @@ impl Log {
         let in_flight = original.producer_state(now)?.in_flight;
         self.writer()?.producers(now)?.in_flight = in_flight;
         let original_marks = original.marks.get()?;
-        self.marks.update(&self.config(), |marks| *marks = original_marks)
+        self.marks.update(&self.settings(), |marks| *marks = original_marks)
     }
 }
 

@@ -87,8 +87,8 @@ impl<'a> LogDownload<'a> {
         let log = self.log;
         let sources = mem::take(&mut self.sources);
         let end = self.offsets.end;
-        log.marks.update(&log.config(), |marks| marks.resume_or_begin_copy(leader))?;
-        log.marks.note_compacted(end, leader.end_offset, &log.config())?;
+        log.marks.update(&log.settings(), |marks| marks.resume_or_begin_copy(leader))?;
+        log.marks.note_compacted(end, leader.end_offset, &log.settings())?;
         let copied_end = log.marks.get()?.copied_end().max(self.offsets.start);
         let ends = Vec::from_iter(sources.iter().skip(1).map(|next| next.base_offset).chain([end]));
         let copied_count = ends.partition_point(|end| *end <= copied_end).min(sources.len());
@@ -97,11 +97,11 @@ impl<'a> LogDownload<'a> {
         sources[..copied_count].iter().try_for_each(|source| self.replay_transactions(source))?;
         for (source, &end) in sources.iter().zip(&ends).skip(copied_count) {
             self.replace(slice::from_ref(source), end, pace, || Ok(()))?;
-            log.marks.update(&log.config(), |marks| marks.advance_copy(end))?;
+            log.marks.update(&log.settings(), |marks| marks.advance_copy(end))?;
             self.remove_replaced(source)?;
         }
         self.end_transactions()?;
-        Ok(log.marks.update(&log.config(), |marks| marks.finish_copy())?)
+        Ok(log.marks.update(&log.settings(), |marks| marks.finish_copy())?)
     }
 
     /// Replaces all closed segments in one swap. Returns the end offset of the copy.
@@ -116,9 +116,9 @@ impl<'a> LogDownload<'a> {
         }
         self.replace(&sources, end, pace, || {
             let purged_end = replica.purges()?.map_or(end, |purges| purges.end_offset);
-            log.marks.note_compacted(end, purged_end, &log.config())?;
+            log.marks.note_compacted(end, purged_end, &log.settings())?;
             // The replica may have outdated records that this log had removed.
-            log.marks.update(&log.config(), |marks| marks.forget_source())?;
+            log.marks.update(&log.settings(), |marks| marks.forget_source())?;
             Ok(log.folder.volume.set_cleaned(log, start)?)
         })?;
         self.end_transactions()?;

@@ -56,7 +56,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         check_room(log, sources.segments.iter().map(|source| source.size()).sum())?;
         swap::prepare(log, offsets.end)?;
         let active =
-            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &log.config(), now)?;
+            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &log.settings(), now)?;
         Ok(Self {
             sources,
             ahead,
@@ -120,7 +120,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         self.active = ActiveSegment::create_cleaned(
             &self.sources.log.folder,
             base_offset,
-            &self.sources.log.config(),
+            &self.sources.log.settings(),
             self.now,
         )?;
         self.segments.push(Arc::clone(&self.active.segment));
@@ -146,7 +146,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         self.active.append(
             &mut [IoSlice::new(&self.bytes)],
             self.headers.drain(..),
-            &self.sources.log.config(),
+            &self.sources.log.settings(),
         )?;
         self.bytes.clear();
         // Without early write-back, the final sync would be large, and would delay the syncs of other logs.
