@@ -49,7 +49,7 @@ pub(crate) struct AbortedTxnCollector {
 }
 
 impl AbortedTxnCollector {
-    pub(crate) fn after(producers: ProducerTable) -> Self {
+    pub(crate) fn new(producers: ProducerTable) -> Self {
         Self { producers, found: Vec::new() }
     }
 
@@ -150,15 +150,15 @@ pub(crate) fn collect_within(
     found: &mut Vec<AbortedTxn>,
 ) -> io::Result<Option<bool>> {
     // The binary search was right if the entries on both sides of its result are intact.
-    let mut at = first_ending_at(file, from)?.saturating_sub(1);
+    let mut at = first_entry_ending_from(file, from)?.saturating_sub(1);
     let mut bytes = [0; CHUNK_ENTRIES * ENTRY_SIZE];
-    let mut sums = [0; CHUNK_ENTRIES * CHECKSUM_SIZE];
+    let mut checksum_bytes = [0; CHUNK_ENTRIES * CHECKSUM_SIZE];
     loop {
         // The checksums are read first, because they are written last.
-        let known =
-            checksums.map_or(Ok(0), |file| file.read_at(&mut sums, at * CHECKSUM_SIZE as u64))?;
+        let checksums_size = checksums
+            .map_or(Ok(0), |file| file.read_at(&mut checksum_bytes, at * CHECKSUM_SIZE as u64))?;
         let read = file.read_at(&mut bytes, at * ENTRY_SIZE as u64)?;
-        if first_damaged(&bytes[..read], &sums[..known]).is_some() {
+        if first_damaged(&bytes[..read], &checksum_bytes[..checksums_size]).is_some() {
             return Ok(None);
         }
         let entries = decode_all(&bytes[..read]);
@@ -179,7 +179,7 @@ pub(crate) fn collect_within(
 }
 
 /// Returns the index of the first entry whose marker is at or after `offset`, or the number of entries if there is none.
-fn first_ending_at(file: &dyn File, offset: i64) -> io::Result<u64> {
+fn first_entry_ending_from(file: &dyn File, offset: i64) -> io::Result<u64> {
     let mut bytes = [0; ENTRY_SIZE];
     let mut low = 0;
     let mut high = file.size()? / ENTRY_SIZE as u64;

@@ -28,7 +28,7 @@ pub(crate) struct BatchWalk<'a> {
     file: Option<Arc<OpenFile>>,
     chunk_size: usize,
     /// The walk does not read ahead beyond this position.
-    ahead_end: u64,
+    read_ahead_end: u64,
     position: u64,
     /// The position at which the log ends in the file.
     end: u64,
@@ -40,7 +40,7 @@ pub(crate) struct BatchWalk<'a> {
     /// The position and the header of the batch before `position`.
     last: Option<(u64, BatchHeader)>,
     /// The lowest base offset that `last` could have.
-    floor: i64,
+    min_base_offset: i64,
 }
 
 impl<'a> BatchWalk<'a> {
@@ -55,17 +55,17 @@ impl<'a> BatchWalk<'a> {
             chunk_size,
             position: from,
             preread_position: from,
-            ..BatchWalk::past_cache(segment, end)
+            ..BatchWalk::bypassing_page_cache(segment, end)
         })
     }
 
     /// Creates a walk from the segment's start that bypasses the page cache. Bytes that cannot be read count as zeros.
-    pub(crate) fn past_cache(segment: &'a Segment, end: u64) -> BatchWalk<'a> {
+    pub(crate) fn bypassing_page_cache(segment: &'a Segment, end: u64) -> BatchWalk<'a> {
         BatchWalk {
             segment,
             file: None,
             chunk_size: CHUNK_SIZE,
-            ahead_end: end,
+            read_ahead_end: end,
             position: 0,
             end,
             buffer: Vec::new(),
@@ -73,23 +73,23 @@ impl<'a> BatchWalk<'a> {
             preread: &[],
             preread_position: 0,
             last: None,
-            floor: segment.base_offset,
+            min_base_offset: segment.base_offset,
         }
     }
 
-    /// Lets the walk use bytes that the caller has already read from its start, and limits the read-ahead to `ahead_end`.
-    pub(crate) fn with_preread(self, preread: &'a [u8], ahead_end: u64) -> BatchWalk<'a> {
-        BatchWalk { preread, ahead_end, ..self }
+    /// Lets the walk use bytes that the caller has already read from its start, and limits the read-ahead to `read_ahead_end`.
+    pub(crate) fn with_preread(self, preread: &'a [u8], read_ahead_end: u64) -> BatchWalk<'a> {
+        BatchWalk { preread, read_ahead_end, ..self }
     }
 
     /// Sets the end offset of the batch before the walk's first one.
-    pub(crate) fn after(self, floor: i64) -> BatchWalk<'a> {
-        BatchWalk { floor, ..self }
+    pub(crate) fn with_min_base_offset(self, min_base_offset: i64) -> BatchWalk<'a> {
+        BatchWalk { min_base_offset, ..self }
     }
 
     /// Returns the lowest base offset that the last batch could have.
-    pub(crate) fn floor(&self) -> i64 {
-        self.floor
+    pub(crate) fn min_base_offset(&self) -> i64 {
+        self.min_base_offset
     }
 
     /// Returns the position and the header of the next batch, or `None` at the end.
@@ -113,7 +113,7 @@ impl<'a> BatchWalk<'a> {
                 .corrupt(at, "the batch's offsets do not follow those before it"));
         }
         self.position = next;
-        self.floor = self.next_offset();
+        self.min_base_offset = self.next_offset();
         self.last = Some((at, header));
         Ok(Some((at, header)))
     }
@@ -130,7 +130,7 @@ impl<'a> BatchWalk<'a> {
     }
 
     /// Steps back to the last batch, which is at the position `at`, because it is damaged.
-    pub(crate) fn reject(&mut self, at: u64) {
+    pub(crate) fn step_back_to(&mut self, at: u64) {
         self.position = at;
         self.last = None;
     }
@@ -142,19 +142,19 @@ impl<'a> BatchWalk<'a> {
 
     /// Returns the lowest base offset that the next batch may have.
     pub(crate) fn next_offset(&self) -> i64 {
-        self.last.map_or(self.floor, |(_, header)| header.next_offset())
+        self.last.map_or(self.min_base_offset, |(_, header)| header.next_offset())
     }
 
     /// Skips damage, after [`Self::next`] has failed or has returned a batch that turned out to be damaged. The walk continues at the next
     /// batch with a valid CRC, or at the end if there is none. Returns the position at which the damage begins.
     pub(crate) fn skip_damage(&mut self) -> Result<u64, Error> {
         let (begin, next) = self.find_damage()?;
-        self.resume(next)?;
+        self.skip_to_intact_batch(next)?;
         Ok(begin)
     }
 
     /// Continues at the first intact batch from the position `from` on, or at the end if there is none.
-    pub(crate) fn resume(&mut self, from: u64) -> Result<(), Error> {
+    pub(crate) fn skip_to_intact_batch(&mut self, from: u64) -> Result<(), Error> {
         self.position = self.find_intact(from)?.unwrap_or(self.end);
         Ok(())
     }
@@ -171,7 +171,7 @@ impl<'a> BatchWalk<'a> {
             self.last = None;
             return Ok((at, at + 1));
         }
-        if self.has_raised_offsets(&last)? {
+        if self.has_corrupt_base_offset(&last)? {
             self.last = None;
             return Ok((at, here));
         }
@@ -180,7 +180,7 @@ impl<'a> BatchWalk<'a> {
 
     /// Whether the last batch has a wrong base offset, because lower offsets follow it. Compaction leaves gaps, but never that. The walk
     /// may advance by one batch.
-    pub(crate) fn is_misplaced(&mut self) -> Result<bool, Error> {
+    pub(crate) fn is_last_batch_misplaced(&mut self) -> Result<bool, Error> {
         let last = self.last.map(|(at, _)| at);
         match self.next() {
             Err(Error::Corrupt { .. }) => Ok(Some(self.find_damage()?.0) == last),
@@ -189,7 +189,7 @@ impl<'a> BatchWalk<'a> {
     }
 
     /// Whether there are only zeros from `position` on.
-    pub(crate) fn is_blank(&self, position: u64) -> Result<bool, Error> {
+    pub(crate) fn has_only_zeros_from(&self, position: u64) -> Result<bool, Error> {
         let mut buffer = vec![0; CHUNK_SIZE];
         let mut at = position;
         while let Some(next) = self.next_data(at)? {
@@ -222,7 +222,7 @@ impl<'a> BatchWalk<'a> {
     fn find_intact(&mut self, from: u64) -> Result<Option<u64>, Error> {
         let min_offset = self.next_offset();
         // Relative offsets in a segment have 32 bits. Bytes that look like a batch with other offsets are part of a record's value.
-        let most = min_offset.saturating_add(i64::from(i32::MAX));
+        let max_offset = min_offset.saturating_add(i64::from(i32::MAX));
         let mut window = vec![0; CHUNK_SIZE];
         let mut at = from;
         while let Some(next) = self.next_data(at)? {
@@ -246,7 +246,7 @@ impl<'a> BatchWalk<'a> {
                     continue;
                 };
                 let start = at + start as u64;
-                if (min_offset..=most).contains(&header.base_offset)
+                if (min_offset..=max_offset).contains(&header.base_offset)
                     && start + header.size as u64 <= self.end
                     && self.has_valid_crc(start, header.size)?
                 {
@@ -266,23 +266,24 @@ impl<'a> BatchWalk<'a> {
     /// Whether the batch of `size` bytes at `at` has a valid CRC. At most one chunk of it is in memory at a time.
     pub(crate) fn has_valid_crc(&mut self, at: u64, size: usize) -> Result<bool, Error> {
         let is_huge = 16 * CHUNK_SIZE < size && self.file.is_some();
-        if is_huge && *lock(&self.segment.huge_damaged) == (at, size) {
+        if is_huge && *lock(&self.segment.last_corrupt_huge_batch) == (at, size) {
             return Ok(false);
         }
         let end = at + size as u64;
         let mut position = at;
-        let mut stored = 0;
+        let mut stored_crc = 0;
         let mut crc = 0;
         while position < end {
             // The buffered bytes come first, so that none is read twice.
             let buffered =
                 (self.buffer_position + self.buffer.len() as u64).saturating_sub(position);
-            let most = match usize::try_from(buffered) {
+            let read_size_max = match usize::try_from(buffered) {
                 Ok(buffered @ HEADER_SIZE..=CHUNK_SIZE) => buffered,
                 _ => self.chunk_size.max(CHUNK_SIZE / 8),
             };
-            let want = usize::try_from(end - position).map_or(most, |left| left.min(most));
-            let mut bytes = match self.bytes(position, want) {
+            let read_size = usize::try_from(end - position)
+                .map_or(read_size_max, |left| left.min(read_size_max));
+            let mut bytes = match self.bytes(position, read_size) {
                 Ok(bytes) => bytes,
                 Err(Error::Corrupt { .. }) => return Ok(false),
                 Err(err) => return Err(err),
@@ -291,16 +292,16 @@ impl<'a> BatchWalk<'a> {
                 let Some((head, rest)) = bytes.split_at_checked(CRC_START) else {
                     return Ok(false);
                 };
-                stored = u32::from_be_bytes([head[17], head[18], head[19], head[20]]);
+                stored_crc = u32::from_be_bytes([head[17], head[18], head[19], head[20]]);
                 bytes = rest;
             }
             crc = crc32c::crc32c_append(crc, bytes);
-            position += want as u64;
+            position += read_size as u64;
         }
-        if is_huge && stored != crc {
-            *lock(&self.segment.huge_damaged) = (at, size);
+        if is_huge && stored_crc != crc {
+            *lock(&self.segment.last_corrupt_huge_batch) = (at, size);
         }
-        Ok(stored == crc)
+        Ok(stored_crc == crc)
     }
 
     fn bytes(&mut self, at: u64, size: usize) -> Result<&[u8], Error> {
@@ -308,12 +309,13 @@ impl<'a> BatchWalk<'a> {
         if let Some(bytes) = self.preread.get(start..start.saturating_add(size)) {
             return Ok(bytes);
         }
-        let have = self.buffer_position..self.buffer_position + self.buffer.len() as u64;
-        if at < have.start || at + size as u64 > have.end {
+        let buffered = self.buffer_position..self.buffer_position + self.buffer.len() as u64;
+        if at < buffered.start || at + size as u64 > buffered.end {
             let up_to = |end: u64| usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
-            let want = self.chunk_size.min(up_to(self.ahead_end)).max(size).min(up_to(self.end));
+            let read_size =
+                self.chunk_size.min(up_to(self.read_ahead_end)).max(size).min(up_to(self.end));
             let mut buffer = std::mem::take(&mut self.buffer);
-            buffer.resize(want, 0);
+            buffer.resize(read_size, 0);
             let count = self.read(&mut buffer, at)?;
             buffer.truncate(count);
             self.buffer = buffer;

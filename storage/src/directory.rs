@@ -75,8 +75,8 @@ pub use self::{
 use self::{
     flusher::FlushRequest,
     names::parse_folder_name,
-    removal::{is_refusal, remove_folder},
-    volume::{NO_NOTE, OpenedLog},
+    removal::{is_removal_denied, remove_folder},
+    volume::{NO_PAGE_CACHE_ID, OpenedLog},
 };
 pub(crate) use self::{
     group_commit::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX},
@@ -145,36 +145,39 @@ impl Directory {
         let id = volume.read_or_create_id(identity, now)?;
 
         let given_path = path.join(GIVEN_ID);
-        let given = volume.check_io("read", &given_path, read_small(disk, &given_path))?;
+        let given_id_marker =
+            volume.check_io("read", &given_path, read_small(disk, &given_path))?;
 
         let clean_path = path.join(CLEAN_SHUTDOWN);
-        let clean = volume.check_io("read", &clean_path, read_small(disk, &clean_path))?;
+        let clean_shutdown_marker =
+            volume.check_io("read", &clean_path, read_small(disk, &clean_path))?;
         let page_cache_id = disk
             .boot_id()
-            .map(|boot_id| format!("{boot_id} {}", disk.incarnation(&path.join(LOCK))))
+            .map(|boot_id| format!("{boot_id} {}", disk.file_instance_id(&path.join(LOCK))))
             .unwrap_or_default();
         // If this process is killed before it has recovered the logs, the next one must recover them.
-        let last_note = volume.check_io("write", &path.join(LOCK), lock.leave_note(NO_NOTE))?;
-        let shutdown = if clean.is_some() {
+        let last_page_cache_id =
+            volume.check_io("write", &path.join(LOCK), lock.leave_note(NO_PAGE_CACHE_ID))?;
+        let shutdown = if clean_shutdown_marker.is_some() {
             ShutdownKind::Clean
-        } else if !page_cache_id.is_empty() && page_cache_id == last_note {
+        } else if !page_cache_id.is_empty() && page_cache_id == last_page_cache_id {
             ShutdownKind::Killed
         } else {
             ShutdownKind::PowerLost
         };
         let shutdown = group_commit::replay::recover(&volume, &*lock, shutdown, now)?;
         let starting_path = path.join(STARTING);
-        if clean.is_some() {
+        if clean_shutdown_marker.is_some() {
             let renamed = disk.rename(&clean_path, &starting_path);
             volume.check_io("rename", &clean_path, renamed)?;
             // Without this sync, a power cut could bring the marker back although the logs are no longer clean.
             volume.check_io("fsync", path, disk.sync_dir(path))?;
         }
-        let last_clean =
+        let starting_marker =
             volume.check_io("read", &starting_path, read_small(disk, &starting_path))?;
-        volume.read_positions()?;
+        volume.read_checkpoints()?;
         let volume = Arc::new(volume);
-        let start = |name: &str, work: fn(&Volume)| {
+        let spawn = |name: &str, work: fn(&Volume)| {
             let thread = {
                 let volume = Arc::clone(&volume);
                 thread::Builder::new().name(name.to_owned()).spawn(move || work(&volume))
@@ -182,18 +185,18 @@ impl Directory {
             volume.check_io("start a thread for", path, thread)
         };
         let threads = vec![
-            start("flusher", Volume::run_flusher)?,
-            start("journal", Volume::run_journal)?,
-            start("writeback", Volume::run_writeback)?,
+            spawn("flusher", Volume::run_flusher)?,
+            spawn("journal", Volume::run_journal)?,
+            spawn("writeback", Volume::run_writeback)?,
         ];
         let directory = Directory {
             id,
-            may_be_replacement: given.is_some(),
+            may_be_replacement: given_id_marker.is_some(),
             ignores_case: volume.disk.size(&path.join(META.to_uppercase())).is_ok(),
             shutdown,
             is_recovered: AtomicBool::new(shutdown == ShutdownKind::Clean),
             page_cache_id,
-            previous_broker_epoch: last_clean.as_deref().and_then(properties::broker_epoch),
+            previous_broker_epoch: starting_marker.as_deref().and_then(properties::broker_epoch),
             strays: Mutex::default(),
             threads: Mutex::new(threads),
             volume,
@@ -201,39 +204,39 @@ impl Directory {
         };
         let logs = directory.logs()?;
         for stray in logs.iter().filter(|folder| folder.state == FolderState::Stray) {
-            directory.note_stray(&stray.name);
+            directory.add_stray(&stray.name);
         }
         // A directory with a registration may have had logs that a power cut has removed.
         if logs.is_empty() && directory.registration().is_none() {
             directory.is_recovered.store(true, Ordering::Relaxed);
-            directory.leave_note()?;
+            directory.write_page_cache_id()?;
         } else if shutdown != ShutdownKind::PowerLost {
-            directory.leave_note()?;
+            directory.write_page_cache_id()?;
         }
         Ok(directory)
     }
 
     /// Notes that all logs of the directory have been opened, and so recovered from any power cut. The next start need not check them
     /// again, unless the machine restarts.
-    pub fn recovered(&self) -> Result<(), Error> {
+    pub fn mark_recovered(&self) -> Result<(), Error> {
         self.is_recovered.store(true, Ordering::Relaxed);
         if self.previous_broker_epoch.is_some() {
             // The file does no harm if it stays: see `previous_broker_epoch`.
             let _ = self.volume.disk.remove_file(&self.path().join(STARTING));
         }
         match self.shutdown {
-            ShutdownKind::PowerLost => self.leave_note(),
+            ShutdownKind::PowerLost => self.write_page_cache_id(),
             ShutdownKind::Clean | ShutdownKind::Killed => Ok(()),
         }
     }
 
-    fn leave_note(&self) -> Result<(), Error> {
+    fn write_page_cache_id(&self) -> Result<(), Error> {
         self.volume.check_online()?;
-        let left = self.lock.leave_note(&self.page_cache_id);
-        self.volume.check_io("write", &self.path().join(LOCK), left)?;
+        let written = self.lock.leave_note(&self.page_cache_id);
+        self.volume.check_io("write", &self.path().join(LOCK), written)?;
         if self.is_offline() {
             // The directory has failed since the check above, so the note must be erased again.
-            self.volume.distrust_page_cache();
+            self.volume.erase_page_cache_id();
         }
         Ok(())
     }
@@ -249,7 +252,7 @@ impl Directory {
 
     /// Whether a lost disk may have had this directory's id. That is so if the id was passed to [`format`] instead of being random, and no
     /// broker had served from the directory when it was opened. Logs that the cluster expects here are then lost, although no checkpoint
-    /// [remembers](Self::remembers) them.
+    /// [names](Self::has_checkpoint_entry) them.
     pub fn may_be_replacement(&self) -> bool {
         self.may_be_replacement
     }
@@ -276,7 +279,7 @@ impl Directory {
         self.shutdown
     }
 
-    /// Returns the broker epoch of the last clean shutdown, unless a start has [opened all logs](Self::recovered) since.
+    /// Returns the broker epoch of the last clean shutdown, unless a start has [opened all logs](Self::mark_recovered) since.
     ///
     /// A process that exits while it still waits for the controllers has changed no partition, so the shutdown before it still counts as
     /// clean. A broker that has changed a partition had a newer epoch by then, and the controller no longer accepts this one.
@@ -313,7 +316,7 @@ impl Directory {
 
     /// Estimates [`Self::space`] from the last measurement and the writes since. Never waits for the disk.
     #[doc(hidden)]
-    pub fn known_space(&self) -> Option<DiskSpace> {
+    pub fn estimated_space(&self) -> Option<DiskSpace> {
         self.file_system()?.space()
     }
 
@@ -341,19 +344,19 @@ impl Directory {
     pub fn load_log(&self, name: &str, settings: LogSettings, now: i64) -> Result<Arc<Log>, Error> {
         self.volume.leave_journal(name)?;
         let dir = self.volume.root.join(name);
-        let start = match self.volume.disk.size(&dir) {
+        let input = match self.volume.disk.size(&dir) {
             Ok(_) => self.volume.recovery_input(name, self.shutdown),
             // The checkpoints may still name a deleted log of the same name.
             Err(err) if err.kind() == io::ErrorKind::NotFound => {
                 self.volume.admit_log(name)?;
-                self.volume.forget_on_disk(name)?;
+                self.volume.remove_from_checkpoint_files(name)?;
                 let created = self.volume.disk.create_dir(&dir);
                 self.volume.check_io("create", &dir, created)?;
                 RecoveryInput::clean()
             }
             Err(err) => self.volume.check_io("stat", &dir, Err(err))?,
         };
-        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, start, now)?.into_shared();
+        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, input, now)?.into_shared();
         let opened = OpenedLog { log: Arc::downgrade(&log), folder: Arc::downgrade(log.folder()) };
         self.volume.logs().insert(name, opened);
         Ok(log)
@@ -386,14 +389,14 @@ impl Directory {
         Ok(Some(id))
     }
 
-    /// Reads the topic id like [`Self::topic_id`], but fails with [`Error::NotOurs`] if the folder has another id than `own`.
+    /// Reads the topic id like [`Self::topic_id`], but fails with [`Error::NotOurs`] if the folder has another id than `expected_id`.
     #[doc(hidden)]
-    pub fn own_topic_id(&self, name: &str, own: Uuid) -> Result<Option<Uuid>, Error> {
+    pub fn checked_topic_id(&self, name: &str, expected_id: Uuid) -> Result<Option<Uuid>, Error> {
         match self.topic_id(name)? {
-            Some(found) if found != own => Err(Error::NotOurs {
+            Some(found) if found != expected_id => Err(Error::NotOurs {
                 path: self.path().join(name).join(PARTITION_METADATA),
                 key: "topic_id",
-                expected: properties::encode_uuid(own),
+                expected: properties::encode_uuid(expected_id),
                 found: properties::encode_uuid(found),
             }),
             known => Ok(known),
@@ -460,11 +463,11 @@ impl Directory {
     ) -> Result<String, Error> {
         let old_name = log.name();
         if state == FolderState::Live {
-            self.volume.forget_on_disk(&new_name)?;
+            self.volume.remove_from_checkpoint_files(&new_name)?;
             // The checkpoints omit a log whose name has a suffix. Recovery needs its entries as soon as the folder has the new name.
             let flushed = log.flush()?;
-            self.volume.set_restored_positions(&new_name, log.start_offset(), flushed);
-            self.volume.write_positions()?;
+            self.volume.set_restored_offsets(&new_name, log.start_offset(), flushed);
+            self.volume.write_checkpoints()?;
         }
         log.rename(self.volume.root.join(&new_name))?;
         let mut logs = self.volume.logs();
@@ -473,21 +476,21 @@ impl Directory {
         }
         drop(logs);
         if state == FolderState::Stray {
-            self.note_stray(&new_name);
+            self.add_stray(&new_name);
         }
         if matches!(state, FolderState::Deleted | FolderState::Stray) {
-            self.volume.forget(&old_name);
+            self.volume.remove_checkpoint_entries(&old_name);
         } else {
-            self.volume.move_positions(&old_name, &new_name);
+            self.volume.rename_checkpoint_entries(&old_name, &new_name);
         }
         Ok(new_name)
     }
 
     /// Forgets a log that is not open. If its folder exists, renames it to a stray log and returns the new name.
-    pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
+    pub fn set_aside_as_stray(&self, name: &str) -> Result<Option<String>, Error> {
         self.volume.check_online()?;
         self.volume.leave_journal(name)?;
-        self.volume.forget(name);
+        self.volume.remove_checkpoint_entries(name);
         // On a file system that ignores case, the name may lead to the folder of another topic.
         if self.ignores_case && self.logs()?.iter().all(|folder| folder.name != name) {
             return Ok(None);
@@ -498,7 +501,7 @@ impl Directory {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
             renamed => {
                 self.volume.check_io("rename", &dir, renamed)?;
-                self.note_stray(&stray);
+                self.add_stray(&stray);
                 Ok(Some(stray))
             }
         }
@@ -520,28 +523,28 @@ impl Directory {
         self.volume.leave_journal(name)?;
         self.abandon(name);
         match remove_folder(&*self.volume.disk, &dir) {
-            Err(source) if is_refusal(&source) => {
+            Err(source) if is_removal_denied(&source) => {
                 Err(Error::Io { op: "remove all files of", path: dir, source })
             }
             removed => self.volume.check_io("remove", &dir, removed),
         }
     }
 
-    /// Removes logs from the checkpoints, durably. [`Self::remembers`] is then false for them, also after a crash.
-    pub fn forget(&self, names: &[String]) -> Result<(), Error> {
+    /// Removes logs from the checkpoints, durably. [`Self::has_checkpoint_entry`] is then false for them, also after a crash.
+    pub fn remove_from_checkpoints(&self, names: &[String]) -> Result<(), Error> {
         // All names are removed from memory first, so that each file is written only once.
-        names.iter().for_each(|name| self.volume.forget(name));
-        names.iter().try_for_each(|name| self.volume.forget_on_disk(name))
+        names.iter().for_each(|name| self.volume.remove_checkpoint_entries(name));
+        names.iter().try_for_each(|name| self.volume.remove_from_checkpoint_files(name))
     }
 
-    /// Makes [`Self::remembers`] true for new logs, also after a crash. The next [`Self::write_committed`] must name them, and
-    /// must not run during this call.
-    pub fn remember(&self, names: &[String]) -> Result<(), Error> {
+    /// Makes [`Self::has_checkpoint_entry`] true for new logs, also after a crash. The next [`Self::checkpoint_high_watermarks`] must name
+    /// them, and must not run during this call.
+    pub fn add_to_checkpoints(&self, names: &[String]) -> Result<(), Error> {
         self.volume.note_new_logs(names)
     }
 
     /// Whether a checkpoint says that this directory has had a log called `name`.
-    pub fn remembers(&self, name: &str) -> bool {
+    pub fn has_checkpoint_entry(&self, name: &str) -> bool {
         self.volume.checkpointed_end(name).is_some()
     }
 
@@ -558,13 +561,16 @@ impl Directory {
     }
 
     /// Returns the checkpointed high watermark of the log called `name`.
-    pub fn committed_offset(&self, name: &str) -> Option<i64> {
-        self.volume.committed_offset(name)
+    pub fn checkpointed_high_watermark(&self, name: &str) -> Option<i64> {
+        self.volume.checkpointed_high_watermark(name)
     }
 
     /// Writes the high watermarks of all logs, by name, if they have changed.
-    pub fn write_committed(&self, current: impl FnOnce() -> OffsetsByLog) -> Result<(), Error> {
-        self.volume.write_committed(current)
+    pub fn checkpoint_high_watermarks(
+        &self,
+        current: impl FnOnce() -> OffsetsByLog,
+    ) -> Result<(), Error> {
+        self.volume.checkpoint_high_watermarks(current)
     }
 
     /// Returns the offset below which the log called `name` is compacted.
@@ -581,7 +587,7 @@ impl Directory {
     /// Writes the checkpoints of start offsets, recovery points and cleaned offsets, if they have changed.
     pub fn checkpoint(&self) -> Result<(), Error> {
         self.checkpoint_start_offsets()?;
-        self.volume.write_positions()
+        self.volume.write_checkpoints()
     }
 
     /// Writes the checkpoint of recovery points, if they have changed. Call it periodically.
@@ -629,7 +635,7 @@ impl Directory {
     /// Closes all logs, and writes the marker of a clean shutdown.
     ///
     /// No marker is written if the directory is offline, or if a log cannot be closed. Nor is it written if the directory was not
-    /// [recovered](Self::recovered) after an unclean shutdown, because the next start must then check the logs.
+    /// [recovered](Self::mark_recovered) after an unclean shutdown, because the next start must then check the logs.
     pub fn close(&self, broker_epoch: i64) -> Result<(), Error> {
         let logs = self.opened_logs();
         self.stop_threads();
@@ -648,7 +654,7 @@ impl Directory {
         }
         self.volume.remove_journal()?;
         logs.iter().for_each(|log| log.mark_closed());
-        self.volume.write_positions()?;
+        self.volume.write_checkpoints()?;
         if !self.is_recovered.load(Ordering::Relaxed) {
             return Ok(());
         }

@@ -119,7 +119,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Returns a value that changes when the file is replaced by a copy or its file system is mounted again, as far as the system shows
     /// that.
     #[doc(hidden)]
-    fn incarnation(&self, _path: &Path) -> String {
+    fn file_instance_id(&self, _path: &Path) -> String {
         String::new()
     }
     /// Returns a number that is equal for two paths on the same file system, or `None` if it is unknown.
@@ -314,7 +314,7 @@ impl Disk for RealDisk {
         Some(fs::metadata(path).ok()?.dev())
     }
 
-    fn incarnation(&self, path: &Path) -> String {
+    fn file_instance_id(&self, path: &Path) -> String {
         let Ok(file) = fs::metadata(path) else {
             return String::new();
         };

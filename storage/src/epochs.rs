@@ -53,7 +53,7 @@ impl LeaderEpochCache {
         let kept = self.entries.partition_point(|(known, first)| *known < epoch && *first < start);
         Arc::make_mut(&mut self.entries).truncate(kept);
         Arc::make_mut(&mut self.entries).push((epoch, start));
-        self.assert_ends_ascend();
+        self.assert_ascending_at_both_ends();
         true
     }
 
@@ -76,7 +76,7 @@ impl LeaderEpochCache {
 
     /// Whether the batch can belong to this log's history. A follower learns of an epoch only from the first batch that compaction has left
     /// of it, so the next epoch may have begun earlier than the cache says.
-    pub(crate) fn allows(&self, batch: &BatchHeader) -> bool {
+    pub(crate) fn fits_history(&self, batch: &BatchHeader) -> bool {
         let next = self.entries.partition_point(|(_, first)| *first <= batch.base_offset);
         let is_between = |(next, _): &(i32, i64)| {
             self.at(batch.base_offset) < Some(batch.leader_epoch) && batch.leader_epoch <= *next
@@ -131,13 +131,13 @@ impl LeaderEpochCache {
     /// changed.
     pub fn truncate_from_start(&mut self, start: i64) -> bool {
         let passed = self.entries.partition_point(|(_, first)| *first <= start);
-        let Some(holds_start) = passed.checked_sub(1) else {
+        let Some(start_index) = passed.checked_sub(1) else {
             return false;
         };
-        let changed = holds_start > 0 || self.entries[0].1 != start;
-        Arc::make_mut(&mut self.entries).drain(..holds_start);
+        let changed = start_index > 0 || self.entries[0].1 != start;
+        Arc::make_mut(&mut self.entries).drain(..start_index);
         Arc::make_mut(&mut self.entries)[0].1 = start;
-        self.assert_ends_ascend();
+        self.assert_ascending_at_both_ends();
         changed
     }
 
@@ -147,7 +147,7 @@ impl LeaderEpochCache {
 
     /// Checks only the two ends, because entries change nowhere else.
     #[track_caller]
-    fn assert_ends_ascend(&self) {
+    fn assert_ascending_at_both_ends(&self) {
         if !cfg!(debug_assertions) {
             return;
         }

@@ -128,7 +128,7 @@ impl Error {
 #[doc(hidden)]
 impl Error {
     /// Whether this damage may be resolved without another replica.
-    pub fn is_derivable(&self) -> bool {
+    pub fn is_repairable_locally(&self) -> bool {
         matches!(self, Self::Corrupt { reason: WRONG_EPOCH | WRONG_ABORTED | HOLE, .. })
     }
 

@@ -187,7 +187,7 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Buffers an entry, and writes the buffer to the file when it is full.
     ///
-    /// Only the log's writer may call this method, [`Self::spill`], [`Self::resume`] and [`Self::truncate`].
+    /// Only the log's writer may call this method, [`Self::write_buffered`], [`Self::truncate_to_entries`] and [`Self::truncate`].
     pub(crate) fn push(&self, folder: &LogFolder, entry: E) -> Result<(), Error> {
         let buffered_count = {
             let mut state = self.state();
@@ -198,11 +198,11 @@ impl<E: IndexEntry> SparseIndex<E> {
         if buffered_count < BUFFERED_ENTRIES_MAX {
             return Ok(());
         }
-        self.spill(folder)
+        self.write_buffered(folder)
     }
 
     /// Writes the buffered entries to the file. Readers are not blocked: they find the entries in memory until the file has them.
-    pub(crate) fn spill(&self, folder: &LogFolder) -> Result<(), Error> {
+    pub(crate) fn write_buffered(&self, folder: &LogFolder) -> Result<(), Error> {
         let written_count = self.written_count(folder)?;
         let mut bytes = Vec::new();
         let count = {
@@ -227,7 +227,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     /// Truncates the file to `kept`, which must be its first entries, and drops all others.
-    pub(crate) fn resume(&self, folder: &LogFolder, kept: &[E]) -> Result<(), Error> {
+    pub(crate) fn truncate_to_entries(&self, folder: &LogFolder, kept: &[E]) -> Result<(), Error> {
         let file = self.handle.create(folder)?;
         let size = (kept.len() * E::SIZE) as u64;
         // The truncation is synced before new entries are written. Old entries that a power cut brought back would look like new ones.
@@ -244,7 +244,7 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// Removes the zeros up to the preallocated size from the end of a file that Kafka has written last. They would count as entries, and a
     /// full index rolls its segment.
-    pub(crate) fn trim(&self, folder: &LogFolder) -> Result<(), Error> {
+    pub(crate) fn trim_zeros(&self, folder: &LogFolder) -> Result<(), Error> {
         // A single entry of zeros can be valid: it names the first record, with the timestamp 0.
         let ends_in_zeros =
             self.last(folder)?.is_some_and(IndexEntry::is_zero) && self.written_count(folder)? > 1;
@@ -253,19 +253,19 @@ impl<E: IndexEntry> SparseIndex<E> {
         }
         let path = self.handle.path(folder);
         let bytes = folder.volume.check_io("read", &path, read_small(folder.disk(), &path))?;
-        self.resume(folder, &decode_ascending(&bytes.unwrap_or_default()))
+        self.truncate_to_entries(folder, &decode_ascending(&bytes.unwrap_or_default()))
     }
 
-    /// Drops the first entry for which `holds` is false, and all later ones.
+    /// Drops the first entry for which `predicate` is false, and all later ones.
     pub(crate) fn truncate(
         &self,
         folder: &LogFolder,
-        holds: impl Fn(&E) -> bool,
+        predicate: impl Fn(&E) -> bool,
     ) -> Result<(), Error> {
-        self.spill(folder)?;
+        self.write_buffered(folder)?;
         let mut entries = self.entries(folder)?;
-        entries.truncate(entries.partition_point(holds));
-        self.resume(folder, &entries)
+        entries.truncate(entries.partition_point(predicate));
+        self.truncate_to_entries(folder, &entries)
     }
 
     /// Returns all entries, from the file and from memory.
@@ -280,58 +280,62 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok(entries)
     }
 
-    /// Returns the last entry for which `holds` is true. It must be true for a prefix of the entries.
+    /// Returns the last entry for which `predicate` is true. It must be true for a prefix of the entries.
     pub(crate) fn last_where(
         &self,
         folder: &LogFolder,
-        holds: impl Fn(&E) -> bool,
+        predicate: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         {
             let state = self.state();
-            let count = state.buffered.partition_point(&holds);
+            let count = state.buffered.partition_point(&predicate);
             if let Some(at) = count.checked_sub(1) {
                 return Ok(Some(state.buffered[at]));
             }
         }
-        let block = self.block_where(folder, &holds)?;
-        let count = block.partition_point(&holds);
+        let block = self.block_where(folder, &predicate)?;
+        let count = block.partition_point(&predicate);
         Ok(count.checked_sub(1).map(|at| block[at]))
     }
 
-    /// Returns the first entry for which `holds` is false. It must be true for a prefix of the entries.
+    /// Returns the first entry for which `predicate` is false. It must be true for a prefix of the entries.
     pub(crate) fn first_where_not(
         &self,
         folder: &LogFolder,
-        holds: impl Fn(&E) -> bool,
+        predicate: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
         let first_buffered = {
             let state = self.state();
-            let count = state.buffered.partition_point(&holds);
+            let count = state.buffered.partition_point(&predicate);
             if count > 0 {
                 return Ok(state.buffered.get(count).copied());
             }
             state.buffered.first().copied()
         };
-        let block = self.block_where(folder, &holds)?;
-        let count = block.partition_point(&holds);
+        let block = self.block_where(folder, &predicate)?;
+        let count = block.partition_point(&predicate);
         Ok(block.get(count).copied().or(first_buffered))
     }
 
-    /// Reads the block of the file in which `holds` turns false, which a binary search finds.
-    fn block_where(&self, folder: &LogFolder, holds: impl Fn(&E) -> bool) -> Result<Vec<E>, Error> {
+    /// Reads the block of the file in which `predicate` turns false, which a binary search finds.
+    fn block_where(
+        &self,
+        folder: &LogFolder,
+        predicate: impl Fn(&E) -> bool,
+    ) -> Result<Vec<E>, Error> {
         const BLOCK_ENTRIES: usize = 256;
         let written_count = self.written_count(folder)?;
         if written_count == 0 {
             return Ok(Vec::new());
         }
         let file = self.handle.open(folder)?;
-        // Invariant: `holds` is true before `low` and false from `high` on.
+        // Invariant: `predicate` is true before `low` and false from `high` on.
         let mut low = 0;
         let mut high = written_count;
         while high - low > BLOCK_ENTRIES {
             let middle = low + (high - low) / 2;
             match self.read(folder, &file, middle, 1)?.first() {
-                Some(entry) if holds(entry) => low = middle,
+                Some(entry) if predicate(entry) => low = middle,
                 // An entry that was truncated meanwhile counts as lying beyond the target.
                 _ => high = middle,
             }

@@ -76,12 +76,13 @@ impl Journal {
         while let Some(frame) =
             JournalFrame::read(&*file, end, size).map_err(io_error("read", path))?
         {
-            visit(frame.place(end), frame.record().to_vec());
+            visit(frame.location(end), frame.record().to_vec());
             durable = durable.max(frame.durable());
             end = frame.end(end);
         }
         if end < size {
-            let later = durable_after(&*file, end, size).map_err(io_error("read", path))?;
+            let later =
+                max_durable_size_after(&*file, end, size).map_err(io_error("read", path))?;
             durable = durable.max(later);
         }
         // A journal is created with synced records, so an empty one is damaged too.
@@ -115,7 +116,7 @@ impl Journal {
         let mut journal =
             Journal { path: new.clone(), file, end: 0, durable: size as u64, has_failed: false };
         let locations = journal.append(records)?;
-        journal.appended().sync()?;
+        journal.pending_sync().sync()?;
         disk.rename(&new, path).map_err(io_error("rename", &new))?;
         if let Some(dir) = path.parent() {
             disk.sync_dir(dir).map_err(io_error("fsync", dir))?;
@@ -153,14 +154,16 @@ impl Journal {
         Ok(locations)
     }
 
-    pub fn read(&self, place: RecordLocation) -> Result<Vec<u8>, Error> {
-        let mut record = vec![0; place.size];
-        let count =
-            self.file.read_at(&mut record, place.position).map_err(io_error("read", &self.path))?;
-        if count < place.size {
+    pub fn read(&self, location: RecordLocation) -> Result<Vec<u8>, Error> {
+        let mut record = vec![0; location.size];
+        let count = self
+            .file
+            .read_at(&mut record, location.position)
+            .map_err(io_error("read", &self.path))?;
+        if count < location.size {
             return Err(Error::Corrupt {
                 path: self.path.clone(),
-                position: place.position,
+                position: location.position,
                 reason: "the file ends within a record",
             });
         }
@@ -168,13 +171,13 @@ impl Journal {
     }
 
     /// Returns a handle with which the caller can sync without holding the journal. Pass it to [`Journal::note_synced`] afterwards.
-    pub fn appended(&self) -> PendingSync {
+    pub fn pending_sync(&self) -> PendingSync {
         PendingSync { path: self.path.clone(), file: self.file.clone(), end: self.end }
     }
 
-    pub fn note_synced(&mut self, appended: &PendingSync) {
-        if Arc::ptr_eq(&self.file, &appended.file) {
-            self.durable = self.durable.max(appended.end);
+    pub fn note_synced(&mut self, pending: &PendingSync) {
+        if Arc::ptr_eq(&self.file, &pending.file) {
+            self.durable = self.durable.max(pending.end);
         }
     }
 }
@@ -229,7 +232,7 @@ impl JournalFrame {
         &self.0[DURABLE_SIZE..]
     }
 
-    fn place(&self, position: u64) -> RecordLocation {
+    fn location(&self, position: u64) -> RecordLocation {
         RecordLocation {
             position: position + (PREFIX_SIZE + DURABLE_SIZE) as u64,
             size: self.record().len(),
@@ -242,7 +245,7 @@ impl JournalFrame {
 }
 
 /// Returns the largest `durable` field of the frames after `position`.
-fn durable_after(file: &dyn File, position: u64, size: u64) -> io::Result<u64> {
+fn max_durable_size_after(file: &dyn File, position: u64, size: u64) -> io::Result<u64> {
     let mut durable = 0;
     let mut at = position + 1;
     while at < size {
@@ -358,7 +361,7 @@ mod tests {
         let path = dir.path().join("journal");
         assert!(Journal::open(&*disk::real(), &path, |_, _| ()).unwrap().is_none());
         let (old, _) = create(&path, &["one", "two"]);
-        let before = old.appended();
+        let before = old.pending_sync();
         let (mut new, _) = create(&path, &["two"]);
         // A sync of the old file says nothing of the new one.
         new.append(&[b"three".to_vec()]).unwrap();

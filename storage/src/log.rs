@@ -147,7 +147,7 @@ impl Log {
         disk: Arc<dyn Disk>,
         dir: &Path,
         settings: LogSettings,
-        start: RecoveryInput,
+        input: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
         let root = dir.parent().unwrap_or(dir).to_owned();
@@ -156,14 +156,14 @@ impl Log {
             Err(err) if err.kind() == std::io::ErrorKind::AlreadyExists => (),
             created => volume.check_io("create", dir, created)?,
         }
-        Log::load_in(volume, dir.to_owned(), settings, start, now)
+        Log::load_in(volume, dir.to_owned(), settings, input, now)
     }
 
     pub(crate) fn load_in(
         volume: Arc<Volume>,
         dir: PathBuf,
         settings: LogSettings,
-        start: RecoveryInput,
+        input: RecoveryInput,
         now: i64,
     ) -> Result<Log, Error> {
         volume.check_online()?;
@@ -183,8 +183,8 @@ impl Log {
             copies,
             is_damaged,
             has_marks,
-        } = recovery::open(&folder, &settings, start, now)?;
-        let has_changed = start.shutdown != ShutdownKind::Clean
+        } = recovery::open(&folder, &settings, input, now)?;
+        let has_changed = input.shutdown != ShutdownKind::Clean
             || active.size == 0
             || !rewritten.is_empty()
             || is_damaged;
@@ -224,8 +224,8 @@ impl Log {
             compaction: CompactionControl::default(),
             damage: DamageCounters::default(),
         };
-        HoleDetector::new(&log).report_lost_end(start.recovery_point)?;
-        if start.shutdown != ShutdownKind::Clean {
+        HoleDetector::new(&log).report_lost_end(input.recovery_point)?;
+        if input.shutdown != ShutdownKind::Clean {
             LogWriter::lock_unchecked(&log).adopt_unflushed_segments();
         }
         if log.settings().tiering.is_some() {
@@ -248,7 +248,7 @@ impl Log {
             self.weak_self = weak_self.clone();
             self
         });
-        log.list_if_flushing();
+        log.list_as_pending_if_flush_policy();
         log
     }
 
@@ -283,7 +283,7 @@ impl Log {
             // This fails only if the log is deleted or its directory is offline.
             let _ = TieredLog::new(self).apply_switch();
         }
-        self.list_if_flushing();
+        self.list_as_pending_if_flush_policy();
     }
 
     /// The first offset of the log. In a tiered log it may be in remote storage: see [`Self::local_start_offset`].
@@ -341,7 +341,7 @@ impl Log {
     }
 
     /// Lists the log as pending, because records from before the current settings may be due for a flush.
-    fn list_if_flushing(&self) {
+    fn list_as_pending_if_flush_policy(&self) {
         if self.settings().has_flush_policy() {
             LogWriter::lock_unchecked(self).list_as_pending();
         }

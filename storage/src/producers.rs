@@ -37,12 +37,16 @@ pub enum AppendOrigin {
     Client,
     /// The batch comes from a producer in a transaction, which must include this partition.
     Transaction {
+        /// The guard from before the partition was verified with the transaction coordinator.
         standing: VerificationGuard,
-        /// Each transaction bumps the producer's epoch (KIP-890), so its first batch has sequence 0.
+        /// Whether each transaction bumps the producer's epoch (KIP-890, transaction version 2). Its first batch then has sequence 0.
         bumps: bool,
     },
     /// A group coordinator appends a transaction's offset commits, which have no sequences.
-    Offsets { standing: VerificationGuard },
+    Offsets {
+        /// The guard from before the partition was verified with the transaction coordinator.
+        standing: VerificationGuard,
+    },
     /// A transaction coordinator appends a marker. From transaction version 2 (KIP-890) on, each marker bumps the epoch, so a marker with
     /// the current epoch is stale.
     Coordinator { transaction_version: i16 },
@@ -140,7 +144,7 @@ impl ProducerStateEntry {
         self.batches.back().map_or(-1, |last| last.last_sequence)
     }
 
-    fn remember(&mut self, batch: BatchMetadata, leader_epoch_start: i64) {
+    fn add_batch(&mut self, batch: BatchMetadata, leader_epoch_start: i64) {
         let acknowledged = self.batches.len().checked_sub(BATCHES_IN_FLIGHT);
         if let Some(at) = acknowledged
             && leader_epoch_start <= self.batches[at].last_offset
@@ -290,7 +294,7 @@ impl ProducerTable {
     /// the coordinator before it appends.
     pub fn verification_guard(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
         match self.by_id.get(&producer_id) {
-            Some(by_id) if is_open(by_id, epoch) => VerificationGuard::Open,
+            Some(producer) if has_open_transaction(producer, epoch) => VerificationGuard::Open,
             _ => VerificationGuard::Verified {
                 marker_count: self.marker_count(producer_id).unwrap_or_default(),
             },
@@ -325,7 +329,7 @@ impl ProducerTable {
     }
 
     /// Whether the batch would be written before one that its producer has sent earlier.
-    fn overtakes(&self, header: &BatchHeader) -> bool {
+    fn overtakes_announced_batch(&self, header: &BatchHeader) -> bool {
         self.in_flight.announced.get(&header.producer_id).is_some_and(|announced| {
             announced.epoch == header.producer_epoch
                 && announced.first_sequence < header.base_sequence
@@ -345,7 +349,7 @@ impl ProducerTable {
     ) -> bool {
         match guard {
             VerificationGuard::Unverified => true,
-            _ if is_open(producer, header.producer_epoch) => true,
+            _ if has_open_transaction(producer, header.producer_epoch) => true,
             VerificationGuard::Open => false,
             VerificationGuard::Verified { marker_count } => {
                 // The count expires with an idle producer, which has had no marker for long.
@@ -374,14 +378,14 @@ impl ProducerTable {
                 None => Ok(AppendVerdict::Append),
             };
         }
-        let (guard, is_client) = match origin {
-            AppendOrigin::Transaction { standing, .. } => (standing, true),
-            AppendOrigin::Offsets { standing } => (standing, false),
+        let (guard, has_sequences) = match origin {
+            AppendOrigin::Transaction { standing: guard, .. } => (guard, true),
+            AppendOrigin::Offsets { standing: guard } => (guard, false),
             _ => (VerificationGuard::Unverified, true),
         };
         // A batch is late if a marker has overtaken it since it arrived.
         let is_late = header.is_transactional() && !self.is_guard_valid(guard, header, producer);
-        if is_client
+        if has_sequences
             && let Some(original) = find_same_sequences(producer, header)
             && (is_late || is_retry(producer, header, &original, origin))
         {
@@ -397,8 +401,9 @@ impl ProducerTable {
                 current: producer.epoch,
             });
         }
-        if is_client
-            && (!is_in_sequence(producer, header, begins_at_zero) || self.overtakes(header))
+        if has_sequences
+            && (!is_in_sequence(producer, header, begins_at_zero)
+                || self.overtakes_announced_batch(header))
         {
             return Err(Error::OutOfOrderSequence {
                 producer_id: header.producer_id,
@@ -441,7 +446,7 @@ impl ProducerTable {
             offset_delta: header.last_offset_delta,
             timestamp: header.max_timestamp,
         };
-        producer.remember(batch, self.leader_epoch_start);
+        producer.add_batch(batch, self.leader_epoch_start);
         producer.last_timestamp = header.max_timestamp;
         producer.last_seen = now;
         if header.is_transactional() && producer.current_txn_first_offset.is_none() {
@@ -506,7 +511,7 @@ impl ProducerTable {
 
     /// Whether compaction must keep this batch's header, so that a replica that replays the log checks the producer's next batches as this
     /// state does. The batch must be below the last stable offset.
-    pub(crate) fn depends_on(&self, header: &BatchHeader) -> bool {
+    pub(crate) fn needs_header(&self, header: &BatchHeader) -> bool {
         let Some(producer) = self.get(header.producer_id) else {
             return false;
         };
@@ -519,13 +524,13 @@ impl ProducerTable {
         }
     }
 
-    fn is_open(&self, producer_id: i64) -> bool {
+    fn has_open_transaction(&self, producer_id: i64) -> bool {
         self.get(producer_id).is_some_and(|producer| producer.current_txn_first_offset.is_some())
     }
 
     /// Whether a transaction from before `offset` is open here, and not in `other`, which is the state at that offset.
-    pub(crate) fn has_ended_in(&self, other: &ProducerTable, offset: i64) -> bool {
-        self.ongoing.range(..offset).any(|(_, id)| !other.is_open(*id))
+    pub(crate) fn has_open_transaction_ended_in(&self, other: &ProducerTable, offset: i64) -> bool {
+        self.ongoing.range(..offset).any(|(_, id)| !other.has_open_transaction(*id))
     }
 
     /// Returns the epoch, the last sequence and the last offset of each producer that has a batch.
@@ -541,7 +546,7 @@ impl ProducerTable {
 
     /// Forgets the open transactions of the producers that have none in `other`.
     pub(crate) fn keep_transactions_of(&mut self, other: &ProducerTable) {
-        let is_open = |id: &i64| other.is_open(*id);
+        let is_open = |id: &i64| other.has_open_transaction(*id);
         self.ongoing.retain(|_, id| is_open(id));
         for (_, producer) in self.by_id.iter_mut().filter(|(id, _)| !is_open(id)) {
             producer.current_txn_first_offset = None;
@@ -549,7 +554,7 @@ impl ProducerTable {
     }
 
     /// Returns the state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
-    pub(crate) fn before(mut self, offset: i64) -> ProducerTable {
+    pub(crate) fn state_before(mut self, offset: i64) -> ProducerTable {
         self.by_id.retain(|_, producer| {
             let has_only_markers = producer.batches.is_empty();
             producer.batches.retain(|batch| batch.last_offset < offset);
@@ -588,7 +593,7 @@ fn is_retry(
     original: &BatchMetadata,
     origin: AppendOrigin,
 ) -> bool {
-    let AppendOrigin::Transaction { bumps, .. } = origin else {
+    let AppendOrigin::Transaction { bumps: bumps_epoch, .. } = origin else {
         return true;
     };
     // librdkafka and franz-go reuse the sequences of a batch that was in doubt when they aborted.
@@ -596,11 +601,11 @@ fn is_retry(
     let is_same_transaction = first_offset.is_some_and(|first| first <= original.last_offset);
     // A coordinator that has lost the end of its log gives out an epoch again. Only the timestamp then tells a new batch from a retry. It
     // is compared only in transaction version 2, because older clients may give a retry new timestamps.
-    let keeps_time = bumps && header.timestamp_type() == TimestampType::CreateTime;
-    is_same_transaction && (!keeps_time || original.timestamp == header.max_timestamp)
+    let retry_keeps_timestamp = bumps_epoch && header.timestamp_type() == TimestampType::CreateTime;
+    is_same_transaction && (!retry_keeps_timestamp || original.timestamp == header.max_timestamp)
 }
 
-fn is_open(producer: &ProducerStateEntry, epoch: i16) -> bool {
+fn has_open_transaction(producer: &ProducerStateEntry, epoch: i16) -> bool {
     producer.current_txn_first_offset.is_some() && producer.epoch == epoch
 }
 
@@ -626,16 +631,16 @@ fn check_marker(
     marker: &TransactionMarker,
     origin: AppendOrigin,
 ) -> Result<AppendVerdict, Error> {
-    let bumps = matches!(
+    let bumps_epoch = matches!(
         origin,
         AppendOrigin::Coordinator { transaction_version } if transaction_version >= 2
     );
     let current = producer.epoch;
-    let is_stale = if bumps {
+    let is_stale = if bumps_epoch {
         // A marker has the transaction's epoch plus one. One with the current epoch is valid only as a retry, or at the largest epoch.
-        let retry = header.producer_epoch == current
+        let is_marker_retry = header.producer_epoch == current
             && (producer.current_txn_first_offset.is_none() || header.producer_epoch == i16::MAX);
-        header.producer_epoch <= current && !retry
+        header.producer_epoch <= current && !is_marker_retry
     } else {
         header.producer_epoch < current
     };

@@ -96,7 +96,7 @@ pub(crate) fn check_meta(
     content: &[u8],
     identity: &NodeIdentity,
 ) -> Result<Option<Uuid>, Error> {
-    let ours = |key: &'static str, expected: String| match property(content, key) {
+    let require = |key: &'static str, expected: String| match property(content, key) {
         Some(found) if found == expected => Ok(()),
         found => Err(Error::NotOurs {
             path: path.to_owned(),
@@ -118,8 +118,8 @@ pub(crate) fn check_meta(
     if version != META_VERSION {
         return Err(Error::Format { path: path.to_owned(), version });
     }
-    ours("cluster.id", identity.cluster_id.clone())?;
-    ours("node.id", identity.node_id.to_string())?;
+    require("cluster.id", identity.cluster_id.clone())?;
+    require("node.id", identity.node_id.to_string())?;
     match property(content, "directory.id") {
         None => Ok(None),
         Some(text) => match decode_uuid(&text) {

@@ -87,7 +87,7 @@ pub(crate) const SNAPSHOT_SUFFIX: &str = "snapshot";
 pub(crate) fn open(
     folder: &Arc<LogFolder>,
     settings: &LogSettings,
-    start: RecoveryInput,
+    input: RecoveryInput,
     now: i64,
 ) -> Result<RecoveredLog, Error> {
     let mut files = LogFiles::list_and_clean_up(folder)?;
@@ -95,21 +95,21 @@ pub(crate) fn open(
     // A tiered log recognises its remote segments by its epochs, so a missing file counts as a loss too.
     let is_missing =
         |epochs: &LeaderEpochCache| settings.tiering.is_some() && epochs.entries().is_empty();
-    let epochs_lost = epochs.as_ref().is_none_or(is_missing);
-    let checkpointed = epochs.clone();
+    let are_epochs_lost = epochs.as_ref().is_none_or(is_missing);
+    let checkpointed_epochs = epochs.clone();
     let mut segments = BTreeMap::new();
     for base_offset in &files.logs {
         let path = folder.path(&file_name(*base_offset, FileKind::Log.suffix()));
         let size = folder.volume.check_io("stat", &path, folder.disk().size(&path))?;
-        let has_txns = files.has(*base_offset, FileKind::TxnIndex);
-        let mut segment = Segment::existing(folder, *base_offset, size, has_txns);
+        let has_txn_index = files.has(*base_offset, FileKind::TxnIndex);
+        let mut segment = Segment::existing(folder, *base_offset, size, has_txn_index);
         *segment.has_txn_checksums.get_mut() = files.has(*base_offset, FileKind::TxnChecksums);
         segments.insert(*base_offset, Arc::new(segment));
     }
     for (base_offset, segment) in &segments {
         let next = files.logs.range(base_offset..).nth(1);
         let may_be_compacted =
-            settings.compact && next.is_some_and(|next| *next <= start.recovery_point);
+            settings.compact && next.is_some_and(|next| *next <= input.recovery_point);
         repair_aborted_index(segment, may_be_compacted, &mut files.snapshots)?;
         if next.is_some() && segment.size() == 0 {
             folder.mark_suspect(*base_offset);
@@ -120,35 +120,35 @@ pub(crate) fn open(
     let mut scan = RecoveryScan {
         folder,
         settings,
-        start,
+        input,
         now,
         epochs: epochs.take().unwrap_or_default(),
-        checkpointed: checkpointed.clone().unwrap_or_default(),
-        epochs_lost,
-        epochs_cut: false,
+        checkpointed_epochs: checkpointed_epochs.clone().unwrap_or_default(),
+        are_epochs_lost,
+        are_epochs_truncated: false,
         copies: std::mem::take(&mut files.copies),
         is_damaged: false,
     };
     let mut active = None;
     let mut rewritten = Vec::new();
-    let mut end_offset = start.log_start_offset;
-    let bases: Vec<i64> = segments.keys().copied().collect();
-    for (at, base_offset) in bases.iter().enumerate() {
+    let mut end_offset = input.log_start_offset;
+    let base_offsets: Vec<i64> = segments.keys().copied().collect();
+    for (at, base_offset) in base_offsets.iter().enumerate() {
         let segment = &segments[base_offset];
-        let next_base = bases.get(at + 1).copied();
+        let next_base = base_offsets.get(at + 1).copied();
         let has = |kind| files.has(*base_offset, kind);
         let indexes = match (has(FileKind::OffsetIndex), has(FileKind::TimeIndex)) {
             (true, true) => IndexFiles::Both,
             (false, false) => IndexFiles::Neither,
             _ => IndexFiles::One,
         };
-        let is_settled = match start.shutdown {
+        let is_trusted_as_sealed = match input.shutdown {
             ShutdownKind::Clean | ShutdownKind::Killed => next_base.is_some(),
             // If a segment ends below the recovery point, a flush came after it was sealed, and synced its indexes too. A segment that ends
             // exactly at the recovery point may have been sealed after the flush.
-            ShutdownKind::PowerLost => next_base.is_some_and(|next| next < start.recovery_point),
+            ShutdownKind::PowerLost => next_base.is_some_and(|next| next < input.recovery_point),
         };
-        if is_settled && indexes == IndexFiles::Both && !epochs_lost {
+        if is_trusted_as_sealed && indexes == IndexFiles::Both && !are_epochs_lost {
             continue;
         }
         let file_size = segment.size();
@@ -157,15 +157,15 @@ pub(crate) fn open(
         end_offset = end;
         // A sealed segment that lost its end in the power cut ends before the next one begins. Compaction leaves such gaps too, so a
         // compacted log syncs a segment before it begins the next.
-        let has_gap = start.shutdown == ShutdownKind::PowerLost
+        let has_gap = input.shutdown == ShutdownKind::PowerLost
             && !settings.compact
-            && start.recovery_point <= end
+            && input.recovery_point <= end
             && next_base.is_some_and(|next| end < next);
         // A segment overlaps the next one if the power cut has undone a truncation whose sync had failed.
-        let has_overlap = start.shutdown == ShutdownKind::PowerLost
-            && next_base.is_some_and(|next| start.recovery_point < next && next < end);
+        let has_overlap = input.shutdown == ShutdownKind::PowerLost
+            && next_base.is_some_and(|next| input.recovery_point < next && next < end);
         let is_cut = scanned.size < file_size || has_gap || has_overlap;
-        if is_settled {
+        if is_trusted_as_sealed {
             // The segment was scanned because its indexes or the epochs were lost. No later flush reaches it.
             segment.sync(true)?;
         } else if next_base.is_some() {
@@ -174,7 +174,7 @@ pub(crate) fn open(
         active = Some(scanned);
         if is_cut {
             // The segments after the cut no longer belong to the log.
-            for base_offset in &bases[at + 1..] {
+            for base_offset in &base_offsets[at + 1..] {
                 if let Some(segment) = segments.remove(base_offset) {
                     let path = segment.log.path(folder);
                     let copy = copies::keep_whole(&segment, now)?;
@@ -194,11 +194,11 @@ pub(crate) fn open(
     }
     let RecoveryScan { mut epochs, copies, is_damaged, .. } = scan;
 
-    if end_offset < start.log_start_offset {
+    if end_offset < input.log_start_offset {
         tracing::warn!(
             dir = %folder.dir().display(),
             end_offset,
-            log_start_offset = start.log_start_offset,
+            log_start_offset = input.log_start_offset,
             "the log ends before its start offset; all of it is deleted"
         );
         remove_epochs(folder)?;
@@ -213,7 +213,7 @@ pub(crate) fn open(
         }
         folder.sync_dir()?;
         active = None;
-        end_offset = start.log_start_offset;
+        end_offset = input.log_start_offset;
         epochs.clear();
     }
     let active = match active {
@@ -227,23 +227,23 @@ pub(crate) fn open(
     let first = segments.keys().next().copied().unwrap_or(end_offset);
     let start_offset = match settings.tiering {
         // If the log start offset were raised to the first local segment, the cluster would delete the remote segments before it.
-        Some(_) => start.log_start_offset,
-        None => start.log_start_offset.max(first),
+        Some(_) => input.log_start_offset,
+        None => input.log_start_offset.max(first),
     };
-    let flushed_offset = match start.shutdown {
+    let flushed_offset = match input.shutdown {
         ShutdownKind::Clean => end_offset,
-        ShutdownKind::Killed | ShutdownKind::PowerLost => start.recovery_point.min(end_offset),
+        ShutdownKind::Killed | ShutdownKind::PowerLost => input.recovery_point.min(end_offset),
     };
     if start_offset < end_offset && epochs.at(start_offset).is_none() {
         epochs = complete_epochs(&segments, start_offset, &epochs)?;
     }
     epochs.truncate_from_end(end_offset);
-    if start.log_start_offset > first || settings.tiering.is_some() {
+    if input.log_start_offset > first || settings.tiering.is_some() {
         epochs.truncate_from_start(start_offset);
     }
     // After a power cut, a snapshot above the recovery point may reflect writes that were lost. It may list a transaction as ended whose
     // marker is in the log, but whose entry in the index is lost.
-    let snapshots_end = match start.shutdown {
+    let snapshots_end = match input.shutdown {
         ShutdownKind::Clean | ShutdownKind::Killed => end_offset,
         // The snapshot at the first segment is kept, because no batch can replace it.
         ShutdownKind::PowerLost => flushed_offset.max(first),
@@ -255,7 +255,7 @@ pub(crate) fn open(
         start_offset,
         end_offset,
         flushed_offset,
-        epochs_changed: checkpointed.as_ref() != Some(&epochs),
+        epochs_changed: checkpointed_epochs.as_ref() != Some(&epochs),
         epochs,
         snapshots,
         rewritten,
@@ -283,7 +283,7 @@ fn repair_aborted_index(
             folder.remove(&file_name(offset, SNAPSHOT_SUFFIX))?;
         }
         folder.sync_dir()?;
-        segment.keep_aborted(&index.entries)?;
+        segment.truncate_txn_index_to(&index.entries)?;
     }
     Ok(())
 }
@@ -302,15 +302,15 @@ fn rebuild_aborted_indexes(
     let newest = files.snapshots.last().copied().unwrap_or(0);
     let lacks_index = |base_offset| !files.has(base_offset, FileKind::OffsetIndex);
     // A segment with checksums for its `.txnindex` is skipped, because those would have revealed a lost index.
-    let mut doubtful = segments.range(..newest).filter(|(base_offset, it)| {
+    let mut may_lack_txn_index = segments.range(..newest).filter(|(base_offset, it)| {
         0 < it.size()
             && lacks_index(**base_offset)
             && !files.has(**base_offset, FileKind::TxnChecksums)
     });
-    let Some((&first, _)) = doubtful.next() else {
+    let Some((&first, _)) = may_lack_txn_index.next() else {
         return Ok(());
     };
-    let last = doubtful.next_back().map_or(first, |(base_offset, _)| *base_offset);
+    let last = may_lack_txn_index.next_back().map_or(first, |(base_offset, _)| *base_offset);
     let end = files.logs.range(last..).nth(1).copied().unwrap_or(newest);
     for (_, segment) in segments.iter().filter(|(base_offset, _)| lacks_index(**base_offset)) {
         segment.offset_index.note_missing();

@@ -4,10 +4,12 @@ use std::{path::Path, sync::Arc};
 
 use self::config::Config;
 use crate::{
+    checkpoint::OffsetsByLog,
     directory::Directory,
     disk::Disk,
     error::Error,
-    log::{Log, RecoveryInput},
+    journal::{Journal, PendingSync},
+    log::{Log, LogSlice, PostponedSegment, RecoveryInput},
     producers::{ProducerTable, VerificationGuard},
 };
 
@@ -76,6 +78,41 @@ impl Directory {
     pub fn open_log(&self, name: &str, config: Config, now: i64) -> Result<Arc<Log>, Error> {
         self.load_log(name, config.into(), now)
     }
+
+    #[deprecated = "use `mark_recovered`"]
+    pub fn recovered(&self) -> Result<(), Error> {
+        self.mark_recovered()
+    }
+
+    #[deprecated = "use `set_aside_as_stray`"]
+    pub fn give_up(&self, name: &str) -> Result<Option<String>, Error> {
+        self.set_aside_as_stray(name)
+    }
+
+    #[deprecated = "use `remove_from_checkpoints`"]
+    pub fn forget(&self, names: &[String]) -> Result<(), Error> {
+        self.remove_from_checkpoints(names)
+    }
+
+    #[deprecated = "use `add_to_checkpoints`"]
+    pub fn remember(&self, names: &[String]) -> Result<(), Error> {
+        self.add_to_checkpoints(names)
+    }
+
+    #[deprecated = "use `has_checkpoint_entry`"]
+    pub fn remembers(&self, name: &str) -> bool {
+        self.has_checkpoint_entry(name)
+    }
+
+    #[deprecated = "use `checkpointed_high_watermark`"]
+    pub fn committed_offset(&self, name: &str) -> Option<i64> {
+        self.checkpointed_high_watermark(name)
+    }
+
+    #[deprecated = "use `checkpoint_high_watermarks`"]
+    pub fn write_committed(&self, current: impl FnOnce() -> OffsetsByLog) -> Result<(), Error> {
+        self.checkpoint_high_watermarks(current)
+    }
 }
 
 pub(crate) mod producers {
@@ -110,15 +147,34 @@ impl Log {
         self.set_settings(config.into());
     }
 
+    #[deprecated = "use `take_postponed_segment`"]
+    pub fn postponed(&self, now: i64) -> Result<Option<PostponedSegment>, Error> {
+        self.take_postponed_segment(now)
+    }
+
     #[deprecated = "use `verification_guard`"]
     pub fn standing(
         &self,
         producer_id: i64,
         epoch: i16,
-        bumps: bool,
+        bumps_epoch: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
-        self.verification_guard(producer_id, epoch, bumps, now)
+        self.verification_guard(producer_id, epoch, bumps_epoch, now)
+    }
+}
+
+impl LogSlice {
+    #[deprecated = "use `valid_prefix`"]
+    pub fn sound(self) -> Result<LogSlice, Error> {
+        self.valid_prefix()
+    }
+}
+
+impl Journal {
+    #[deprecated = "use `pending_sync`"]
+    pub fn appended(&self) -> PendingSync {
+        self.pending_sync()
     }
 }
 

@@ -65,7 +65,7 @@ pub fn deletion_reasons(
     if !settings.delete {
         return passes.reasons;
     }
-    let mut left: u64 = passes.left().iter().map(|segment| segment.size).sum();
+    let mut left: u64 = passes.remaining().iter().map(|segment| segment.size).sum();
     if let Ok(keep) = u64::try_from(settings.retention_bytes) {
         passes.run(|segment, _| {
             left = left.checked_sub(segment.size).filter(|left| *left >= keep)?;
@@ -107,14 +107,14 @@ struct RetentionPasses<'a> {
 }
 
 impl<'a> RetentionPasses<'a> {
-    fn left(&self) -> &'a [RetentionCandidate] {
+    fn remaining(&self) -> &'a [RetentionCandidate] {
         &self.segments[self.reasons.len()..]
     }
 
     /// Deletes the oldest remaining segments as long as `reason` returns one. Its second argument says whether the segment is the active
     /// one.
     fn run(&mut self, mut reason: impl FnMut(&RetentionCandidate, bool) -> Option<DeletionReason>) {
-        while let [segment, newer @ ..] = self.left() {
+        while let [segment, newer @ ..] = self.remaining() {
             let is_active = newer.is_empty();
             if segment.end_offset > self.high_watermark || (is_active && segment.size == 0) {
                 return;
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn each_goes_for_a_reason() {
+    fn each_deleted_segment_has_a_reason() {
         let both = settings(HOUR + HOUR / 2, 250);
         let reasons = deletion_reasons(&hourly(5), 10, 50, &both, NOW);
         let said: Vec<String> = reasons.iter().map(DeletionReason::to_string).collect();
@@ -217,7 +217,7 @@ mod tests {
 
     /// The fresh records would go too if the size counted what is deleted for its age or by request.
     #[test]
-    fn what_one_rule_has_deleted_is_no_surplus_for_the_next() {
+    fn the_size_rule_does_not_count_segments_that_another_rule_deletes() {
         let mut segments = hourly(2);
         segments[0].size = 1_000_000;
         segments[1].size = 300_000;

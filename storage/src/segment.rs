@@ -48,7 +48,7 @@ pub(crate) struct BatchLocation {
     pub(crate) position: u64,
     pub(crate) size: usize,
     /// The lowest base offset that the batch can have.
-    pub(crate) floor: i64,
+    pub(crate) min_base_offset: i64,
 }
 
 #[derive(Debug)]
@@ -62,11 +62,11 @@ pub(crate) struct Segment {
     txn_checksums: FileHandle,
     pub(crate) has_txn_checksums: AtomicBool,
     /// Whether there is a `.txnindex`.
-    has_txns: AtomicBool,
+    has_txn_index: AtomicBool,
     /// The `.txnindex` may have changes that are not synced.
-    txns_changed: AtomicBool,
+    is_txn_index_unsynced: AtomicBool,
     /// The number of entries in the `.txnindex`, and the last offset of its last entry. `None` until the first abort needs them.
-    txns_end: Mutex<Option<(usize, i64)>>,
+    txn_index_end: Mutex<Option<(usize, i64)>>,
     /// The number of bytes that readers may see.
     size: AtomicU64,
     /// The size up to which the file is to be written back. It is 0 unless the segment is queued for the write-back thread.
@@ -78,13 +78,13 @@ pub(crate) struct Segment {
     /// One of the batches that this process has written or checked has no records.
     has_empty_batch: AtomicBool,
     /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
-    pub(crate) huge_damaged: Mutex<(u64, usize)>,
+    pub(crate) last_corrupt_huge_batch: Mutex<(u64, usize)>,
     /// The last scrub has found damage in the segment.
     pub(crate) is_damaged: AtomicBool,
     /// Producer state was loaded from the segment's batches.
-    pub(crate) was_replayed: AtomicBool,
+    pub(crate) has_loaded_producers: AtomicBool,
     /// The largest timestamp, and the last offset of the batch that has it. `None` until it is first needed.
-    newest: Mutex<Option<(i64, i64)>>,
+    cached_max_timestamp: Mutex<Option<(i64, i64)>>,
 }
 
 impl Segment {
@@ -93,7 +93,7 @@ impl Segment {
         folder: &Arc<LogFolder>,
         base_offset: i64,
         size: u64,
-        has_txns: bool,
+        has_txn_index: bool,
     ) -> Segment {
         let unchecked = UncheckedRanges::default();
         unchecked.reset(size);
@@ -106,19 +106,19 @@ impl Segment {
             txn_index: FileHandle::new(base_offset, FileKind::TxnIndex),
             txn_checksums: FileHandle::new(base_offset, FileKind::TxnChecksums),
             has_txn_checksums: AtomicBool::new(false),
-            has_txns: AtomicBool::new(has_txns),
-            txns_changed: AtomicBool::new(has_txns),
-            txns_end: Mutex::new(None),
+            has_txn_index: AtomicBool::new(has_txn_index),
+            is_txn_index_unsynced: AtomicBool::new(has_txn_index),
+            txn_index_end: Mutex::new(None),
             size: AtomicU64::new(size),
             writeback_end: AtomicU64::new(0),
             path_hash: BuildHasherDefault::<DefaultHasher>::new()
                 .hash_one((folder.dir(), base_offset)),
             unchecked,
             has_empty_batch: AtomicBool::new(false),
-            huge_damaged: Mutex::default(),
+            last_corrupt_huge_batch: Mutex::default(),
             is_damaged: AtomicBool::new(false),
-            was_replayed: AtomicBool::new(false),
-            newest: Mutex::new(None),
+            has_loaded_producers: AtomicBool::new(false),
+            cached_max_timestamp: Mutex::new(None),
         }
     }
 
@@ -126,7 +126,7 @@ impl Segment {
         let mut segment = Segment::existing(folder, base_offset, 0, false);
         segment.offset_index = SparseIndex::empty(base_offset, FileKind::OffsetIndex);
         segment.time_index = SparseIndex::empty(base_offset, FileKind::TimeIndex);
-        segment.newest = Mutex::new(Some((NO_TIMESTAMP, base_offset)));
+        segment.cached_max_timestamp = Mutex::new(Some((NO_TIMESTAMP, base_offset)));
         segment
     }
 
@@ -177,7 +177,7 @@ impl Segment {
                     // A wrong length or record count in the previous batch would look like a gap in the offsets, so its CRC is checked.
                     if let Some((at, size)) = before.take()
                         && batch.is_none_or(|(_, header)| offset < header.base_offset)
-                        && self.unchecked.touches(&(at..at + 1))
+                        && self.unchecked.overlaps(&(at..at + 1))
                         && !walk.has_valid_crc(at, size)?
                     {
                         return Err(self.mark_suspect(self.corrupt(at, "the batch's CRC is wrong")));
@@ -186,11 +186,11 @@ impl Segment {
                         return Ok(None);
                     };
                     let size = header.size;
-                    let floor = walk.floor();
-                    let is_dense = header.base_offset == floor
+                    let min_base_offset = walk.min_base_offset();
+                    let has_no_gap = header.base_offset == min_base_offset
                         && header.last_offset_delta < header.record_count;
-                    if is_dense || !walk.is_misplaced()? {
-                        return Ok(Some(BatchLocation { position, size, floor }));
+                    if has_no_gap || !walk.is_last_batch_misplaced()? {
+                        return Ok(Some(BatchLocation { position, size, min_base_offset }));
                     }
                     self.corrupt(position, "the batch has the offsets of another one")
                 }
@@ -216,10 +216,10 @@ impl Segment {
         &self,
         offset: i64,
         end: u64,
-        expected: &BatchConstraints,
+        constraints: &BatchConstraints,
     ) -> Result<Option<i64>, Error> {
         let mut walk = self.walk_to(offset, end)?;
-        while let Some(part) = walk.next_part(expected)? {
+        while let Some(part) = walk.next_part(constraints)? {
             if let SegmentPart::Intact(_, header) = part
                 && offset < header.base_offset
             {
@@ -237,7 +237,7 @@ impl Segment {
                 Ok(Some((at, header)))
                     if header.last_offset() < offset && walk.has_valid_crc(at, header.size)? => {}
                 Ok(Some((at, _))) => {
-                    walk.reject(at);
+                    walk.step_back_to(at);
                     break at;
                 }
                 Ok(None) => break walk.position(),
@@ -276,16 +276,16 @@ impl Segment {
             relative = i64::from(entry.relative_offset) - 1;
             let mut walk = BatchWalk::new(self, position, end, LOOKUP_CHUNK_SIZE)?;
             // Apache Kafka 3 gives an entry the offset of the last record in several batches, which compaction may have shortened.
-            let agrees = |header: &BatchHeader| {
+            let matches_entry = |header: &BatchHeader| {
                 (header.base_offset..header.next_offset())
                     .contains(&(self.base_offset + relative + 1))
                     || 0 < attempt && header.last_offset() < offset
             };
             if let Some(header) = walk
                 .header_at(position)?
-                .filter(|header| self.base_offset <= header.base_offset && agrees(header))
+                .filter(|header| self.base_offset <= header.base_offset && matches_entry(header))
             {
-                return Ok(walk.after(header.base_offset));
+                return Ok(walk.with_min_base_offset(header.base_offset));
             }
         }
         BatchWalk::new(self, 0, end, LOOKUP_CHUNK_SIZE)
@@ -325,13 +325,13 @@ impl Segment {
 
     /// Returns the largest timestamp so far, or -1 if there is none, and the last offset of the batch that has it.
     pub(crate) fn max_timestamp_and_offset(&self) -> Result<(i64, i64), Error> {
-        let known = *lock(&self.newest);
-        if let Some(newest) = known {
-            return Ok(newest);
+        let known = *lock(&self.cached_max_timestamp);
+        if let Some(max_so_far) = known {
+            return Ok(max_so_far);
         }
-        let newest = self.max_timestamp_in_index()?;
-        self.set_max_timestamp_and_offset(newest);
-        Ok(newest)
+        let max_so_far = self.max_timestamp_in_index()?;
+        self.set_max_timestamp_and_offset(max_so_far);
+        Ok(max_so_far)
     }
 
     /// Returns the largest timestamp and its offset according to the last entry of the time index.
@@ -343,21 +343,21 @@ impl Segment {
         Ok((entry.timestamp, offset))
     }
 
-    pub(crate) fn set_max_timestamp_and_offset(&self, newest: (i64, i64)) {
-        *lock(&self.newest) = Some(newest);
+    pub(crate) fn set_max_timestamp_and_offset(&self, max_so_far: (i64, i64)) {
+        *lock(&self.cached_max_timestamp) = Some(max_so_far);
     }
 
     /// Recomputes the largest timestamp of the batches before the position `end`. It reads from the last entry of the time index on,
     /// because that index may have lost more of its end than the offset index.
     pub(crate) fn reread_max_timestamp(&self, end: u64) -> Result<(), Error> {
-        let mut newest = self.max_timestamp_in_index()?;
-        let mut walk = self.walk_to(newest.1, end)?;
+        let mut max_so_far = self.max_timestamp_in_index()?;
+        let mut walk = self.walk_to(max_so_far.1, end)?;
         while let Some((_, header)) = walk.next_skipping_damage()? {
-            if header.max_timestamp > newest.0 {
-                newest = (header.max_timestamp, header.last_offset());
+            if header.max_timestamp > max_so_far.0 {
+                max_so_far = (header.max_timestamp, header.last_offset());
             }
         }
-        self.set_max_timestamp_and_offset(newest);
+        self.set_max_timestamp_and_offset(max_so_far);
         Ok(())
     }
 
@@ -387,8 +387,8 @@ impl Segment {
             self.time_index.last_where(&self.folder, |entry| entry.timestamp < timestamp)?;
         let after = entry
             .map_or(self.base_offset, |entry| self.base_offset + i64::from(entry.relative_offset));
-        self.first_record(after.max(start), end, start, |header, record| {
-            header.max_timestamp >= timestamp && record >= timestamp
+        self.first_record(after.max(start), end, start, |header, record_timestamp| {
+            header.max_timestamp >= timestamp && record_timestamp >= timestamp
         })
     }
 
@@ -398,8 +398,8 @@ impl Segment {
         if timestamp < 0 {
             return Ok(None);
         }
-        self.first_record(last_offset, end, self.base_offset, |header, record| {
-            header.max_timestamp == timestamp && record == timestamp
+        self.first_record(last_offset, end, self.base_offset, |header, record_timestamp| {
+            header.max_timestamp == timestamp && record_timestamp == timestamp
         })
     }
 
@@ -424,7 +424,9 @@ impl Segment {
                 continue;
             };
             let found = batch
-                .find_record(|offset, time| start <= offset && wanted(&header, time))
+                .find_record(|offset, record_timestamp| {
+                    start <= offset && wanted(&header, record_timestamp)
+                })
                 .map_err(corrupt)?;
             if let Some((offset, timestamp)) = found {
                 return Ok(Some(TimestampOffset {
@@ -439,7 +441,11 @@ impl Segment {
 
     /// Returns an offset at or after the end of the `size` bytes at `position`, according to the index. The reader of those bytes needs the
     /// aborted transactions only up to there. `None` stands for the end of the segment.
-    pub(crate) fn bound_after(&self, position: u64, size: usize) -> Result<Option<i64>, Error> {
+    pub(crate) fn offset_bound_after(
+        &self,
+        position: u64,
+        size: usize,
+    ) -> Result<Option<i64>, Error> {
         let end = position + size as u64;
         let entry = self.offset_index.first_where_not(&self.folder, |entry| {
             u64::try_from(entry.position).unwrap_or(0) < end
@@ -452,12 +458,12 @@ impl Segment {
         Ok(header.filter(|header| end <= at && header.last_offset() <= bound).map(|_| bound))
     }
 
-    /// Syncs the log file, and the index of aborted transactions, which the recovery scan cannot rebuild. With `indexes`, it also syncs the
-    /// other indexes, which is needed before recovery trusts those of a sealed segment.
-    pub(crate) fn sync(&self, indexes: bool) -> Result<(), Error> {
+    /// Syncs the log file, and the index of aborted transactions, which the recovery scan cannot rebuild. If `with_indexes` is set, it also
+    /// syncs the other indexes, which is needed before recovery trusts those of a sealed segment.
+    pub(crate) fn sync(&self, with_indexes: bool) -> Result<(), Error> {
         self.sync_file(&self.log)?;
         self.sync_aborted()?;
-        if indexes {
+        if with_indexes {
             self.sync_file(&self.offset_index.handle)?;
             self.sync_file(&self.time_index.handle)?;
         }
@@ -475,7 +481,7 @@ impl Segment {
     /// Syncs the index of aborted transactions, if it has changed. Only this index has the first offset of a transaction that was aborted
     /// below the recovery point: recovery does not read that far back, and producer snapshots list only open transactions.
     pub(crate) fn sync_aborted(&self) -> Result<(), Error> {
-        if self.txns_changed.swap(false, Ordering::AcqRel) {
+        if self.is_txn_index_unsynced.swap(false, Ordering::AcqRel) {
             self.sync_file(&self.txn_index)?;
         }
         Ok(())

@@ -45,13 +45,15 @@ impl BatchWalk<'_> {
         &mut self,
         at: u64,
         header: &BatchHeader,
-        expected: &BatchConstraints,
+        constraints: &BatchConstraints,
     ) -> Result<(), Error> {
         let reason = if !self.has_valid_crc(at, header.size)? {
             "the batch's CRC is wrong"
-        } else if expected.end_offset < header.next_offset() || self.has_raised_offsets(header)? {
+        } else if constraints.end_offset < header.next_offset()
+            || self.has_corrupt_base_offset(header)?
+        {
             "the batch has the offsets of another one"
-        } else if self.has_stray_epoch(at, header, &expected.epochs)? {
+        } else if self.has_corrupt_epoch(at, header, &constraints.epochs)? {
             WRONG_EPOCH
         } else {
             return Ok(());
@@ -62,16 +64,16 @@ impl BatchWalk<'_> {
     /// Returns the next batch if it passes every check, or else all bytes up to a batch that does.
     pub(crate) fn next_part(
         &mut self,
-        expected: &BatchConstraints,
+        constraints: &BatchConstraints,
     ) -> Result<Option<SegmentPart>, Error> {
         let start = self.position;
         let first_offset = self.next_offset();
         let before = self.last;
-        let mut end_offset = expected.end_offset;
+        let mut end_offset = constraints.end_offset;
         while self.position < self.end {
             let at = self.position;
             let checked = self.next().and_then(|batch| {
-                batch.map_or(Ok(()), |(_, header)| self.check(at, &header, expected))
+                batch.map_or(Ok(()), |(_, header)| self.check(at, &header, constraints))
             });
             let header = self.last.map(|(_, header)| header);
             match (checked, header) {
@@ -98,7 +100,7 @@ impl BatchWalk<'_> {
             }
             // A search could mistake a record's value for a batch, so the batch's length is trusted if a header follows it.
             if self.position == at || self.header_at(self.position)?.is_none() {
-                self.resume(at + 1)?;
+                self.skip_to_intact_batch(at + 1)?;
             }
         }
         let positions = start..self.position;
@@ -111,11 +113,12 @@ impl BatchWalk<'_> {
     }
 
     /// Whether damage has raised the base offset of the last batch: it overlaps the next batch, but would fit into the gap before that.
-    pub(crate) fn has_raised_offsets(&mut self, last: &BatchHeader) -> Result<bool, Error> {
-        if last.base_offset <= self.floor {
+    pub(crate) fn has_corrupt_base_offset(&mut self, last: &BatchHeader) -> Result<bool, Error> {
+        if last.base_offset <= self.min_base_offset {
             return Ok(false);
         }
-        let overlap = self.floor + i64::from(last.last_offset_delta) + 1..last.next_offset();
+        let overlap =
+            self.min_base_offset + i64::from(last.last_offset_delta) + 1..last.next_offset();
         match self.header_at(self.position)? {
             Some(next) if overlap.contains(&next.base_offset) => {
                 self.has_valid_crc(self.position, next.size)
@@ -125,7 +128,7 @@ impl BatchWalk<'_> {
     }
 
     /// Whether the last batch contradicts `epochs`, and neither neighbour does. If one does too, the checkpoint is wrong.
-    pub(crate) fn has_stray_epoch(
+    pub(crate) fn has_corrupt_epoch(
         &mut self,
         at: u64,
         last: &BatchHeader,
@@ -137,7 +140,7 @@ impl BatchWalk<'_> {
             return Ok(false);
         }
         let mut before = None;
-        let mut walk = self.segment.walk_to(self.floor - 1, at)?;
+        let mut walk = self.segment.walk_to(self.min_base_offset - 1, at)?;
         while let Some((_, header)) = walk.next_skipping_damage()? {
             before = Some(header);
         }

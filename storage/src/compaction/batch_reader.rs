@@ -26,7 +26,7 @@ pub(crate) struct BatchReader<'a> {
     buffer: Bytes,
     position: u64,
     end: u64,
-    /// The number of bytes read since the last call of [`Self::take_read`].
+    /// The number of bytes read since the last call of [`Self::take_bytes_read`].
     bytes_read: usize,
 }
 
@@ -53,7 +53,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Skips the CRC check of batches that begin at these offsets.
-    pub(crate) fn trusting(self, checked: Range<i64>) -> BatchReader<'a> {
+    pub(crate) fn skipping_crc_of(self, checked: Range<i64>) -> BatchReader<'a> {
         BatchReader { checked, ..self }
     }
 
@@ -89,12 +89,12 @@ impl<'a> BatchReader<'a> {
         Ok(Some(batch))
     }
 
-    pub(crate) fn take_read(&mut self) -> usize {
+    pub(crate) fn take_bytes_read(&mut self) -> usize {
         std::mem::take(&mut self.bytes_read)
     }
 
     /// Returns the error for a batch whose records cannot be read.
-    pub(crate) fn unreadable(&self, err: BatchError) -> Error {
+    pub(crate) fn unreadable_records_error(&self, err: BatchError) -> Error {
         match err {
             BatchError::DecompressedTooLarge { .. } => TOO_LARGE,
             _ => self.corrupt("the batch's records cannot be read"),
@@ -106,25 +106,26 @@ impl<'a> BatchReader<'a> {
         self.segment.mark_suspect(self.segment.corrupt(self.position, reason))
     }
 
-    fn fill(&mut self, want: usize) -> Result<(), Error> {
+    fn fill(&mut self, wanted_size: usize) -> Result<(), Error> {
         let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-        let want = want.min(left);
-        let have = self.buffer.len();
-        let rest = self.filled - have..self.filled;
+        let wanted_size = wanted_size.min(left);
+        let buffered_size = self.buffer.len();
+        let rest = self.filled - buffered_size..self.filled;
         self.buffer = Bytes::new();
         // This copies the memory if the caller still holds a batch in it.
         let mut memory = Vec::from(std::mem::take(&mut self.memory));
         memory.copy_within(rest, 0);
-        if memory.len() < want {
-            memory.resize(want, 0);
+        if memory.len() < wanted_size {
+            memory.resize(wanted_size, 0);
         }
         let folder = &self.segment.folder;
         // The file is held only during this call: on some file systems, an open file keeps the log from being renamed.
         let file = self.segment.log.open(folder)?;
-        let done = file.read_at(&mut memory[have..want], self.position + have as u64);
+        let done = file
+            .read_at(&mut memory[buffered_size..wanted_size], self.position + buffered_size as u64);
         let count = self.segment.log.check_io(folder, "read", done)?;
         self.bytes_read += count;
-        self.filled = have + count;
+        self.filled = buffered_size + count;
         self.memory = memory.into();
         self.buffer = self.memory.slice(..self.filled);
         Ok(())

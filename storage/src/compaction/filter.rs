@@ -12,9 +12,9 @@ use super::offsets::KeyHasher;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchStatus {
     /// The batch's transaction was aborted, or the batch is the marker of a transaction that has no records left.
-    pub(crate) obsolete: bool,
+    pub(crate) is_obsolete: bool,
     /// The header stays even if no record does, because it holds its producer's last sequence or the end of the log.
-    pub(crate) header_stays: bool,
+    pub(crate) keeps_header: bool,
 }
 
 /// Whether a record is the newest of its key.
@@ -75,15 +75,15 @@ pub(crate) struct RecordCounts {
 pub(crate) fn filter(
     batch: &Batch,
     status: BatchStatus,
-    time: TombstoneExpiry,
+    expiry: TombstoneExpiry,
     in_memory_max: usize,
     keys: &impl KeyLookup,
     counts: &mut RecordCounts,
 ) -> Result<FilteredBatch, BatchError> {
     let header = batch.header();
-    let past_horizon = time.is_past_horizon(header);
+    let past_horizon = expiry.is_past_horizon(header);
     // A marker outlives the last record of its transaction until its delete horizon.
-    let drops_all = status.obsolete && (!header.is_control() || past_horizon);
+    let drops_all = status.is_obsolete && (!header.is_control() || past_horizon);
     if drops_all {
         counts.read += u64::from(header.record_count.unsigned_abs());
         return Ok(without_records(header, status));
@@ -119,14 +119,14 @@ pub(crate) fn filter(
     if kept_count == 0 {
         return Ok(without_records(header, status));
     }
-    let expires = has_tombstones || (header.is_control() && status.obsolete);
+    let expires = has_tombstones || (header.is_control() && status.is_obsolete);
     let new_horizon = expires && !header.has_delete_horizon();
     if kept_count == read_count && !new_horizon {
         return Ok(FilteredBatch::All);
     }
     let mut builder = BatchBuilder::like(header);
     if new_horizon {
-        builder = builder.delete_horizon(time.now.saturating_add(time.delete_retention_ms));
+        builder = builder.delete_horizon(expiry.now.saturating_add(expiry.delete_retention_ms));
     }
     let is_kept = |at: usize| kept.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1);
     // The producer may have compressed better, and a horizon lengthens each record's timestamp.
@@ -139,7 +139,7 @@ pub(crate) fn filter(
 
 /// Removes all records from a batch. A header that stays is written as in Kafka, without codec, delete horizon or base timestamp.
 fn without_records(header: &BatchHeader, status: BatchStatus) -> FilteredBatch {
-    if !status.header_stays {
+    if !status.keeps_header {
         return FilteredBatch::Nothing;
     }
     if header.record_count == 0 {

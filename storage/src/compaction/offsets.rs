@@ -37,7 +37,7 @@ pub(crate) struct KeyHash(u128);
 pub(crate) struct KeyHasher([DefaultHasher; 2]);
 
 impl KeyHasher {
-    pub(crate) fn tag(&self) -> KeyHash {
+    pub(crate) fn key_hash(&self) -> KeyHash {
         let high = u128::from(self.finish());
         let low = u128::from(self.0[1].finish());
         KeyHash((high << 64 | low) & !((1 << OFFSET_BITS) - 1))
@@ -60,14 +60,14 @@ pub(crate) struct MapFull;
 
 impl OffsetMap {
     /// Creates a table for the keys of at most `records` records from `base_offset` on. It takes at most `bytes` of memory, and half as
-    /// much again during its last growth and for [`Self::newest`].
+    /// much again during its last growth and for [`Self::newest_offsets`].
     pub(crate) fn new(bytes: u64, load_factor: f64, base_offset: i64, records: u64) -> OffsetMap {
         const SLOTS_MIN: u64 = 16;
-        const SLOTS_FIRST: usize = 1 << 14;
+        const INITIAL_SLOTS: usize = 1 << 14;
         let load_factor = if load_factor > 0.0 && load_factor < 1.0 { load_factor } else { 0.9 };
-        let most = (bytes / ENTRY_SIZE).max(SLOTS_MIN);
+        let slots_limit = (bytes / ENTRY_SIZE).max(SLOTS_MIN);
         // The table has at most twice as many slots as records, which keeps the probe sequences short.
-        let slots = records.saturating_mul(2).clamp(SLOTS_MIN, most);
+        let slots = records.saturating_mul(2).clamp(SLOTS_MIN, slots_limit);
         let slots_max = usize::try_from(slots).unwrap_or(usize::MAX);
         let mut map = OffsetMap {
             slots: Vec::new(),
@@ -78,7 +78,7 @@ impl OffsetMap {
             base_offset,
             hasher: KeyHasher([(); 2].map(|()| RandomState::new().build_hasher())),
         };
-        map.resize(slots_max.min(SLOTS_FIRST));
+        map.resize(slots_max.min(INITIAL_SLOTS));
         map
     }
 
@@ -95,30 +95,30 @@ impl OffsetMap {
     }
 
     /// Notes that the record at `offset` has this key. Offsets must ascend from call to call.
-    pub(crate) fn put(&mut self, KeyHash(tag): KeyHash, offset: i64) -> Result<(), MapFull> {
+    pub(crate) fn put(&mut self, KeyHash(hash): KeyHash, offset: i64) -> Result<(), MapFull> {
         let relative = u128::try_from(offset - self.base_offset).map_err(|_| MapFull)?;
         if relative > OFFSET_MAX {
             return Err(MapFull);
         }
-        let mut slot = self.slot_of(tag);
+        let mut slot = self.slot_of(hash);
         if self.slots[slot] == 0 {
             if self.key_count == self.key_count_max {
                 if self.slots.len() == self.slots_max {
                     return Err(MapFull);
                 }
                 self.resize(self.slots.len().saturating_mul(2).min(self.slots_max));
-                slot = self.slot_of(tag);
+                slot = self.slot_of(hash);
             }
             self.key_count += 1;
         }
-        self.slots[slot] = tag | (relative + 1);
+        self.slots[slot] = hash | (relative + 1);
         Ok(())
     }
 
     /// Returns the newest offset of the key, if the table has the key.
-    pub(crate) fn get(&self, KeyHash(tag): KeyHash) -> Option<i64> {
-        let entry = self.slots[self.slot_of(tag)];
-        let relative = relative(entry);
+    pub(crate) fn get(&self, KeyHash(hash): KeyHash) -> Option<i64> {
+        let entry = self.slots[self.slot_of(hash)];
+        let relative = relative_offset_of(entry);
         (entry != 0).then(|| self.base_offset + relative)
     }
 
@@ -128,7 +128,7 @@ impl OffsetMap {
 
     /// Returns a bitmap of the offsets below `end` that are the newest of their keys. Reading it in offset order is much faster than
     /// looking up each key again. `None` if the offsets are so far apart that the bitmap would have more words than the table has slots.
-    pub(crate) fn newest(&self, end: i64) -> Option<NewestOffsets> {
+    pub(crate) fn newest_offsets(&self, end: i64) -> Option<NewestOffsets> {
         let span = usize::try_from(end - self.base_offset).ok()?;
         let words = span.div_ceil(64);
         if self.slots.len() < words {
@@ -136,7 +136,7 @@ impl OffsetMap {
         }
         let mut bits = vec![0; words];
         for entry in self.slots.iter().filter(|entry| **entry != 0) {
-            let at = usize::try_from(relative(*entry)).ok()?;
+            let at = usize::try_from(relative_offset_of(*entry)).ok()?;
             // The table may hold some keys of the batch that did not fit. Their newest offsets lie beyond `end`.
             if let Some(word) = bits.get_mut(at / 64) {
                 *word |= 1 << (at % 64);
@@ -146,13 +146,13 @@ impl OffsetMap {
     }
 
     /// Returns the slot of the entry with this hash, or the free slot that it would get.
-    fn slot_of(&self, tag: u128) -> usize {
+    fn slot_of(&self, hash: u128) -> usize {
         // Invariant: a slot is free, because the load factor is below one.
-        let scaled = ((tag >> 64) * self.slots.len() as u128) >> 64;
+        let scaled = ((hash >> 64) * self.slots.len() as u128) >> 64;
         let mut slot = usize::try_from(scaled).unwrap_or(0);
         loop {
             let entry = self.slots[slot];
-            if entry == 0 || entry >> OFFSET_BITS == tag >> OFFSET_BITS {
+            if entry == 0 || entry >> OFFSET_BITS == hash >> OFFSET_BITS {
                 return slot;
             }
             slot = if slot + 1 == self.slots.len() { 0 } else { slot + 1 };
@@ -166,7 +166,7 @@ impl OffsetMap {
 }
 
 /// Returns the entry's offset relative to the base offset, or -1 for a free slot.
-fn relative(entry: u128) -> i64 {
+fn relative_offset_of(entry: u128) -> i64 {
     // The offset has only 40 bits.
     #[allow(clippy::cast_possible_truncation)]
     let relative = (entry as u64 & ((1 << OFFSET_BITS) - 1)).cast_signed();
@@ -192,18 +192,18 @@ mod tests {
     use super::*;
 
     impl OffsetMap {
-        fn tag(&self, key: &[u8]) -> KeyHash {
+        fn key_hash(&self, key: &[u8]) -> KeyHash {
             let mut hasher = self.hasher();
             hasher.write(key);
-            hasher.tag()
+            hasher.key_hash()
         }
 
         fn put_key(&mut self, key: &[u8], offset: i64) -> Result<(), MapFull> {
-            self.put(self.tag(key), offset)
+            self.put(self.key_hash(key), offset)
         }
 
         fn get_key(&self, key: &[u8]) -> Option<i64> {
-            self.get(self.tag(key))
+            self.get(self.key_hash(key))
         }
     }
 
@@ -219,7 +219,7 @@ mod tests {
         }
         assert_eq!(map.get_key(b"another"), None);
         assert_eq!(map.get_key(b""), None);
-        let newest = map.newest(11_000).unwrap();
+        let newest = map.newest_offsets(11_000).unwrap();
         for offset in 0..12_000_i64 {
             assert_eq!(newest.contains(offset), (8000..11_000).contains(&offset));
         }
@@ -231,7 +231,7 @@ mod tests {
         for (key, offset) in [(b"a", 5), (b"b", 10), (b"a", 70)] {
             map.put_key(key, offset).unwrap();
         }
-        let newest = map.newest(64).unwrap();
+        let newest = map.newest_offsets(64).unwrap();
         assert!(newest.contains(10) && !newest.contains(5));
     }
 
@@ -239,7 +239,7 @@ mod tests {
     fn offsets_far_apart_have_no_bits() {
         let mut map = OffsetMap::new(1 << 10, 0.9, 0, 10);
         map.put_key(b"a", 1 << 30).unwrap();
-        assert!(map.newest((1 << 30) + 1).is_none());
+        assert!(map.newest_offsets((1 << 30) + 1).is_none());
     }
 
     #[test]

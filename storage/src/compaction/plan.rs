@@ -1,7 +1,7 @@
 //! Plans a compaction: the range of the log to compact, and the segments to merge. Pure.
 
 /// At most this many segments are merged into one, because flushes wait while their files are renamed.
-const GROUP_MAX: usize = 100;
+const GROUP_SEGMENTS_MAX: usize = 100;
 
 /// The properties of a segment that the plan depends on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -140,7 +140,7 @@ pub(crate) fn groups(segments: &[SegmentSizes], limits: SegmentLimits, end: i64)
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
         let mut sum = *first;
-        let fits = more.iter().take(GROUP_MAX - 1).enumerate().take_while(|(at, next)| {
+        let fits = more.iter().take(GROUP_SEGMENTS_MAX - 1).enumerate().take_while(|(at, next)| {
             sum.size += next.size;
             sum.index_bytes += next.index_bytes;
             sum.time_index_bytes += next.time_index_bytes;

@@ -16,13 +16,13 @@ use crate::{aborted::AbortedTxn, producers::TransactionMarker};
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
     /// The aborted transactions that have not begun yet, by first offset and producer id.
-    ahead: BTreeMap<(i64, i64), AbortedTxn>,
+    upcoming_aborted: BTreeMap<(i64, i64), AbortedTxn>,
     /// The aborted transactions that have begun, by producer id. The flag says whether any of their records were seen.
     aborted: HashMap<i64, (AbortedTxn, bool)>,
     /// The producers that have records whose marker is still to come.
     ongoing: HashSet<i64>,
     /// The aborted transactions whose records were seen. The index of the compacted segment must list them.
-    kept: Vec<AbortedTxn>,
+    aborted_to_index: Vec<AbortedTxn>,
 }
 
 impl CleanedTransactions {
@@ -35,14 +35,14 @@ impl CleanedTransactions {
                 .get(&entry.producer_id)
                 .is_some_and(|(known, _)| known.first_offset == entry.first_offset);
             if !begun {
-                self.ahead.insert(key, entry);
+                self.upcoming_aborted.insert(key, entry);
             }
         }
     }
 
     /// Applies the next data batch. Returns whether its transaction was aborted.
     pub(crate) fn on_data_batch(&mut self, header: &BatchHeader) -> bool {
-        self.begin_up_to(header.last_offset());
+        self.begin_aborted_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
         }
@@ -64,7 +64,7 @@ impl CleanedTransactions {
         header: &BatchHeader,
         marker: Option<ControlBatch>,
     ) -> bool {
-        self.begin_up_to(header.last_offset());
+        self.begin_aborted_up_to(header.last_offset());
         match marker {
             Some(ControlBatch::Empty) => true,
             Some(ControlBatch::Marker(marker)) if marker.commit => {
@@ -72,7 +72,7 @@ impl CleanedTransactions {
             }
             Some(ControlBatch::Marker(_)) => match self.aborted.remove(&header.producer_id) {
                 Some((entry, true)) => {
-                    self.kept.push(entry);
+                    self.aborted_to_index.push(entry);
                     false
                 }
                 _ => true,
@@ -82,12 +82,12 @@ impl CleanedTransactions {
     }
 
     /// Takes the aborted transactions that have ended since the last call, and that the index must list.
-    pub(crate) fn take_kept(&mut self) -> Vec<AbortedTxn> {
-        std::mem::take(&mut self.kept)
+    pub(crate) fn take_aborted_to_index(&mut self) -> Vec<AbortedTxn> {
+        std::mem::take(&mut self.aborted_to_index)
     }
 
-    fn begin_up_to(&mut self, offset: i64) {
-        while let Some(entry) = self.ahead.first_entry()
+    fn begin_aborted_up_to(&mut self, offset: i64) {
+        while let Some(entry) = self.upcoming_aborted.first_entry()
             && entry.key().0 <= offset
         {
             let entry = entry.remove();

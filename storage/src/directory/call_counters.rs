@@ -58,7 +58,7 @@ impl CallCounter {
 #[doc(hidden)]
 impl Directory {
     /// Returns the progress of appends, of small flushes that a caller waits for, and of [probes](Self::probe). Makes no system call.
-    pub fn progress(&self) -> [CallProgress; 3] {
+    pub fn call_progress(&self) -> [CallProgress; 3] {
         let calls = &self.volume.calls;
         let [appends, flushes, mut probes] =
             [&calls.appends, &calls.flushes, &calls.probes].map(CallCounter::progress);

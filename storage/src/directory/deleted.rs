@@ -16,7 +16,7 @@ use crate::{
 
 const NOTE: &str = ".sordini_note_";
 
-/// A renamed log that [`Directory::inspect`] has found complete.
+/// A renamed log that [`Directory::inspect_deleted_log`] has found complete.
 #[derive(Debug, Clone)]
 pub struct RestorableLog {
     pub folder: String,
@@ -49,7 +49,7 @@ impl Directory {
     }
 
     /// Replaces a note, durably.
-    pub fn sync_note(&self, key: &str, content: &[u8]) -> io::Result<()> {
+    pub fn write_note_durably(&self, key: &str, content: &[u8]) -> io::Result<()> {
         let path = self.path().join(format!("{NOTE}{key}"));
         checkpoint::replace(&*self.volume.disk, &path, content)
     }
@@ -62,40 +62,40 @@ impl Directory {
         }
     }
 
-    /// Recovers the renamed log in `folder`, passes it to `look`, and closes it durably. Readers that still use the log from before its
+    /// Recovers the renamed log in `folder`, passes it to `visit`, and closes it durably. Readers that still use the log from before its
     /// rename get [`Error::Gone`].
-    pub fn inspect<T>(
+    pub fn inspect_deleted_log<T>(
         &self,
         folder: &str,
         settings: LogSettings,
-        start: RecoveryInput,
+        input: RecoveryInput,
         now: i64,
-        look: impl FnOnce(&Log) -> Result<T, Error>,
+        visit: impl FnOnce(&Log) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.volume.leave_journal(folder)?;
         self.abandon(folder);
         let dir = self.path().join(folder);
-        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, start, now)?.into_shared();
-        let seen = look(&log).and_then(|seen| log.close().map(|()| seen));
+        let log = Log::load_in(Arc::clone(&self.volume), dir, settings, input, now)?.into_shared();
+        let result = visit(&log).and_then(|result| log.close().map(|()| result));
         log.abandon();
         self.volume.files.close_abandoned();
-        self.volume.forget(folder);
-        seen
+        self.volume.remove_checkpoint_entries(folder);
+        result
     }
 
     /// Gives logs their names back, durably, so that [`Self::load_log`] finds them. Returns the renamed logs. A log is skipped if its
     /// folder is gone or its name is taken.
-    pub fn restore(&self, mut logs: Vec<RestorableLog>) -> Result<Vec<RestorableLog>, Error> {
+    pub fn restore_logs(&self, mut logs: Vec<RestorableLog>) -> Result<Vec<RestorableLog>, Error> {
         self.volume.check_online()?;
         let disk = &*self.volume.disk;
         let exists = |name: &str| disk.size(&self.path().join(name)).is_ok();
         logs.retain(|log| exists(&log.folder) && !exists(&log.name));
-        self.forget(&logs.iter().map(|log| log.name.clone()).collect::<Vec<_>>())?;
+        self.remove_from_checkpoints(&logs.iter().map(|log| log.name.clone()).collect::<Vec<_>>())?;
         // The checkpoints come first. After a crash, a log without them would serve the records that were deleted from it.
         for log in &logs {
-            self.volume.set_restored_positions(&log.name, log.start_offset, log.end_offset);
+            self.volume.set_restored_offsets(&log.name, log.start_offset, log.end_offset);
         }
-        self.volume.write_positions()?;
+        self.volume.write_checkpoints()?;
         for log in &logs {
             let from = self.path().join(&log.folder);
             let to = self.path().join(&log.name);
@@ -117,6 +117,6 @@ impl Directory {
             }
             self.volume.files.close_abandoned();
         }
-        self.volume.forget(name);
+        self.volume.remove_checkpoint_entries(name);
     }
 }

@@ -179,9 +179,9 @@ impl Volume {
             for request in requests {
                 match by_log
                     .last_mut()
-                    .filter(|of_one_log| Arc::ptr_eq(&of_one_log[0].log, &request.log))
+                    .filter(|log_requests| Arc::ptr_eq(&log_requests[0].log, &request.log))
                 {
-                    Some(of_one_log) => of_one_log.push(request),
+                    Some(log_requests) => log_requests.push(request),
                     None => by_log.push(vec![request]),
                 }
             }
@@ -221,11 +221,11 @@ impl Volume {
     fn commit_all(&self, mut requests: Vec<FlushRequest>) {
         requests.sort_by_key(|request| request.log.serial);
         let by_log = requests.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log));
-        let due = by_log.filter(|of_one_log| {
-            of_one_log.iter().any(|request| request.log.flushed_offset() < request.upto)
+        let due = by_log.filter(|log_requests| {
+            log_requests.iter().any(|request| request.log.flushed_offset() < request.upto)
         });
         // The flusher thread reports a failure to each caller.
-        let _ = self.commit(due.map(|of_one_log| &of_one_log[0].log));
+        let _ = self.commit(due.map(|log_requests| &log_requests[0].log));
         let mut unserved = Vec::new();
         for request in requests {
             match request.log.flushed_offset() {
@@ -285,7 +285,7 @@ impl Volume {
                 Err(_) => return,
             }
         }
-        let _ = self.write_positions();
+        let _ = self.write_checkpoints();
         // Appends have outpaced the flushes, so another round follows.
         if self.flusher.unflushed_bytes.load(Ordering::Relaxed) > UNFLUSHED_BYTES_MAX {
             self.flusher.queue().is_over_limit = true;
@@ -357,7 +357,7 @@ mod tests {
 
     /// If a deleted log still counted as unflushed, other logs would be flushed in its place.
     #[test]
-    fn what_is_deleted_is_not_waiting_to_be_flushed() {
+    fn deleted_records_do_not_count_as_unflushed() {
         let root = tempfile::tempdir().unwrap();
         let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: 1 };
         let directory = Directory::open(disk::real(), root.path(), &identity, 16, 0).unwrap();

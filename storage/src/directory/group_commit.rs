@@ -58,7 +58,7 @@ pub(super) struct CommitJournal {
     /// This lock is taken before `files`, so that a log that leaves the journal gets `files` between two commits.
     turnstile: Mutex<()>,
     /// The newest generation that no replay reads any more.
-    retired: AtomicU64,
+    retired_generation: AtomicU64,
 }
 
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl Volume {
     pub(super) fn commit<'a>(&self, logs: impl Iterator<Item = &'a Arc<Log>>) -> Result<(), Error> {
         let mut guard = self.journal.files();
         let files = &mut *guard;
-        let room = self.make_room(files)?;
+        let room = self.switch_file_if_full(files)?;
         files.frame.clear();
         let mut copy = |log: &'a Arc<Log>| {
             let entry = log.copy_to_journal(&mut files.frame, room, files.generation)?;
@@ -108,17 +108,17 @@ impl Volume {
         Ok(())
     }
 
-    /// Whether a replay could read entries of this generation.
-    pub(crate) fn is_replayed(&self, generation: u64) -> bool {
-        self.journal.retired.load(Ordering::Acquire) < generation
+    /// Whether this generation is not retired yet, so that a replay could read its entries.
+    pub(crate) fn is_generation_live(&self, generation: u64) -> bool {
+        self.journal.retired_generation.load(Ordering::Acquire) < generation
     }
 
     /// Writes and syncs a frame that makes a replay ignore the log's earlier entries. The log must have been flushed.
-    pub(crate) fn revoke(&self, log: &Log) -> Result<(), Error> {
+    pub(crate) fn revoke_entries(&self, log: &Log) -> Result<(), Error> {
         let mut files = self.journal.files();
         files.logs.retain(|other| !std::ptr::eq(&**other, log));
         files.frame.clear();
-        files.frame.revoke(&log.name());
+        files.frame.revoke_entries(&log.name());
         // The file is not padded with zeros, because this may be a deletion that makes room on a full disk.
         self.write_frame(&mut files, 1)
     }
@@ -138,13 +138,13 @@ impl Volume {
         }
         self.check_online()?;
         debug_assert!(
-            !self.is_replayed(generation - 1),
+            !self.is_generation_live(generation - 1),
             "generation {generation} is retired before the previous one"
         );
         let path = self.root.join(FILES[file_index(generation)]);
         self.check_io("write", &path, write_all(&*file, &mut [IoSlice::new(&[0; BLOCK])], 0))?;
         self.check_io("fsync", &path, file.sync())?;
-        self.journal.retired.store(generation, Ordering::Release);
+        self.journal.retired_generation.store(generation, Ordering::Release);
         Ok(())
     }
 
@@ -161,12 +161,12 @@ impl Volume {
             replay::remove(self, [file_index(generation + 1), file_index(generation)])?;
         }
         files.open = [None, None];
-        self.journal.retired.store(generation, Ordering::Release);
+        self.journal.retired_generation.store(generation, Ordering::Release);
         Ok(())
     }
 
     /// Begins the next generation if that is due and possible. Returns the largest size of the next frame, in bytes.
-    fn make_room(&self, files: &mut JournalFiles) -> Result<u64, Error> {
+    fn switch_file_if_full(&self, files: &mut JournalFiles) -> Result<u64, Error> {
         self.check_online()?;
         if files.generation == 0 {
             let total = self.check_io("stat", &self.root, self.disk.space(&self.root))?.total;
@@ -174,21 +174,21 @@ impl Volume {
             files.size_max = (total / FILE_SIZE_DIVISOR).clamp(FILE_BYTES_MIN, largest);
             files.begin_generation();
         }
-        let is_full = 0 < files.end && self.room(files) < files.size_max / SWITCH_DIVISOR;
+        let is_full = 0 < files.end && self.bytes_left(files) < files.size_max / SWITCH_DIVISOR;
         if let Some((file, _)) = files.open[file_index(files.generation)].clone()
             && is_full
-            && !self.is_replayed(files.generation - 1)
+            && !self.is_generation_live(files.generation - 1)
         {
             let generation = files.generation;
             let logs = std::mem::take(&mut files.logs);
             self.queue_checkpoint(JournalCheckpoint { generation, file, logs });
             files.begin_generation();
         }
-        Ok(self.room(files))
+        Ok(self.bytes_left(files))
     }
 
     /// Returns the number of bytes left in the current file. A file does not grow on a disk that is nearly full.
-    fn room(&self, files: &JournalFiles) -> u64 {
+    fn bytes_left(&self, files: &JournalFiles) -> u64 {
         let size = files.open[file_index(files.generation)].as_ref().map_or(0, |(_, size)| *size);
         let may_grow = self.file_system.as_ref().is_none_or(|file_system| {
             file_system.fits(WritePurpose::Move, files.size_max.saturating_sub(size))
@@ -201,7 +201,7 @@ impl Volume {
     fn write_frame(&self, files: &mut JournalFiles, step: u64) -> Result<(), Error> {
         self.check_online()?;
         debug_assert!(
-            !self.is_replayed(files.generation.saturating_sub(2)),
+            !self.is_generation_live(files.generation.saturating_sub(2)),
             "generation {} overwrites a file that a replay needs",
             files.generation
         );

@@ -28,17 +28,17 @@ const REWRITTEN_LOGS_MAX: usize = 1000;
 /// The checkpointed offsets of all logs in a directory.
 #[derive(Debug)]
 pub(super) struct LogPositions {
-    recovery: OffsetCheckpoint,
-    starts: OffsetCheckpoint,
+    recovery_points: OffsetCheckpoint,
+    start_offsets: OffsetCheckpoint,
     /// The start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost the
     /// state of its producers, and would append their retries again.
     unflushed_starts: OffsetsByLog,
     /// The offsets below which the logs are compacted.
     cleaned: OffsetCheckpoint,
     /// The high watermarks, as the broker has last reported them.
-    committed: OffsetCheckpoint,
-    /// The logs that were created since that report, with offset 0. It is used if `committed` is too large to be rewritten for each new
-    /// log.
+    high_watermarks: OffsetCheckpoint,
+    /// The logs that were created since that report, with offset 0. It is used if `high_watermarks` is too large to be rewritten for each
+    /// new log.
     new_logs: OffsetCheckpoint,
     /// The log is not in a [`super::Directory`], so no checkpoint is written. Its owner stores the offsets that are needed to reopen it.
     standalone: bool,
@@ -47,21 +47,22 @@ pub(super) struct LogPositions {
 /// Selects one of the checkpoints.
 type CheckpointSelector = fn(&mut LogPositions) -> &mut OffsetCheckpoint;
 
-const RECOVERY: CheckpointSelector = |positions| &mut positions.recovery;
-const STARTS: CheckpointSelector = |positions| &mut positions.starts;
+const RECOVERY_POINTS: CheckpointSelector = |positions| &mut positions.recovery_points;
+const START_OFFSETS: CheckpointSelector = |positions| &mut positions.start_offsets;
 const CLEANED: CheckpointSelector = |positions| &mut positions.cleaned;
-const COMMITTED: CheckpointSelector = |positions| &mut positions.committed;
+const HIGH_WATERMARKS: CheckpointSelector = |positions| &mut positions.high_watermarks;
 const NEW_LOGS: CheckpointSelector = |positions| &mut positions.new_logs;
-const ALL: [CheckpointSelector; 5] = [RECOVERY, STARTS, CLEANED, COMMITTED, NEW_LOGS];
+const ALL_CHECKPOINTS: [CheckpointSelector; 5] =
+    [RECOVERY_POINTS, START_OFFSETS, CLEANED, HIGH_WATERMARKS, NEW_LOGS];
 
 impl Default for LogPositions {
     fn default() -> LogPositions {
         LogPositions {
-            recovery: OffsetCheckpoint::new("recovery-point-offset-checkpoint"),
-            starts: OffsetCheckpoint::new("log-start-offset-checkpoint"),
+            recovery_points: OffsetCheckpoint::new("recovery-point-offset-checkpoint"),
+            start_offsets: OffsetCheckpoint::new("log-start-offset-checkpoint"),
             unflushed_starts: OffsetsByLog::new(),
             cleaned: OffsetCheckpoint::new("cleaner-offset-checkpoint"),
-            committed: OffsetCheckpoint::new("replication-offset-checkpoint"),
+            high_watermarks: OffsetCheckpoint::new("replication-offset-checkpoint"),
             new_logs: OffsetCheckpoint::new(".sordini_new_logs"),
             standalone: false,
         }
@@ -76,7 +77,7 @@ impl LogPositions {
 
     /// Removes a log from all checkpoints in memory.
     fn forget(&mut self, name: &str) {
-        for select in ALL {
+        for select in ALL_CHECKPOINTS {
             select(self).current.remove(name);
         }
         self.unflushed_starts.remove(name);
@@ -87,8 +88,8 @@ impl LogPositions {
         let Some(&start) = self.unflushed_starts.get(name) else {
             return;
         };
-        let durable = flushed.max(self.starts.get(name).unwrap_or(0));
-        self.starts.set(name, start.min(durable));
+        let durable = flushed.max(self.start_offsets.get(name).unwrap_or(0));
+        self.start_offsets.set(name, start.min(durable));
         if start <= durable {
             self.unflushed_starts.remove(name);
         }
@@ -139,9 +140,9 @@ impl OffsetCheckpoint {
 }
 
 impl Volume {
-    pub(super) fn read_positions(&self) -> Result<(), Error> {
+    pub(super) fn read_checkpoints(&self) -> Result<(), Error> {
         let mut positions = self.positions();
-        for select in ALL {
+        for select in ALL_CHECKPOINTS {
             let checkpoint = select(&mut positions);
             checkpoint.current = self.read_offsets(checkpoint.file)?;
             checkpoint.written = checkpoint.current.clone();
@@ -149,18 +150,18 @@ impl Volume {
         Ok(())
     }
 
-    pub(crate) fn write_positions(&self) -> Result<(), Error> {
+    pub(crate) fn write_checkpoints(&self) -> Result<(), Error> {
         self.write_start_offsets()?;
         self.write_recovery_points()?;
         self.write_if(CLEANED, OffsetCheckpoint::has_changed)
     }
 
     pub(crate) fn write_start_offsets(&self) -> Result<(), Error> {
-        self.write_if(STARTS, OffsetCheckpoint::has_changed)
+        self.write_if(START_OFFSETS, OffsetCheckpoint::has_changed)
     }
 
     pub(super) fn write_recovery_points(&self) -> Result<(), Error> {
-        self.write_if(RECOVERY, OffsetCheckpoint::has_changed)
+        self.write_if(RECOVERY_POINTS, OffsetCheckpoint::has_changed)
     }
 
     /// Returns the checkpointed offsets with which the log called `name` is opened.
@@ -168,8 +169,8 @@ impl Volume {
         let positions = self.positions();
         RecoveryInput {
             shutdown,
-            recovery_point: positions.recovery.get(name).unwrap_or(0),
-            log_start_offset: positions.starts.get(name).unwrap_or(0),
+            recovery_point: positions.recovery_points.get(name).unwrap_or(0),
+            log_start_offset: positions.start_offsets.get(name).unwrap_or(0),
         }
     }
 
@@ -189,12 +190,12 @@ impl Volume {
         let mut positions = self.positions();
         // The name is read under the lock, because a rename takes the lock afterwards to remove the old name.
         let name = log.name();
-        positions.recovery.set(&name, offset);
+        positions.recovery_points.set(&name, offset);
         positions.advance_start(&name, offset);
     }
 
     /// Records that the log is compacted below `offset`. A log that is not live is ignored, because a new log may have its name.
-    pub(crate) fn set_cleaned(&self, log: &Log, offset: i64) -> Result<(), Error> {
+    pub(crate) fn note_compacted_below(&self, log: &Log, offset: i64) -> Result<(), Error> {
         let mut positions = self.positions();
         match parse_folder_name(log.name()) {
             Some(FolderEntry { name, state: FolderState::Live }) => {
@@ -209,7 +210,7 @@ impl Volume {
     /// Makes sure that the file has a recovery point of at least `offset`, before compaction leaves gaps below it. Recovery treats a gap
     /// above the recovery point as the effect of a power cut.
     pub(crate) fn write_recovery_point(&self, name: &str, offset: i64) -> Result<(), Error> {
-        self.write_if(RECOVERY, |checkpoint| {
+        self.write_if(RECOVERY_POINTS, |checkpoint| {
             let written = checkpoint.written.get(name);
             written.is_none_or(|written| *written < offset)
         })
@@ -217,8 +218,8 @@ impl Volume {
 
     /// Lowers the log's offsets before it is truncated to `offset`. A file that claims more is rewritten before this returns, because the
     /// records that are appended next are not yet flushed, compacted or committed.
-    pub(crate) fn lower_positions(&self, name: &str, offset: i64) -> Result<(), Error> {
-        for select in [CLEANED, RECOVERY, COMMITTED] {
+    pub(crate) fn lower_checkpoints(&self, name: &str, offset: i64) -> Result<(), Error> {
+        for select in [CLEANED, RECOVERY_POINTS, HIGH_WATERMARKS] {
             select(&mut self.positions()).lower(name, offset);
             self.write_if(select, |checkpoint| {
                 let written = checkpoint.written.get(name);
@@ -235,11 +236,11 @@ impl Volume {
         if offset > first {
             positions.unflushed_starts.insert(name.to_owned(), offset);
             // A flush may have completed since the caller read `flushed`.
-            let flushed = flushed.max(positions.recovery.get(name).unwrap_or(0));
+            let flushed = flushed.max(positions.recovery_points.get(name).unwrap_or(0));
             positions.advance_start(name, flushed);
         } else {
             positions.unflushed_starts.remove(name);
-            positions.starts.current.remove(name);
+            positions.start_offsets.current.remove(name);
         }
     }
 
@@ -256,28 +257,28 @@ impl Volume {
     }
 
     /// Sets the offsets of a log that is about to get this name, and that is flushed from `start` to `end`.
-    pub(super) fn set_restored_positions(&self, name: &str, start: i64, end: i64) {
+    pub(super) fn set_restored_offsets(&self, name: &str, start: i64, end: i64) {
         self.set_start_offset(name, start, 0, end);
-        self.positions().recovery.set(name, end);
+        self.positions().recovery_points.set(name, end);
     }
 
-    /// Forgets a log that is gone. The files may still name it: see [`Self::forget_on_disk`].
-    pub(super) fn forget(&self, name: &str) {
+    /// Removes a log that is gone from the checkpoints in memory. The files may still name it: see [`Self::remove_from_checkpoint_files`].
+    pub(super) fn remove_checkpoint_entries(&self, name: &str) {
         self.positions().forget(name);
     }
 
-    /// Forgets a log in the files too, so that a new log of this name inherits no offset, even after a crash. A file is rewritten only if
+    /// Removes a log from the files too, so that a new log of this name inherits no offset, even after a crash. A file is rewritten only if
     /// it names the log, and then loses all forgotten logs.
-    pub(super) fn forget_on_disk(&self, name: &str) -> Result<(), Error> {
-        self.forget(name);
-        ALL.into_iter().try_for_each(|select| {
+    pub(super) fn remove_from_checkpoint_files(&self, name: &str) -> Result<(), Error> {
+        self.remove_checkpoint_entries(name);
+        ALL_CHECKPOINTS.into_iter().try_for_each(|select| {
             self.write_if(select, |checkpoint| checkpoint.written.contains_key(name))
         })
     }
 
-    pub(super) fn move_positions(&self, from: &str, to: &str) {
+    pub(super) fn rename_checkpoint_entries(&self, from: &str, to: &str) {
         let mut positions = self.positions();
-        for select in ALL {
+        for select in ALL_CHECKPOINTS {
             select(&mut positions).rename(from, to);
         }
         if let Some(start) = positions.unflushed_starts.remove(from) {
@@ -286,24 +287,24 @@ impl Volume {
     }
 
     /// Returns the checkpointed high watermark of the log called `name`.
-    pub(super) fn committed_offset(&self, name: &str) -> Option<i64> {
+    pub(super) fn checkpointed_high_watermark(&self, name: &str) -> Option<i64> {
         let positions = self.positions();
-        positions.committed.get(name).or(positions.new_logs.get(name))
+        positions.high_watermarks.get(name).or(positions.new_logs.get(name))
     }
 
     /// Returns a lower bound of the end offset of the log called `name`, if a checkpoint names the log.
     pub(super) fn checkpointed_end(&self, name: &str) -> Option<i64> {
-        let flushed = self.positions().recovery.get(name);
-        self.committed_offset(name).max(flushed)
+        let flushed = self.positions().recovery_points.get(name);
+        self.checkpointed_high_watermark(name).max(flushed)
     }
 
     /// Adds new logs to a checkpoint, and returns when it is durable.
     pub(super) fn note_new_logs(&self, names: &[String]) -> Result<(), Error> {
         let mut positions = self.positions();
-        let is_small = positions.committed.current.len() < REWRITTEN_LOGS_MAX;
-        let select = if is_small { COMMITTED } else { NEW_LOGS };
+        let is_small = positions.high_watermarks.current.len() < REWRITTEN_LOGS_MAX;
+        let select = if is_small { HIGH_WATERMARKS } else { NEW_LOGS };
         for name in names {
-            if !positions.committed.written.contains_key(name) {
+            if !positions.high_watermarks.written.contains_key(name) {
                 select(&mut positions).set(name, 0);
             }
         }
@@ -314,15 +315,15 @@ impl Volume {
     /// Writes the high watermarks of all logs, if they have changed.
     ///
     /// `current` is called under the lock, so the lower offset wins if a log is truncated meanwhile.
-    pub(super) fn write_committed(
+    pub(super) fn checkpoint_high_watermarks(
         &self,
         current: impl FnOnce() -> OffsetsByLog,
     ) -> Result<(), Error> {
         {
             let mut positions = self.positions();
-            positions.committed.current = current();
+            positions.high_watermarks.current = current();
         }
-        self.write_if(COMMITTED, OffsetCheckpoint::has_changed)?;
+        self.write_if(HIGH_WATERMARKS, OffsetCheckpoint::has_changed)?;
         // In this order, one of the two files names a new log at whatever moment the process crashes.
         self.positions().new_logs.current.clear();
         self.write_if(NEW_LOGS, OffsetCheckpoint::has_changed)

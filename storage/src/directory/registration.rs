@@ -84,7 +84,7 @@ impl Directory {
 
 impl Volume {
     /// Empties the note, because records of synced topics may be lost.
-    pub(super) fn forget_registration(&self) -> Result<(), Error> {
+    pub(super) fn clear_registration(&self) -> Result<(), Error> {
         self.replace(&self.root.join(NAME), b"")
     }
 }

@@ -40,7 +40,7 @@ fn remove_empty_folder(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 /// Whether an error is caused by another owner, a mount point or a foreign file, and so says nothing about the disk's health.
-pub(super) fn is_refusal(err: &io::Error) -> bool {
+pub(super) fn is_removal_denied(err: &io::Error) -> bool {
     matches!(
         err.kind(),
         io::ErrorKind::PermissionDenied

@@ -9,7 +9,7 @@ const NOTE: &str = ".sordini_scrub";
 impl Directory {
     /// Registers `wake`, which is called whenever a log gets a [suspect segment](crate::log::Log::take_suspects). Only the first callback
     /// is kept.
-    pub fn when_suspected(&self, wake: impl Fn() + Send + Sync + 'static) {
+    pub fn when_segment_suspected(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.volume.on_suspect.set(Box::new(wake));
     }
 

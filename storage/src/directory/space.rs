@@ -57,7 +57,7 @@ pub enum LogClass {
     /// The log holds the records of clients.
     Records,
     /// The log belongs to an internal topic.
-    State,
+    Internal,
     /// The metadata log, which is never refused.
     Metadata,
 }
@@ -72,7 +72,7 @@ pub enum WritePurpose {
     /// The first files of a log, or the metadata of new partitions.
     Create,
     /// The records of an internal topic, or a transaction marker.
-    State,
+    Internal,
     /// The copy of a log from another directory.
     Move,
     /// The copy that compaction makes of a log of this class.
@@ -93,14 +93,14 @@ pub struct FileSystem {
     /// A copy of [`SpaceThresholds::low`] for the fast path.
     low_threshold: AtomicI64,
     is_low: AtomicBool,
-    is_freeing: AtomicBool,
+    is_reclaim_pending: AtomicBool,
     is_full: AtomicBool,
     /// The number of free bytes at which `is_full` ends.
     resume_threshold: AtomicI64,
-    /// The number of bytes that [`WritePurpose::State`] may still write below its threshold.
-    allowance: AtomicI64,
-    is_exhausted: AtomicBool,
-    has_postponed: AtomicBool,
+    /// The number of bytes that [`WritePurpose::Internal`] may still write below its threshold.
+    internal_allowance_bytes: AtomicI64,
+    is_refusing_internal_writes: AtomicBool,
+    has_refused_new_log: AtomicBool,
     /// The number of ticks for which producers are still refused: see [`TICKS_AFTER_FAILURE`].
     ticks_to_wait: AtomicU8,
     preallocated: PreallocatedCount,
@@ -129,12 +129,12 @@ impl FileSystem {
             free: AtomicI64::new(UNLIMITED),
             low_threshold: AtomicI64::new(0),
             is_low: AtomicBool::new(false),
-            is_freeing: AtomicBool::new(false),
+            is_reclaim_pending: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
             resume_threshold: AtomicI64::new(0),
-            allowance: AtomicI64::new(0),
-            is_exhausted: AtomicBool::new(false),
-            has_postponed: AtomicBool::new(false),
+            internal_allowance_bytes: AtomicI64::new(0),
+            is_refusing_internal_writes: AtomicBool::new(false),
+            has_refused_new_log: AtomicBool::new(false),
             ticks_to_wait: AtomicU8::new(0),
             preallocated: PreallocatedCount::default(),
             on_low: OnceLock::new(),
@@ -172,13 +172,13 @@ impl FileSystem {
     }
 
     /// Whether the space has just become low, so that the broker is about to remove deleted files. Producers should wait for that.
-    pub fn is_freeing(&self) -> bool {
-        self.is_freeing.load(Relaxed)
+    pub fn is_reclaim_pending(&self) -> bool {
+        self.is_reclaim_pending.load(Relaxed)
     }
 
     /// Notes that the broker has removed enough deleted files, or all of them.
-    pub fn note_freed(&self) {
-        self.is_freeing.store(false, Relaxed);
+    pub fn note_reclaimed(&self) {
+        self.is_reclaim_pending.store(false, Relaxed);
     }
 
     /// Whether producers are refused.
@@ -186,14 +186,15 @@ impl FileSystem {
         self.is_full.load(Relaxed)
     }
 
-    /// Whether a write for [`WritePurpose::State`] was refused, and the space has not come back since.
-    pub fn is_exhausted(&self) -> bool {
-        self.is_exhausted.load(Relaxed)
+    /// Whether a write for [`WritePurpose::Internal`] was refused, and the space has not come back since.
+    pub fn is_refusing_internal_writes(&self) -> bool {
+        self.is_refusing_internal_writes.load(Relaxed)
     }
 
     /// Returns true once when there is room again after a new log was refused.
-    pub fn may_begin_postponed(&self) -> bool {
-        self.fits(WritePurpose::Follow, NEW_LOG_BYTES) && self.has_postponed.swap(false, Relaxed)
+    pub fn should_retry_new_logs(&self) -> bool {
+        self.fits(WritePurpose::Follow, NEW_LOG_BYTES)
+            && self.has_refused_new_log.swap(false, Relaxed)
     }
 
     /// Registers `wake`, which is called when a write finds the space low or gone. It must not block. Only the first callback is kept.
@@ -207,7 +208,7 @@ impl FileSystem {
         let space = self.read_space(before.max(0).unsigned_abs())?;
         let usable = match space.total {
             0 => UNLIMITED,
-            _ => signed(space.usable),
+            _ => signed_size(space.usable),
         };
         // Writes during the call stay subtracted.
         let free = self.free.fetch_add(usable - before, Relaxed) + (usable - before);
@@ -221,7 +222,7 @@ impl FileSystem {
         }
         if free < thresholds.reserve && !self.is_full() {
             self.refuse_producers(0);
-        } else if !self.has_failed_lately() && self.resume_threshold.load(Relaxed) <= free {
+        } else if !self.was_out_of_space_lately() && self.resume_threshold.load(Relaxed) <= free {
             self.is_full.store(false, Relaxed);
         }
         if thresholds.reserve / 2 <= free {
@@ -237,22 +238,22 @@ impl FileSystem {
     }
 
     /// Keeps `size` bytes of ballast, but at most half of the reserve. The ballast grows only into free space. Blocks.
-    pub fn keep_ballast(&self, size: u64) {
+    pub fn resize_ballast(&self, size: u64) {
         let reserve = self.thresholds().reserve;
-        let spare = if self.has_failed_lately() {
+        let spare = if self.was_out_of_space_lately() {
             0
         } else {
             (self.free.load(Relaxed) - reserve / 2).max(0)
         };
         let size = size.min(reserve.unsigned_abs() / 2);
-        let grown = self.ballast.keep(size, spare.unsigned_abs());
-        self.spend(grown);
+        let grown = self.ballast.resize(size, spare.unsigned_abs());
+        self.note_written(grown);
     }
 
     /// Whether [`Self::admit`] would admit `size` bytes.
     pub fn fits(&self, purpose: WritePurpose, size: u64) -> bool {
         let thresholds = self.thresholds();
-        let left = self.free.load(Relaxed) - signed(size);
+        let left = self.free.load(Relaxed) - signed_size(size);
         match purpose {
             WritePurpose::Produce => !self.is_full() && thresholds.reserve <= left,
             WritePurpose::Move => !self.is_full() && thresholds.reserve + thresholds.margin <= left,
@@ -260,7 +261,9 @@ impl FileSystem {
                 thresholds.reserve / 2 <= left
             }
             WritePurpose::Create => thresholds.reserve / 8 * 3 <= left,
-            WritePurpose::State => thresholds.reserve / 4 <= left || self.is_within_allowance(size),
+            WritePurpose::Internal => {
+                thresholds.reserve / 4 <= left || self.is_within_allowance(size)
+            }
             WritePurpose::Compact(_) => thresholds.reserve / 16 <= left,
         }
     }
@@ -268,19 +271,19 @@ impl FileSystem {
     /// Decides whether `size` bytes may be written now. While space is ample, this costs three atomic loads.
     #[inline]
     pub fn admit(&self, purpose: WritePurpose, size: u64) -> bool {
-        let left = self.free.load(Relaxed) - signed(size);
+        let left = self.free.load(Relaxed) - signed_size(size);
         self.low_threshold.load(Relaxed) <= left && !self.is_full()
             || self.admit_if_low(purpose, size)
     }
 
     /// Adds the bytes of a removed file, for a caller that needs them before the next measurement.
     pub(crate) fn note_removed(&self, size: u64) {
-        self.free.fetch_add(signed(size), Relaxed);
+        self.free.fetch_add(signed_size(size), Relaxed);
     }
 
     /// Subtracts bytes that were written.
-    fn spend(&self, size: u64) {
-        let free = self.free.fetch_sub(signed(size), Relaxed) - signed(size);
+    fn note_written(&self, size: u64) {
+        let free = self.free.fetch_sub(signed_size(size), Relaxed) - signed_size(size);
         if free < self.low_threshold.load(Relaxed) && !self.is_low.load(Relaxed) && self.note_low()
         {
             self.wake();
@@ -291,17 +294,19 @@ impl FileSystem {
     fn admit_if_low(&self, purpose: WritePurpose, size: u64) -> bool {
         let fits = self.fits(purpose, size);
         let is_below_threshold =
-            || self.free.load(Relaxed) - signed(size) < self.thresholds().reserve / 4;
+            || self.free.load(Relaxed) - signed_size(size) < self.thresholds().reserve / 4;
         let mut must_wake = false;
         match purpose {
             // A batch that is larger than the headroom stops no other producer.
             WritePurpose::Produce if !fits && self.is_low() && !self.is_full() => {
-                self.refuse_producers(signed(size));
+                self.refuse_producers(signed_size(size));
                 must_wake = true;
             }
-            WritePurpose::State if !fits => must_wake |= !self.is_exhausted.swap(true, Relaxed),
-            WritePurpose::State if is_below_threshold() => {
-                self.allowance.fetch_sub(signed(size), Relaxed);
+            WritePurpose::Internal if !fits => {
+                must_wake |= !self.is_refusing_internal_writes.swap(true, Relaxed)
+            }
+            WritePurpose::Internal if is_below_threshold() => {
+                self.internal_allowance_bytes.fetch_sub(signed_size(size), Relaxed);
             }
             _ => (),
         }
@@ -314,7 +319,7 @@ impl FileSystem {
     /// Notes that the space is low. Returns whether it was ample until now.
     fn note_low(&self) -> bool {
         let is_new = !self.is_low.swap(true, Relaxed);
-        self.is_freeing.fetch_or(is_new, Relaxed);
+        self.is_reclaim_pending.fetch_or(is_new, Relaxed);
         is_new
     }
 
@@ -327,7 +332,7 @@ impl FileSystem {
     }
 
     /// Notes that the kernel has refused a write, which means that another program has taken the space since the last measurement.
-    fn note_failure(&self) {
+    fn note_out_of_space(&self) {
         self.ticks_to_wait.store(TICKS_AFTER_FAILURE, Relaxed);
         self.free.fetch_min(0, Relaxed);
         if !self.is_full() {
@@ -336,20 +341,20 @@ impl FileSystem {
         }
     }
 
-    fn has_failed_lately(&self) -> bool {
+    fn was_out_of_space_lately(&self) -> bool {
         0 < self.ticks_to_wait.load(Relaxed)
     }
 
     /// Resets the allowance, which lets groups and transactions continue for a while after another program has taken the reserve.
     fn renew_allowance(&self) {
-        self.allowance.store(self.thresholds().reserve / 16, Relaxed);
-        self.is_exhausted.store(false, Relaxed);
+        self.internal_allowance_bytes.store(self.thresholds().reserve / 16, Relaxed);
+        self.is_refusing_internal_writes.store(false, Relaxed);
     }
 
     fn is_within_allowance(&self, size: u64) -> bool {
-        let free = self.free.load(Relaxed).max(0) + signed(self.ballast.size());
-        let kept = signed(self.ballast.kept_for_metadata());
-        signed(size) <= self.allowance.load(Relaxed).min(free - kept)
+        let free = self.free.load(Relaxed).max(0) + signed_size(self.ballast.size());
+        let kept = signed_size(self.ballast.kept_for_metadata());
+        signed_size(size) <= self.internal_allowance_bytes.load(Relaxed).min(free - kept)
     }
 
     fn wake(&self) {
@@ -388,7 +393,7 @@ impl Volume {
         match &self.file_system {
             Some(file_system) if self.disk.class_of(name) == LogClass::Records => {
                 if !file_system.admit(WritePurpose::Create, NEW_LOG_BYTES) {
-                    file_system.has_postponed.store(true, Relaxed);
+                    file_system.has_refused_new_log.store(true, Relaxed);
                     return Err(Error::no_room(&self.root));
                 }
                 Ok(())
@@ -406,9 +411,9 @@ impl SpaceThresholds {
             None => DEFAULT_RESERVE_MAX.min(total / 20),
         };
         Self {
-            reserve: signed(reserve),
-            margin: signed((reserve / 4).min(total / 100)),
-            headroom: signed(reserve.min(total / 20)),
+            reserve: signed_size(reserve),
+            margin: signed_size((reserve / 4).min(total / 100)),
+            headroom: signed_size(reserve.min(total / 20)),
         }
     }
 
@@ -438,6 +443,6 @@ fn nearest_existing<'a>(disk: &dyn Disk, path: &'a Path) -> &'a Path {
 }
 
 /// Converts a size, and caps it so that sums and differences of a few sizes cannot overflow.
-fn signed(bytes: u64) -> i64 {
+fn signed_size(bytes: u64) -> i64 {
     bytes.min(1 << 60).cast_signed()
 }

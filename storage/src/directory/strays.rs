@@ -46,7 +46,7 @@ impl Directory {
         }
     }
 
-    pub(super) fn note_stray(&self, folder: &str) {
+    pub(super) fn add_stray(&self, folder: &str) {
         lock(&self.strays).insert(folder.to_owned(), None);
     }
 }

@@ -30,7 +30,7 @@ use crate::{
 
 /// The content of the lock file that makes the next start recover as after a power cut. The file otherwise has an id of the running
 /// kernel's page cache, by which a start learns that unsynced writes have survived.
-pub(super) const NO_NOTE: &str = "";
+pub(super) const NO_PAGE_CACHE_ID: &str = "";
 
 /// The part of a log directory that its logs use.
 pub(crate) struct Volume {
@@ -46,7 +46,7 @@ pub(crate) struct Volume {
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// The callback that runs when a segment is suspected of damage, and needs a scrub.
     pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    cannot_preallocate: Once,
+    preallocate_warning: Once,
     pub(super) positions: Mutex<LogPositions>,
     /// A thread holds this lock while it writes a checkpoint file.
     pub(super) checkpoint_writer: Mutex<()>,
@@ -118,7 +118,7 @@ impl Volume {
             lock: OnceLock::new(),
             on_offline: OnceLock::new(),
             on_suspect: OnceLock::new(),
-            cannot_preallocate: Once::new(),
+            preallocate_warning: Once::new(),
             positions: Mutex::default(),
             checkpoint_writer: Mutex::default(),
             flusher: Flusher::default(),
@@ -138,7 +138,7 @@ impl Volume {
         }
     }
 
-    /// Sets the directory's lock, so that a failure can erase the note in the lock file: see [`NO_NOTE`].
+    /// Sets the directory's lock, so that a failure can erase the note in the lock file: see [`NO_PAGE_CACHE_ID`].
     pub(super) fn set_lock(&self, lock: &Arc<dyn DirectoryLock>) {
         // The volume is new, so no lock is set yet.
         let _ = self.lock.set(Arc::downgrade(lock));
@@ -218,7 +218,7 @@ impl Volume {
     pub(crate) fn go_offline(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
         if !self.is_offline.swap(true, Ordering::AcqRel) {
             if may_have_lost_writes(op, &source) {
-                self.distrust_page_cache();
+                self.erase_page_cache_id();
             }
             tracing::error!(
                 op,
@@ -235,8 +235,8 @@ impl Volume {
     }
 
     /// Warns once for the directory that `preallocate` has no effect. The setting is only a hint, so this is not a failure.
-    pub(crate) fn cannot_preallocate(&self, err: &io::Error) {
-        self.cannot_preallocate.call_once(|| {
+    pub(crate) fn warn_cannot_preallocate(&self, err: &io::Error) {
+        self.preallocate_warning.call_once(|| {
             tracing::warn!(
                 dir = %self.root.display(),
                 error = %err,
@@ -246,11 +246,11 @@ impl Volume {
     }
 
     /// Erases the note in the lock file. The next start then checks all unsynced data as after a power cut, even if the machine stays up.
-    pub(super) fn distrust_page_cache(&self) {
+    pub(super) fn erase_page_cache_id(&self) {
         let Some(lock) = self.held_lock() else {
             return;
         };
-        if let Err(err) = lock.leave_note(NO_NOTE) {
+        if let Err(err) = lock.leave_note(NO_PAGE_CACHE_ID) {
             tracing::error!(
                 dir = %self.root.display(),
                 error = %err,

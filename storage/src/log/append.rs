@@ -43,10 +43,10 @@ impl<'a> Appender<'a> {
         let marker = transaction_marker(batch)?;
         let mut writer = self.log.writer()?;
         let base_offset = writer.next_offset();
-        let led_epoch = writer.led_epoch();
-        if leader_epoch < led_epoch {
+        let own_leader_epoch = writer.own_leader_epoch();
+        if leader_epoch < own_leader_epoch {
             return Err(self.log.fail_invariant(format_args!(
-                "an append in leader epoch {leader_epoch} follows the start of epoch {led_epoch}"
+                "an append in leader epoch {leader_epoch} follows the start of epoch {own_leader_epoch}"
             )));
         }
         let header = BatchHeader { base_offset, leader_epoch, ..*batch.header() };
@@ -214,7 +214,7 @@ pub(super) fn space_needed<'a>(
     match class {
         _ if size == 0 => None,
         LogClass::Records if has_records => Some((purpose, size)),
-        LogClass::Records | LogClass::State => Some((WritePurpose::State, size)),
+        LogClass::Records | LogClass::Internal => Some((WritePurpose::Internal, size)),
         LogClass::Metadata => None,
     }
 }

@@ -42,15 +42,15 @@ pub(super) struct CompactionPass<'a> {
     log_settings: Arc<LogSettings>,
     dirty: &'a DirtyRange,
     settings: &'a CompactionSettings,
-    time: TombstoneExpiry,
+    expiry: TombstoneExpiry,
     pace: PaceCallback<'a>,
     /// [`Log::truncations`] when the compaction began.
     truncation_count: u64,
-    keys: OffsetMap,
+    offset_map: OffsetMap,
     /// A bitmap of the dirty offsets that are the newest of their key. With it, the copy need not hash the keys of dirty records.
-    newest: Option<NewestOffsets>,
-    /// The offset below which `keys` has the keys of the dirty records.
-    keys_end: i64,
+    newest_offsets: Option<NewestOffsets>,
+    /// The offset below which `offset_map` has the keys of the dirty records.
+    mapped_end: i64,
     /// The end offset of the last batch from which this pass has removed an expired tombstone or transaction marker.
     purged_end: i64,
     stats: CompactionStats,
@@ -79,10 +79,10 @@ impl<'a> CompactionPass<'a> {
         log.folder.volume.check_online()?;
         let log_settings = log.settings();
         let stable_offset = log.last_stable_offset(high_watermark, now)?;
-        let (start_offset, segments) = log.view().sized_segments();
-        let mut facts = Vec::with_capacity(segments.len());
+        let (start_offset, segments) = log.view().start_offset_and_segments();
+        let mut summaries = Vec::with_capacity(segments.len());
         for (index, (segment, size)) in segments.iter().enumerate() {
-            let mut fact = SegmentSummary {
+            let mut summary = SegmentSummary {
                 base_offset: segment.base_offset,
                 size: *size,
                 ..SegmentSummary::default()
@@ -91,13 +91,13 @@ impl<'a> CompactionPass<'a> {
             let next = segments.get(index + 1).map(|(next, _)| next.base_offset);
             let is_dirty = next.is_some_and(|next| cleaned.is_none_or(|cleaned| cleaned < next));
             if is_dirty && log_settings.min_compaction_lag_ms > 0 {
-                fact.largest_timestamp = segment.largest_timestamp()?;
+                summary.largest_timestamp = segment.largest_timestamp()?;
             }
             if is_dirty && log_settings.max_compaction_lag_ms < i64::MAX {
                 let first = segment.walk(0, *size, 0, |walk| walk.next())?;
-                fact.first_timestamp = first.map(|(_, header)| header.max_timestamp);
+                summary.first_timestamp = first.map(|(_, header)| header.max_timestamp);
             }
-            facts.push(fact);
+            summaries.push(summary);
         }
         let bounds = CompactionBounds {
             start_offset,
@@ -107,7 +107,7 @@ impl<'a> CompactionPass<'a> {
             max_lag_ms: log_settings.max_compaction_lag_ms,
             now,
         };
-        Ok(plan::dirty(cleaned, &facts, bounds))
+        Ok(plan::dirty(cleaned, &summaries, bounds))
     }
 
     pub(super) fn run(
@@ -131,7 +131,7 @@ impl<'a> CompactionPass<'a> {
             log,
             dirty,
             settings,
-            time: TombstoneExpiry {
+            expiry: TombstoneExpiry {
                 now,
                 delete_retention_ms: log_settings.delete_retention_ms,
                 keeps_tombstones: log.compaction.keeps_tombstones(),
@@ -139,14 +139,14 @@ impl<'a> CompactionPass<'a> {
             log_settings,
             pace,
             truncation_count,
-            keys: OffsetMap::new(
+            offset_map: OffsetMap::new(
                 settings.map_bytes,
                 settings.map_load_factor,
                 dirty.first_dirty,
                 record_count,
             ),
-            newest: None,
-            keys_end: dirty.first_dirty,
+            newest_offsets: None,
+            mapped_end: dirty.first_dirty,
             purged_end: 0,
             stats: CompactionStats::default(),
         };
@@ -156,7 +156,7 @@ impl<'a> CompactionPass<'a> {
             Err(Interruption::Stopped | Interruption::Failed(Error::Gone { .. })) => (),
             Err(Interruption::Failed(err)) => return Err(err),
         }
-        pass.stats.map_utilization = pass.keys.utilization();
+        pass.stats.map_utilization = pass.offset_map.utilization();
         Ok(pass.stats)
     }
 
@@ -172,12 +172,12 @@ impl<'a> CompactionPass<'a> {
             HoleDetector::new(self.log).check(segment, end_offset)?;
         }
         self.build_offset_map(&segments)?;
-        self.newest = self.keys.newest(self.keys_end);
-        segments.retain(|segment| segment.base_offset < self.keys_end);
-        let mut portions = Vec::with_capacity(segments.len());
+        self.newest_offsets = self.offset_map.newest_offsets(self.mapped_end);
+        segments.retain(|segment| segment.base_offset < self.mapped_end);
+        let mut sizes = Vec::with_capacity(segments.len());
         for segment in &segments {
             let folder = &segment.folder;
-            portions.push(SegmentSizes {
+            sizes.push(SegmentSizes {
                 base_offset: segment.base_offset,
                 size: segment.size(),
                 index_bytes: 8 * segment.offset_index.count(folder)? as u64,
@@ -190,7 +190,7 @@ impl<'a> CompactionPass<'a> {
         };
         let mut transactions = CleanedTransactions::default();
         let mut rest = &segments[..];
-        for count in plan::groups(&portions, limits, self.dirty.end) {
+        for count in plan::groups(&sizes, limits, self.dirty.end) {
             let (group, after) = rest.split_at(count);
             rest = after;
             let end_offset = rest.first().map_or(self.dirty.end, |next| next.base_offset);
@@ -203,8 +203,8 @@ impl<'a> CompactionPass<'a> {
     fn checkpoint_progress(&mut self) -> Result<(), Error> {
         let _no_truncation = FlushGuard::lock(self.log);
         if self.log.writer()?.truncation_count() == self.truncation_count {
-            self.log.folder.volume.set_cleaned(self.log, self.keys_end)?;
-            self.stats.cleaned = Some(self.keys_end);
+            self.log.folder.volume.note_compacted_below(self.log, self.mapped_end)?;
+            self.stats.cleaned = Some(self.mapped_end);
         }
         Ok(())
     }
@@ -221,25 +221,25 @@ impl<'a> CompactionPass<'a> {
     fn build_offset_map(&mut self, segments: &[Arc<Segment>]) -> Result<(), Interruption> {
         let first_dirty = self.dirty.first_dirty;
         let mut transactions = CleanedTransactions::default();
-        let mut tags = Vec::new();
+        let mut hashes = Vec::new();
         for (segment, end) in with_end_offsets(segments, self.dirty.end) {
             if end <= first_dirty {
                 continue;
             }
             let from = first_dirty.max(segment.base_offset);
-            transactions.add_aborted(self.log.aborted(from, end, self.time.now)?);
+            transactions.add_aborted(self.log.aborted(from, end, self.expiry.now)?);
             let Some(first) = segment.locate(from, segment.size())? else {
-                self.keys_end = end;
+                self.mapped_end = end;
                 continue;
             };
             let mut source = BatchReader::new(
                 segment,
                 first.position,
-                first.floor..end,
+                first.min_base_offset..end,
                 self.settings.buffer_bytes,
             );
             while let Some(batch) = source.next()? {
-                let bytes_read = source.take_read();
+                let bytes_read = source.take_bytes_read();
                 if bytes_read > 0 {
                     self.stats.map_bytes_read += bytes_read as u64;
                     self.throttle(bytes_read)?;
@@ -248,49 +248,51 @@ impl<'a> CompactionPass<'a> {
                 if header.is_control() {
                     transactions.on_control_batch(header, control_batch(&batch)?);
                 } else if !transactions.on_data_batch(header) {
-                    let added = self.add_keys(&batch, &mut tags);
-                    let is_map_full = added.map_err(|err| source.unreadable(err))?.is_err();
+                    let added = self.add_keys(&batch, &mut hashes);
+                    let is_map_full =
+                        added.map_err(|err| source.unreadable_records_error(err))?.is_err();
                     if is_map_full {
                         return Ok(self.check_progress()?);
                     }
                 }
-                self.keys_end = header.next_offset().max(self.keys_end);
+                self.mapped_end = header.next_offset().max(self.mapped_end);
             }
-            self.keys_end = end;
+            self.mapped_end = end;
         }
         Ok(())
     }
 
-    /// Puts the keys of a batch into the map. `tags` is an empty scratch buffer for the hashes of the keys.
+    /// Puts the keys of a batch into the map. `hashes` is an empty scratch buffer for the hashes of the keys.
     fn add_keys(
         &mut self,
         batch: &Batch,
-        tags: &mut Vec<(KeyHash, i64)>,
+        hashes: &mut Vec<(KeyHash, i64)>,
     ) -> Result<Result<(), MapFull>, BatchError> {
         // This many keys are hashed before any is put into the map. The CPU looks up several at a time when it need not hash in between.
-        const TAGS_MAX: usize = 1024;
-        let hasher = self.keys.hasher();
+        const HASHES_MAX: usize = 1024;
+        let hasher = self.offset_map.hasher();
         let first_dirty = self.dirty.first_dirty;
         let mut added = Ok(());
-        let mut put = |tags: &mut Vec<(KeyHash, i64)>| {
-            let mut tags = tags.drain(..);
-            added =
-                added.and_then(|()| tags.try_for_each(|(tag, offset)| self.keys.put(tag, offset)));
+        let mut put = |hashes: &mut Vec<(KeyHash, i64)>| {
+            let mut hashes = hashes.drain(..);
+            added = added.and_then(|()| {
+                hashes.try_for_each(|(hash, offset)| self.offset_map.put(hash, offset))
+            });
         };
         let hasher = |offset| (first_dirty <= offset).then(|| hasher.clone());
         BatchScanner::new(batch, self.settings.decompressed_max)?.scan(hasher, |record| {
-            tags.extend(record.key.map(|key| (key.tag(), record.offset)));
-            if tags.len() == TAGS_MAX {
-                put(tags);
+            hashes.extend(record.key.map(|hasher| (hasher.key_hash(), record.offset)));
+            if hashes.len() == HASHES_MAX {
+                put(hashes);
             }
         })?;
-        put(tags);
+        put(hashes);
         Ok(added)
     }
 
     /// Fails if the offset map has filled up before the keys of one whole batch were in it.
     fn check_progress(&self) -> Result<(), Error> {
-        if self.keys_end <= self.dirty.first_dirty {
+        if self.mapped_end <= self.dirty.first_dirty {
             return Err(Error::InvalidRecord {
                 reason: "one batch has more keys than there is memory for in a compaction",
             });
@@ -309,7 +311,7 @@ impl<'a> CompactionPass<'a> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
-        let now = self.time.now;
+        let now = self.expiry.now;
         let mut copy =
             ActiveSegment::create_cleaned(&log.folder, first.base_offset, &self.log_settings, now)?;
         let segment = Arc::clone(&copy.segment);
@@ -337,50 +339,50 @@ impl<'a> CompactionPass<'a> {
         copy: &mut ActiveSegment,
         transactions: &mut CleanedTransactions,
     ) -> Result<(), Interruption> {
-        let producers = self.log.producer_state(self.time.now)?;
+        let producers = self.log.producer_state(self.expiry.now)?;
         let mut aborted = Vec::new();
         let mut buffer = WriteBuffer::default();
         for (segment, end) in with_end_offsets(segments, end_offset) {
             let from = segment.base_offset;
-            transactions.add_aborted(self.log.aborted(from, end, self.time.now)?);
+            transactions.add_aborted(self.log.aborted(from, end, self.expiry.now)?);
             // These batches were checked when their keys were read.
-            let checked = self.dirty.first_dirty..self.keys_end;
+            let checked = self.dirty.first_dirty..self.mapped_end;
             let mut source = BatchReader::new(segment, 0, from..end, self.settings.buffer_bytes)
-                .trusting(checked);
+                .skipping_crc_of(checked);
             while let Some(batch) = source.next()? {
-                let bytes_read = source.take_read();
+                let bytes_read = source.take_bytes_read();
                 if bytes_read > 0 {
                     self.stats.bytes_read += bytes_read as u64;
                     self.throttle(bytes_read)?;
                 }
                 let header = batch.header();
-                let obsolete = if header.is_control() {
+                let is_obsolete = if header.is_control() {
                     transactions.on_control_batch(header, control_batch(&batch)?)
                 } else {
                     transactions.on_data_batch(header)
                 };
-                let verdict = BatchStatus {
-                    obsolete,
-                    header_stays: producers.depends_on(header)
+                let status = BatchStatus {
+                    is_obsolete,
+                    keeps_header: producers.needs_header(header)
                         || header.next_offset() == self.dirty.end,
                 };
                 let mut counts = RecordCounts::default();
-                let left = filter::filter(
+                let filtered = filter::filter(
                     &batch,
-                    verdict,
-                    self.time,
+                    status,
+                    self.expiry,
                     self.settings.decompressed_max,
                     self,
                     &mut counts,
                 )
-                .map_err(|err| source.unreadable(err))?;
-                if counts.kept < counts.read && self.time.is_past_horizon(header) {
+                .map_err(|err| source.unreadable_records_error(err))?;
+                if counts.kept < counts.read && self.expiry.is_past_horizon(header) {
                     self.purged_end = header.next_offset();
                 }
                 self.stats.records_read += counts.read;
                 self.stats.records_written += counts.kept;
                 self.stats.records_without_key += counts.keyless;
-                match left {
+                match filtered {
                     FilteredBatch::Nothing => (),
                     // With outdated records left in, a deleted key would come back when its tombstone goes.
                     FilteredBatch::TooLarge => return Err(TOO_LARGE.into()),
@@ -395,7 +397,7 @@ impl<'a> CompactionPass<'a> {
                     self.write(&mut buffer, copy)?;
                 }
             }
-            aborted.append(&mut transactions.take_kept());
+            aborted.append(&mut transactions.take_aborted_to_index());
         }
         self.write(&mut buffer, copy)?;
         Ok(copy.segment.set_aborted(&aborted)?)
@@ -424,16 +426,18 @@ impl<'a> CompactionPass<'a> {
 
 impl KeyLookup for CompactionPass<'_> {
     fn hasher(&self, offset: i64) -> Option<KeyHasher> {
-        let has_bit = self.newest.is_some() && self.dirty.first_dirty <= offset;
-        (offset < self.keys_end && !has_bit).then(|| self.keys.hasher())
+        let is_in_bitmap = self.newest_offsets.is_some() && self.dirty.first_dirty <= offset;
+        (offset < self.mapped_end && !is_in_bitmap).then(|| self.offset_map.hasher())
     }
 
     fn recency(&self, record: &ScannedRecord<KeyHasher>) -> KeyRecency {
-        if record.offset >= self.keys_end {
+        if record.offset >= self.mapped_end {
             return KeyRecency::Undecided;
         }
-        let is_outdated = match (&record.key, &self.newest) {
-            (Some(key), _) => self.keys.get(key.tag()).is_some_and(|newest| record.offset < newest),
+        let is_outdated = match (&record.key, &self.newest_offsets) {
+            (Some(hasher), _) => {
+                self.offset_map.get(hasher.key_hash()).is_some_and(|newest| record.offset < newest)
+            }
             (None, Some(newest)) => record.has_key && !newest.contains(record.offset),
             (None, None) => false,
         };

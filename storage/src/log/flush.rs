@@ -46,11 +46,11 @@ impl<'a> FlushGuard<'a> {
     /// [ranks](crate::lock_order::ranks) after the flush lock.
     pub(super) fn leave_journal(&self) -> Result<(), Error> {
         let log = self.log;
-        log.journal_cursor.bar(&log.writer()?);
+        log.journal_cursor.exclude_until_flush(&log.writer()?);
         if log.is_in_journal() {
             self.sync_files()?;
             // This also waits for a commit in progress, which would raise the flushed offset after a truncation.
-            log.folder.volume.revoke(log)?;
+            log.folder.volume.revoke_entries(log)?;
             log.journal_cursor.note_revoked();
         }
         Ok(())

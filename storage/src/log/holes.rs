@@ -64,8 +64,8 @@ impl<'a> HoleDetector<'a> {
         if gap.is_empty() || next_base_offset <= self.log.start_offset() {
             return Ok(None);
         }
-        let is_hole =
-            !self.log.marks.may_have_gaps(segment.base_offset)? || is_indexed(segment, end, &gap)?;
+        let is_hole = !self.log.marks.may_have_gaps(segment.base_offset)?
+            || has_index_entry_in_gap(segment, end, &gap)?;
         Ok(is_hole.then_some(gap))
     }
 
@@ -114,7 +114,7 @@ impl<'a> HoleDetector<'a> {
                  fetches them again. Otherwise they are lost, and new records get their offsets"
             );
         }
-        log.folder.volume.lower_positions(&log.name(), end_offset)?;
+        log.folder.volume.lower_checkpoints(&log.name(), end_offset)?;
         log.marks.note_truncated(end_offset, &log.settings())
     }
 
@@ -135,7 +135,11 @@ impl<'a> HoleDetector<'a> {
 
 /// Whether an index has an entry for a batch in the gap. Both fields of the entry must lie beyond the segment's end, or a flipped bit would
 /// pass for lost records.
-fn is_indexed(segment: &Segment, end: SegmentEnd, gap: &Range<i64>) -> Result<bool, Error> {
+fn has_index_entry_in_gap(
+    segment: &Segment,
+    end: SegmentEnd,
+    gap: &Range<i64>,
+) -> Result<bool, Error> {
     let is_in_gap = |relative: i32| gap.contains(&(segment.base_offset + i64::from(relative)));
     let by_position = segment.offset_index.last(&segment.folder)?.is_some_and(|entry| {
         let is_beyond_file = u64::try_from(entry.position).is_ok_and(|at| segment.size() <= at);

@@ -7,13 +7,13 @@ use crate::directory::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX};
 
 /// The position of a log that must not use the journal. A replay only adds bytes to files that exist, so any change other than an append to
 /// the active segment keeps the log out of the journal until its next flush.
-const BARRED: i64 = -1;
+const EXCLUDED: i64 = -1;
 
 /// The part of a log that the journal has. The position changes under the writer's lock. The journal's thread reads it without that lock,
 /// so that it does not wait for a truncation.
 #[derive(Debug)]
 pub(super) struct JournalCursor {
-    /// The size up to which the active segment is durable or in a commit, or [`BARRED`].
+    /// The size up to which the active segment is durable or in a commit, or [`EXCLUDED`].
     position: AtomicI64,
     /// The journal's generation with the log's newest entry, or 0 if the log has no valid entry.
     generation: AtomicU64,
@@ -29,7 +29,7 @@ pub(crate) struct JournaledRecords {
 impl JournalCursor {
     pub(super) fn new(durable_size: Option<u64>) -> Self {
         Self {
-            position: AtomicI64::new(durable_size.map_or(BARRED, u64::cast_signed)),
+            position: AtomicI64::new(durable_size.map_or(EXCLUDED, u64::cast_signed)),
             generation: AtomicU64::new(0),
         }
     }
@@ -39,8 +39,8 @@ impl JournalCursor {
     }
 
     /// Keeps the log out of the journal until its next flush.
-    pub(super) fn bar(&self, _: &LogWriter<'_>) {
-        self.position.store(BARRED, Relaxed);
+    pub(super) fn exclude_until_flush(&self, _: &LogWriter<'_>) {
+        self.position.store(EXCLUDED, Relaxed);
     }
 
     /// Records that the log's files are durable, the active segment up to `size`.
@@ -60,7 +60,7 @@ impl JournalCursor {
         frame_bytes_max: u64,
         generation: u64,
     ) -> Option<JournaledRecords> {
-        // A barred log may be in a long truncation, so this check precedes the wait for the lock.
+        // An excluded log may be in a long truncation, so this check precedes the wait for the lock.
         self.position()?;
         let mut writer = log.writer().ok()?;
         let start = self.position()?;

@@ -246,7 +246,7 @@ impl CompactionMarks {
 
     /// Whether the log has finished a copy that the purges of this leader cannot concern.
     pub(super) fn is_complete_copy_for(self, leader: PurgeState) -> bool {
-        self.copied_end == ALL_COPIED && self.source_covers(leader)
+        self.copied_end == ALL_COPIED && self.is_unaffected_by_purges_of(leader)
     }
 
     pub(super) fn begin_copy(&mut self, source: PurgeState) {
@@ -257,7 +257,7 @@ impl CompactionMarks {
 
     /// Goes on with an earlier copy if the purges of this leader cannot concern it, and begins a new copy otherwise.
     pub(super) fn resume_or_begin_copy(&mut self, leader: PurgeState) {
-        if !self.source_covers(leader) {
+        if !self.is_unaffected_by_purges_of(leader) {
             self.begin_copy(leader);
         }
         self.lower_source_cleaned_end(leader.cleaned_end);
@@ -282,7 +282,7 @@ impl CompactionMarks {
     }
 
     /// Whether the purges of this leader cannot concern the copied records.
-    fn source_covers(self, leader: PurgeState) -> bool {
+    fn is_unaffected_by_purges_of(self, leader: PurgeState) -> bool {
         leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
     }
 

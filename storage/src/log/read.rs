@@ -75,7 +75,7 @@ impl<'a> LogReader<'a> {
     pub(super) fn next_batch(&self, offset: i64) -> Result<i64, Error> {
         self.retry_if_gone(|| {
             let plan = self.plan(offset, offset, i64::MAX)?;
-            let next = plan.segment.next_batch(offset, plan.segment_size, &plan.expected)?;
+            let next = plan.segment.next_batch(offset, plan.segment_size, &plan.constraints)?;
             Ok(next.or(plan.next_base_offset).unwrap_or_else(|| self.log.end_offset()))
         })
     }
@@ -86,7 +86,7 @@ impl<'a> LogReader<'a> {
     ) -> Result<Option<TimestampOffset>, Error> {
         self.log.folder.volume.check_online()?;
         self.retry_if_gone(|| {
-            let (start_offset, segments) = self.log.view().sized_segments();
+            let (start_offset, segments) = self.log.view().start_offset_and_segments();
             for (index, (segment, size)) in segments.iter().enumerate() {
                 // A segment that is new enough may still have no such record, because that may lie below the start offset.
                 if segment.largest_timestamp()? >= timestamp
@@ -112,7 +112,7 @@ impl<'a> LogReader<'a> {
     pub(super) fn offset_of_max_timestamp(&self) -> Result<Option<TimestampOffset>, Error> {
         self.log.folder.volume.check_online()?;
         self.retry_if_gone(|| {
-            let (_, segments) = self.log.view().sized_segments();
+            let (_, segments) = self.log.view().start_offset_and_segments();
             let mut newest: Option<(i64, Arc<Segment>, u64)> = None;
             for (segment, size) in segments {
                 let (timestamp, _) = segment.max_timestamp_and_offset()?;
@@ -185,7 +185,7 @@ impl<'a> LogReader<'a> {
             segment: Arc::clone(segment),
             segment_size,
             next_base_offset,
-            expected: BatchConstraints {
+            constraints: BatchConstraints {
                 end_offset: next_base_offset.unwrap_or(view.end_offset()),
                 epochs: view.epochs().clone(),
             },

@@ -46,7 +46,7 @@ impl<'a> RemovalGuard<'a> {
     }
 
     /// Returns a collector of aborted transactions that starts with the transactions that are open at the segment's base offset.
-    pub(super) fn aborts_from(
+    pub(super) fn aborted_txn_collector_at(
         &self,
         segment: &Segment,
         now: i64,
@@ -59,6 +59,6 @@ impl<'a> RemovalGuard<'a> {
         }
         let snapshot = SnapshotFile::new(&self.log.folder, base_offset).read_valid()?;
         let producers = snapshot.and_then(|bytes| ProducerTable::decode(&bytes).ok());
-        Ok(AbortedTxnCollector::after(producers.unwrap_or_default()))
+        Ok(AbortedTxnCollector::new(producers.unwrap_or_default()))
     }
 }

@@ -124,24 +124,27 @@ impl<'a> SegmentRepair<'a> {
         }
         let mut patches = patches.into_iter();
         let _no_compaction = log.compaction.lock();
-        close_segment(log, segment.base_offset, now)?;
-        let (_, size, expected) =
+        roll_past(log, segment.base_offset, now)?;
+        let (_, size, constraints) =
             log.view().segment_at(segment.base_offset).ok_or(RepairError::Stale)?;
-        let start = log.start_offset().min(expected.end_offset);
+        let start = log.start_offset().min(constraints.end_offset);
         // The producer state at the start offset stands in for the deleted batches, if one of those is damaged.
         let start_state = if findings.damages.iter().any(|damage| damage.offsets.start < start) {
-            self.producer_state_from_isr()?.map(|producers| producers.before(start))
+            self.producer_state_from_isr()?.map(|producers| producers.state_before(start))
         } else {
             None
         };
         let (first_offset, aborts) = match &start_state {
-            Some(producers) => (start, AbortedTxnCollector::after(producers.clone())),
-            None => (segment.base_offset, RemovalGuard::lock(log).aborts_from(segment, now)?),
+            Some(producers) => (start, AbortedTxnCollector::new(producers.clone())),
+            None => (
+                segment.base_offset,
+                RemovalGuard::lock(log).aborted_txn_collector_at(segment, now)?,
+            ),
         };
-        let offsets = first_offset..expected.end_offset;
+        let offsets = first_offset..constraints.end_offset;
         let mut copy = SegmentCopy::begin(self.sources(), offsets, aborts, now, pace)?;
-        let mut walk = BatchWalk::past_cache(segment, size);
-        while let Some(part) = walk.next_part(&expected)? {
+        let mut walk = BatchWalk::bypassing_page_cache(segment, size);
+        while let Some(part) = walk.next_part(&constraints)? {
             let (position, header) = match part {
                 SegmentPart::Intact(position, header) => (position, header),
                 SegmentPart::Damaged(damage) => {
@@ -171,13 +174,15 @@ impl<'a> SegmentRepair<'a> {
         if let Some(producers) = &start_state {
             self.replace_snapshot(producers)?;
         }
-        let copied = copy.finish()?;
+        let copied_producers = copy.finish()?;
 
-        let own = log.producer_state(now)?;
-        let is_wrong = own.has_ended_in(&copied, expected.end_offset)
-            || start_state
-                .is_some_and(|state| own.before(start).last_batches() != state.last_batches());
-        if (is_wrong || segment.was_replayed.load(Ordering::Relaxed))
+        let own_producers = log.producer_state(now)?;
+        let is_producer_state_wrong = own_producers
+            .has_open_transaction_ended_in(&copied_producers, constraints.end_offset)
+            || start_state.is_some_and(|state| {
+                own_producers.state_before(start).last_batches() != state.last_batches()
+            });
+        if (is_producer_state_wrong || segment.has_loaded_producers.load(Ordering::Relaxed))
             && findings.damages.iter().any(|damage| damage.header.is_none())
         {
             // The producer state may lack the effects of the damaged batches.
@@ -190,7 +195,8 @@ impl<'a> SegmentRepair<'a> {
     fn download_log(&self, pace: PaceCallback<'_>) -> Result<(), RepairError> {
         let mut result = Err(RepairError::Unavailable);
         for replica in self.isr() {
-            result = result.or_else(|_| self.log.copy_at_once(replica, self.now, pace).map(drop));
+            result = result
+                .or_else(|_| self.log.download_in_one_swap(replica, self.now, pace).map(drop));
         }
         result
     }
@@ -305,9 +311,9 @@ impl<'a> SegmentRepair<'a> {
 
     /// Returns the leader epoch for a batch that contradicts the leader epoch checkpoint. The checkpoint is right unless an ISR member
     /// agrees with the batch.
-    fn resolve_epoch(&self, own: &BatchHeader) -> Result<i32, RepairError> {
-        let epoch = own.leader_epoch;
-        let offset = own.base_offset;
+    fn resolve_epoch(&self, local_header: &BatchHeader) -> Result<i32, RepairError> {
+        let epoch = local_header.leader_epoch;
+        let offset = local_header.base_offset;
         for replica in self.isr() {
             let batches = match replica.fetch(offset.max(self.log.start_offset())) {
                 Err(RepairError::NoCopy) => continue,
@@ -317,14 +323,14 @@ impl<'a> SegmentRepair<'a> {
             if other.is_some_and(|other| other.leader_epoch == epoch && other.base_offset == offset)
             {
                 self.log.writer()?.correct_epochs(
-                    offset..own.next_offset(),
+                    offset..local_header.next_offset(),
                     &[(epoch, offset)],
                     self.findings.truncation_count,
                 )?;
             }
             break;
         }
-        Ok(self.log.epoch_at(own.last_offset()).unwrap_or(epoch))
+        Ok(self.log.epoch_at(local_header.last_offset()).unwrap_or(epoch))
     }
 
     /// Passes the replica's batches at the damaged offsets to `take`. Fails unless they are those that this log had.
@@ -346,7 +352,7 @@ impl<'a> SegmentRepair<'a> {
             is_compacted |= first_gap(fetch_offset, &batches).is_some();
             for batch in &batches {
                 let header = batch.header();
-                let epoch = self.findings.expected.epochs.at(header.last_offset());
+                let epoch = self.findings.constraints.epochs.at(header.last_offset());
                 if header.base_offset < taken_end
                     || !epoch.map_or(replica.is_in_sync(), |epoch| epoch == header.leader_epoch)
                 {
@@ -371,7 +377,7 @@ impl<'a> SegmentRepair<'a> {
 }
 
 /// Rolls the log unless its active segment begins after `offset`.
-fn close_segment(log: &Log, offset: i64, now: i64) -> Result<(), Error> {
+fn roll_past(log: &Log, offset: i64, now: i64) -> Result<(), Error> {
     let mut writer = log.writer()?;
     if writer.active().segment.base_offset <= offset {
         writer.roll(writer.next_offset(), &log.settings(), now)?;

@@ -69,7 +69,7 @@ pub(super) struct RetentionPass<'a> {
     removal: RemovalGuard<'a>,
     settings: Arc<LogSettings>,
     /// The rules of `local.retention.ms` and `local.retention.bytes`, if the log is tiered.
-    local_rules: Option<LogSettings>,
+    local_retention_settings: Option<LogSettings>,
     high_watermark: i64,
     /// The offset below which the records are in remote storage.
     copied_end: i64,
@@ -94,7 +94,7 @@ impl<'a> RetentionPass<'a> {
         let settings = log.settings();
         log.kept_copies.remove_expired(&log.folder, &settings, now)?;
         // The first pass after a start reads the timestamps from the indexes. It holds no lock yet, so that no flush waits for that.
-        let (_, segments) = log.view().sized_segments();
+        let (_, segments) = log.view().start_offset_and_segments();
         for (segment, _) in segments {
             match segment.max_timestamp_and_offset() {
                 Ok(_) | Err(Error::Gone { .. }) => (),
@@ -105,7 +105,7 @@ impl<'a> RetentionPass<'a> {
         removal.remove_due_files(now)?;
         log.expire_producers(now)?;
         let end_offset = log.writer()?.next_offset();
-        let (start_offset, segments) = log.view().sized_segments();
+        let (start_offset, segments) = log.view().start_offset_and_segments();
         // An empty active segment stays, whatever its age. Reading that age would cost each idle log a system call.
         if let [(_, 0)] = segments[..] {
             return Ok(0);
@@ -113,7 +113,7 @@ impl<'a> RetentionPass<'a> {
         let pass = RetentionPass {
             log,
             removal,
-            local_rules: settings.local_retention(),
+            local_retention_settings: settings.local_retention(),
             settings,
             high_watermark,
             copied_end,
@@ -141,7 +141,7 @@ impl<'a> RetentionPass<'a> {
             return Ok(0);
         }
         let sealed_count = reasons.len().min(count_max).min(self.segments.len() - 1);
-        if !self.has_true_timestamps(sealed_count)? {
+        if !self.verify_max_timestamps(sealed_count)? {
             return Ok(0);
         }
         if 0 < sealed_count {
@@ -206,7 +206,7 @@ impl<'a> RetentionPass<'a> {
     }
 
     fn is_tiered(&self) -> bool {
-        self.local_rules.is_some()
+        self.local_retention_settings.is_some()
     }
 
     fn candidates(&self) -> Result<Vec<RetentionCandidate>, Error> {
@@ -233,12 +233,12 @@ impl<'a> RetentionPass<'a> {
         candidates: &[RetentionCandidate],
         count_max: usize,
     ) -> Result<Vec<DeletionReason>, Error> {
-        let rules = self.local_rules.as_ref().unwrap_or(&self.settings);
+        let retention_settings = self.local_retention_settings.as_ref().unwrap_or(&self.settings);
         let mut reasons = retention::deletion_reasons(
             candidates,
             self.start_offset,
             self.high_watermark,
-            rules,
+            retention_settings,
             self.now,
         );
         reasons.truncate(count_max);
@@ -255,7 +255,7 @@ impl<'a> RetentionPass<'a> {
 
     /// Checks the largest timestamps of the first `count` segments against their batches, because a damaged time index must not shorten
     /// the retention. If one was too low, the next pass has the true timestamp.
-    fn has_true_timestamps(&self, count: usize) -> Result<bool, Error> {
+    fn verify_max_timestamps(&self, count: usize) -> Result<bool, Error> {
         for (segment, size) in &self.segments[..count] {
             let (indexed, _) = segment.max_timestamp_and_offset()?;
             segment.reread_max_timestamp(*size)?;

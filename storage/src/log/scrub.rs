@@ -16,7 +16,7 @@ use std::{
     },
 };
 
-use self::indexes::{IndexCheck, has_all_aborted};
+use self::indexes::{IndexCheck, check_txn_index};
 use super::{
     Log, holes::HoleDetector, producer_snapshots::SnapshotFile, removal_guard::RemovalGuard,
     swap::SourceSegments,
@@ -41,7 +41,7 @@ pub struct SegmentFindings {
     pub(super) segment: Arc<Segment>,
     /// [`Log::truncations`] before the scrub.
     pub(super) truncation_count: u64,
-    pub(super) expected: BatchConstraints,
+    pub(super) constraints: BatchConstraints,
     pub(super) damages: Vec<DamagedRange>,
     /// The segment's size before the scrub.
     size: u64,
@@ -122,28 +122,28 @@ impl<'a> SegmentScrub<'a> {
         let Self { log, base_offset, now } = *self;
         let truncation_count = log.writer()?.truncation_count();
         self.reopen_if_damaged();
-        let Some((segment, size, expected)) = log.view().segment_at(base_offset) else {
+        let Some((segment, size, constraints)) = log.view().segment_at(base_offset) else {
             return Ok(None);
         };
-        let is_closed =
+        let is_sealed =
             log.view().next_base_offset(base_offset).is_some() && size == segment.size();
         let modified_ms = modified_ms(&segment);
         let sources = SourceSegments { log, segments: slice::from_ref(&segment), truncation_count };
         let mut rebuilt_files = Vec::from_iter(self.rebuild_damaged_snapshot()?);
-        let mut aborts = RemovalGuard::lock(log).aborts_from(&segment, now)?;
-        let mut indexes = IndexCheck::new(&segment, is_closed)?;
+        let mut aborts = RemovalGuard::lock(log).aborted_txn_collector_at(&segment, now)?;
+        let mut indexes = IndexCheck::new(&segment, is_sealed)?;
         let mut damages = Vec::new();
         let mut epochs = Vec::new();
         let mut has_wrong_epochs = false;
         let mut paced_position = 0;
-        let mut walk = BatchWalk::past_cache(&segment, size);
-        while let Some(part) = walk.next_part(&expected)? {
+        let mut walk = BatchWalk::bypassing_page_cache(&segment, size);
+        while let Some(part) = walk.next_part(&constraints)? {
             match part {
                 SegmentPart::Damaged(damage) => damages.push(damage),
                 SegmentPart::Intact(position, header) => {
                     indexes.add(position, &header);
                     aborts.add(&header, || walk.batch(position, header.size))?;
-                    has_wrong_epochs |= expected.epochs.contradicts(&header);
+                    has_wrong_epochs |= constraints.epochs.contradicts(&header);
                     if epochs.last().is_none_or(|(epoch, _)| *epoch != header.leader_epoch) {
                         epochs.push((header.leader_epoch, header.base_offset));
                     }
@@ -162,7 +162,7 @@ impl<'a> SegmentScrub<'a> {
             // Loading restores the entries of the transaction index that a crash has lost.
             log.load_producers(now)?;
         }
-        let offsets = base_offset..expected.end_offset;
+        let offsets = base_offset..constraints.end_offset;
         if has_wrong_epochs && log.writer()?.correct_epochs(offsets, &epochs, truncation_count)? {
             rebuilt_files.push(log.folder.path(EPOCHS_FILE));
         }
@@ -177,19 +177,22 @@ impl<'a> SegmentScrub<'a> {
         let has_gaps = indexes.last_gap_end().is_some_and(|end| log.start_offset() < end);
         if has_gaps && damages.is_empty() {
             // Gaps in the offsets without damage mean that another program has compacted this log, or the replica that it was copied from.
-            log.marks.note_compacted(expected.end_offset, 0, &log.settings())?;
+            log.marks.note_compacted(constraints.end_offset, 0, &log.settings())?;
         }
-        if is_closed
+        if is_sealed
             && damages.last().is_none_or(|damage| damage.positions.end < size)
-            && let Some(offsets) =
-                HoleDetector::new(log).find_after(&segment, indexes.end(), expected.end_offset)?
+            && let Some(offsets) = HoleDetector::new(log).find_after(
+                &segment,
+                indexes.end(),
+                constraints.end_offset,
+            )?
         {
             damages.push(DamagedRange { positions: size..size, offsets, header: None });
         }
         let damaged = match indexes.damaged_index(&segment) {
             _ if !damages.is_empty() => Some(&segment.log),
             Some(index) => Some(index),
-            None if has_all_aborted(&segment, &aborted, first_base_offset, is_compacted)? => None,
+            None if check_txn_index(&segment, &aborted, first_base_offset, is_compacted)? => None,
             None => Some(&segment.txn_index),
         };
         let damaged_file = damaged.map(|file| file.path(&log.folder));
@@ -203,7 +206,7 @@ impl<'a> SegmentScrub<'a> {
         Ok(Some(SegmentFindings {
             segment,
             truncation_count,
-            expected,
+            constraints,
             damages,
             size,
             modified_ms,
@@ -219,16 +222,16 @@ impl<'a> SegmentScrub<'a> {
         let _no_removal = RemovalGuard::lock(self.log);
         let view = self.log.view();
         let segment = view.segments().get(&self.base_offset).cloned();
-        let is_closed = view.next_base_offset(self.base_offset).is_some();
+        let is_sealed = view.next_base_offset(self.base_offset).is_some();
         drop(view);
         let Some(segment) = segment.filter(|segment| segment.is_damaged.load(Ordering::Relaxed))
         else {
             return;
         };
         segment.close();
-        *lock(&segment.huge_damaged) = (0, 0);
+        *lock(&segment.last_corrupt_huge_batch) = (0, 0);
         if let Ok(size) = folder.disk().size(&segment.log.path(folder))
-            && is_closed
+            && is_sealed
             && segment.size() < size
         {
             segment.unchecked.reset(size);

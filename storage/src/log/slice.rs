@@ -28,7 +28,7 @@ pub(super) struct ReadPlan {
     pub(super) segment: Arc<Segment>,
     pub(super) segment_size: u64,
     pub(super) next_base_offset: Option<i64>,
-    pub(super) expected: BatchConstraints,
+    pub(super) constraints: BatchConstraints,
     /// There is nothing to read below the requested end offset.
     pub(super) is_empty: bool,
     /// The first batch to read, if it is among the log's [last few batches](super::tail).
@@ -48,11 +48,11 @@ impl ReadPlan {
             position: 0,
             size: 0,
             min_base_offset: 0,
-            expected: self.expected,
+            constraints: self.constraints,
             is_after_last_batch: false,
             has_more: false,
-            is_sound: false,
-            begins_empty: false,
+            is_valid_prefix: false,
+            begins_with_empty_batch: false,
             gaps: Vec::new(),
         };
         if self.is_empty {
@@ -76,8 +76,8 @@ impl ReadPlan {
             },
         };
         slice.position = first.position;
-        slice.min_base_offset = first.floor;
-        slice.begins_empty = first.size == HEADER_SIZE;
+        slice.min_base_offset = first.min_base_offset;
+        slice.begins_with_empty_batch = first.size == HEADER_SIZE;
         let readable = size_of_range(&(first.position..end));
         let has_next_segment = self.next_base_offset.is_some_and(|next| next < end_offset);
         slice.size = if readable <= max_bytes {
@@ -112,14 +112,14 @@ pub struct LogSlice {
     size: usize,
     /// The least base offset that the first batch can have.
     min_base_offset: i64,
-    expected: BatchConstraints,
+    constraints: BatchConstraints,
     /// The segment has no batch at or after the requested offset.
     is_after_last_batch: bool,
     has_more: bool,
     /// The slice has been cut before its first corrupt batch.
-    is_sound: bool,
+    is_valid_prefix: bool,
     /// The first batch has no records.
-    begins_empty: bool,
+    begins_with_empty_batch: bool,
     /// The positions of the [empty batches](empty_batches) that are not sent, in ascending order.
     gaps: Vec<Range<u64>>,
 }
@@ -141,7 +141,7 @@ impl LogSlice {
 
     /// Ends the slice before the batch that contains `offset`. The slice's first batch is always kept.
     #[doc(hidden)]
-    pub fn before(self, offset: i64) -> Result<LogSlice, Error> {
+    pub fn ending_before(self, offset: i64) -> Result<LogSlice, Error> {
         let size = match self.segment.locate(offset, self.segment.size()) {
             Ok(Some(batch)) if batch.position <= self.position => batch.size,
             Ok(Some(batch)) => size_of_range(&(self.position..batch.position)),
@@ -159,9 +159,9 @@ impl LogSlice {
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
-    pub fn sound(self) -> Result<LogSlice, Error> {
-        let size = if self.is_sound { self.size } else { self.valid_size(&[])? };
-        Ok(LogSlice { size, is_sound: true, ..self })
+    pub fn valid_prefix(self) -> Result<LogSlice, Error> {
+        let size = if self.is_valid_prefix { self.size } else { self.valid_size(&[])? };
+        Ok(LogSlice { size, is_valid_prefix: true, ..self })
     }
 
     /// Reads the bytes up to the first corrupt batch. Blocks if they are not in the page cache.
@@ -201,23 +201,23 @@ impl LogSlice {
         Ok(Some(buffer.freeze()))
     }
 
-    /// Returns the size of the slice up to its first corrupt batch. `held` has the slice's bytes if they have been read, or is empty.
-    fn valid_size(&self, held: &[u8]) -> Result<usize, Error> {
+    /// Returns the size of the slice up to its first corrupt batch. `read_bytes` has the slice's bytes if they have been read, or is empty.
+    fn valid_size(&self, read_bytes: &[u8]) -> Result<usize, Error> {
         /// The size of one read, in bytes. It is small enough that the bytes are still in the CPU's cache when their CRC is computed.
         const CHUNK: usize = 128 << 10;
-        if held.is_empty() && self.is_checked() && self.has_valid_headers()? {
+        if read_bytes.is_empty() && self.is_checked() && self.has_valid_headers()? {
             return Ok(self.size);
         }
         let segment = &*self.segment;
         let range = self.range();
-        let mut walk = self.walk(CHUNK)?.with_preread(held, range.end);
+        let mut walk = self.walk(CHUNK)?.with_preread(read_bytes, range.end);
         let mut end = range.start;
         let mut outcome = Ok(());
         while outcome.is_ok() && end < range.end {
             outcome = match walk.next() {
                 // Clients discard a batch that is cut off.
                 Ok(Some((position, _)))
-                    if !held.is_empty()
+                    if !read_bytes.is_empty()
                         && range.start < position
                         && range.end < walk.position() =>
                 {
@@ -225,13 +225,13 @@ impl LogSlice {
                 }
                 Ok(Some((position, header))) => {
                     segment.note_batch(&header);
-                    walk.check(position, &header, &self.expected).map(|()| end = walk.position())
+                    walk.check(position, &header, &self.constraints).map(|()| end = walk.position())
                 }
                 Ok(None) => break,
                 Err(err) => Err(err),
             };
         }
-        if held.is_empty() {
+        if read_bytes.is_empty() {
             segment.unchecked.remove(range.start..end);
         }
         match outcome {
@@ -255,7 +255,7 @@ impl LogSlice {
         {
             count += 1;
             match walk.next() {
-                Ok(Some((_, header))) if header.next_offset() <= self.expected.end_offset => (),
+                Ok(Some((_, header))) if header.next_offset() <= self.constraints.end_offset => (),
                 Ok(_) | Err(Error::Corrupt { .. }) => return Ok(false),
                 Err(err) => return Err(err),
             }
@@ -265,7 +265,7 @@ impl LogSlice {
 
     fn walk(&self, chunk: usize) -> Result<BatchWalk<'_>, Error> {
         Ok(BatchWalk::new(&self.segment, self.position, self.segment.size(), chunk)?
-            .after(self.min_base_offset))
+            .with_min_base_offset(self.min_base_offset))
     }
 
     fn range(&self) -> Range<u64> {
@@ -293,7 +293,7 @@ impl LogSlice {
     /// Whether this process has written or checked the batches, and has not seen the page cache lose a part of their segment since.
     #[doc(hidden)]
     pub fn is_checked(&self) -> bool {
-        !self.segment.unchecked.touches(&self.range())
+        !self.segment.unchecked.overlaps(&self.range())
     }
 
     /// Brings the range into the page cache, and checks it. It blocks, so it must not run on a thread that serves connections.
@@ -347,7 +347,7 @@ impl LogSlice {
     /// Returns an offset from the index that is at or after the end of the slice. Aborted transactions beyond it do not concern the reader.
     /// `None` stands for the end of the segment.
     pub(super) fn end_offset_bound(&self) -> Result<Option<i64>, Error> {
-        self.segment.bound_after(self.position, self.size)
+        self.segment.offset_bound_after(self.position, self.size)
     }
 }
 

@@ -44,8 +44,9 @@ impl SourceSegments<'_> {
 
         // The sources are about to be renamed to `.deleted`. Segments that an earlier swap has deleted may still have those names, so they
         // are removed first.
-        let namesakes = log.writer()?.deleted_mut().take_early(|offset| has_base(sources, offset));
-        namesakes.iter().try_for_each(|segment| segment.remove())?;
+        let deleted_with_same_name =
+            log.writer()?.deleted_mut().take_early(|offset| has_base_offset(sources, offset));
+        deleted_with_same_name.iter().try_for_each(|segment| segment.remove())?;
         sources.iter().try_for_each(|source| source.mark_deleted())?;
         copies.iter().try_for_each(|copy| copy.rename_to(FileStage::Live))?;
 
@@ -61,12 +62,16 @@ impl SourceSegments<'_> {
         }
         view.replace_segments(sources, copies);
         drop(view);
-        writer.unsynced_mut().forget_segments(|segment| has_base(sources, segment.base_offset));
+        writer
+            .unsynced_mut()
+            .forget_segments(|segment| has_base_offset(sources, segment.base_offset));
         writer.deleted_mut().add(sources, &log.settings(), now);
         let stale_snapshots: Vec<_> = sources
             .iter()
             .map(|source| source.base_offset)
-            .filter(|offset| !has_base(copies, *offset) && writer.snapshots_mut().forget(*offset))
+            .filter(|offset| {
+                !has_base_offset(copies, *offset) && writer.snapshots_mut().forget(*offset)
+            })
             .collect();
         writer.list_as_pending();
         writer.unsynced_mut().note_folder_change();
@@ -88,6 +93,6 @@ pub(super) fn prepare(log: &Log, end_offset: i64) -> Result<(), Error> {
     log.folder.volume.write_start_offsets()
 }
 
-fn has_base(segments: &[Arc<Segment>], base_offset: i64) -> bool {
+fn has_base_offset(segments: &[Arc<Segment>], base_offset: i64) -> bool {
     segments.binary_search_by_key(&base_offset, |segment| segment.base_offset).is_ok()
 }

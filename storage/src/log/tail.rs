@@ -49,14 +49,14 @@ impl Tail {
     /// there is no such batch, or if it may lie before the tail.
     pub(super) fn locate(&self, offset: i64, segment_size: u64) -> Option<BatchLocation> {
         // The search begins at the end, where nearly all readers are.
-        let floor = self.batches.iter().rposition(|batch| batch.base_offset <= offset)?;
-        let index = floor + usize::from(self.batches[floor].next_offset <= offset);
+        let floor_index = self.batches.iter().rposition(|batch| batch.base_offset <= offset)?;
+        let index = floor_index + usize::from(self.batches[floor_index].next_offset <= offset);
         let batch = self.batches.get(index)?;
         let end = self.batches.get(index + 1).map_or(segment_size, |next| next.position);
         Some(BatchLocation {
             position: batch.position,
             size: usize::try_from(end - batch.position).ok()?,
-            floor: batch.base_offset,
+            min_base_offset: batch.base_offset,
         })
     }
 

@@ -81,7 +81,7 @@ impl<'a> TieredLog<'a> {
 
     pub(super) fn local_segments(&self, offset: i64) -> Result<Vec<LocalSegment>, Error> {
         let mut next_offset = self.log.end_offset();
-        let (_, segments) = self.log.view().sized_segments();
+        let (_, segments) = self.log.view().start_offset_and_segments();
         let mut found = Vec::new();
         for (segment, size_bytes) in segments.into_iter().rev() {
             found.push(LocalSegment {
@@ -176,11 +176,7 @@ impl<'a> TieredLog<'a> {
 
         let _segments = log.lock_segments_outside_journal()?;
         let mut writer = log.writer()?;
-        Truncation::new(log, now).start_over(
-            &mut writer,
-            start_offset,
-            &ProducerTable::default(),
-        )?;
+        Truncation::new(log, now).reset_to(&mut writer, start_offset, &ProducerTable::default())?;
         // Beside the new segment, the empty one would make the remote records look like a gap.
         let empty = Arc::clone(&writer.active().segment);
         empty.mark_deleted()?;

@@ -90,7 +90,7 @@ impl<'a> Truncation<'a> {
         let Some(last) = last else {
             // A tiered log has no producer state below its local part. It is fetched again from its start offset, which must not rise.
             let new_start = to.min(start_offset);
-            self.start_over(&mut writer, new_start, &ProducerTable::default())?;
+            self.reset_to(&mut writer, new_start, &ProducerTable::default())?;
             return Ok(new_start);
         };
         let cut = self.cut_point(&last, to)?;
@@ -98,7 +98,7 @@ impl<'a> Truncation<'a> {
             // No readable record is left. If the start offset is inside a batch, the part of that batch above it goes too.
             let new_start = if cut.end_offset < start_offset { to } else { cut.end_offset };
             let producers = writer.snapshots_mut().load(log, new_start, self.now)?;
-            self.start_over(&mut writer, new_start, &producers)?;
+            self.reset_to(&mut writer, new_start, &producers)?;
             return Ok(new_start);
         }
         self.cut(&mut writer, last, &cut)?;
@@ -116,7 +116,7 @@ impl<'a> Truncation<'a> {
         let folder = &log.folder;
         let CutPoint { position: size, end_offset } = *cut;
         // The checkpoints are lowered first, so that recovery checks the records that will be written above the cut.
-        folder.volume.lower_positions(&log.name(), end_offset)?;
+        folder.volume.lower_checkpoints(&log.name(), end_offset)?;
         let mut later = log.view().segments_from(last.base_offset + 1);
         // The newest segment goes first, so that a crash in between leaves no hole.
         later.reverse();
@@ -139,7 +139,7 @@ impl<'a> Truncation<'a> {
 
         writer.unsynced_mut().forget_segments(|other| Arc::ptr_eq(other, &last));
         writer.resume(ActiveSegment::resume(last, &log.settings(), self.now), end_offset);
-        writer.discount_removed_bytes();
+        writer.recount_unflushed_bytes();
         writer.unload_producers(end_offset)?;
         writer.write_epochs()?;
         log.marks.note_truncated(end_offset, &log.settings())?;
@@ -151,7 +151,7 @@ impl<'a> Truncation<'a> {
 
     /// Replaces all segments by an empty one at `new_start`, where the log has these `producers`. The caller holds the locks of
     /// [`Log::lock_segments_outside_journal`].
-    pub(super) fn start_over(
+    pub(super) fn reset_to(
         &mut self,
         writer: &mut LogWriter<'_>,
         new_start: i64,
@@ -163,7 +163,7 @@ impl<'a> Truncation<'a> {
             !log.is_in_journal(),
             "a replay of the journal would undo the new start at {new_start}"
         );
-        folder.volume.lower_positions(&log.name(), new_start)?;
+        folder.volume.lower_checkpoints(&log.name(), new_start)?;
         writer.count_truncation();
         let mut stale_snapshots = writer.snapshots_mut().forget_all();
         if !producers.is_empty() {
@@ -199,7 +199,7 @@ impl<'a> Truncation<'a> {
 
         writer.resume(active, new_start);
         writer.unsynced_mut().forget_segments(|_| true);
-        writer.discount_removed_bytes();
+        writer.recount_unflushed_bytes();
         writer.unsynced_mut().note_folder_change();
         writer.unload_producers(new_start)?;
         // The log may skip a producer's first batch that was announced (`ProducerTable::announce`), and would then refuse that producer's
@@ -210,7 +210,7 @@ impl<'a> Truncation<'a> {
         // The checkpoints are written at once, because a restart with an old start offset above the new end would delete the records that
         // are appended next.
         writer.report_start_offset();
-        folder.volume.write_positions()
+        folder.volume.write_checkpoints()
     }
 
     fn keep(&mut self, segment: &Segment) {

@@ -111,7 +111,7 @@ impl LogView {
     }
 
     /// The start offset, and each segment with its present size.
-    pub(super) fn sized_segments(&self) -> (i64, Vec<(Arc<Segment>, u64)>) {
+    pub(super) fn start_offset_and_segments(&self) -> (i64, Vec<(Arc<Segment>, u64)>) {
         let segments = self.segments.values().map(|segment| (Arc::clone(segment), segment.size()));
         (self.start_offset, segments.collect())
     }
@@ -122,11 +122,11 @@ impl LogView {
         base_offset: i64,
     ) -> Option<(Arc<Segment>, u64, BatchConstraints)> {
         let segment = self.segments.get(&base_offset)?;
-        let expected = BatchConstraints {
+        let constraints = BatchConstraints {
             end_offset: self.next_base_offset(base_offset).unwrap_or(self.end_offset),
             epochs: self.epochs.clone(),
         };
-        Some((Arc::clone(segment), segment.size(), expected))
+        Some((Arc::clone(segment), segment.size(), constraints))
     }
 
     /// Whether this very segment is in the log, and not a replacement with the same base offset.

@@ -32,7 +32,7 @@ pub(super) struct WriterState {
     active: ActiveSegment,
     next_offset: i64,
     /// The last epoch in which this process has begun to lead, or -1.
-    led_epoch: i32,
+    own_leader_epoch: i32,
     /// The newest leader epoch has no batch yet, and may not be in the epoch file.
     has_unwritten_epoch: bool,
     /// The number of truncations since the log was opened. A job that reads the log without a lock compares it before and after.
@@ -56,7 +56,7 @@ impl WriterState {
         Self {
             active,
             next_offset,
-            led_epoch: -1,
+            own_leader_epoch: -1,
             has_unwritten_epoch: false,
             truncation_count: 0,
             is_listed_as_pending: false,
@@ -104,8 +104,8 @@ impl<'a> LogWriter<'a> {
         self.state.next_offset
     }
 
-    pub(super) fn led_epoch(&self) -> i32 {
-        self.state.led_epoch
+    pub(super) fn own_leader_epoch(&self) -> i32 {
+        self.state.own_leader_epoch
     }
 
     pub(super) fn truncation_count(&self) -> u64 {
@@ -268,7 +268,7 @@ impl<'a> LogWriter<'a> {
             // The active segment is still empty.
             return Ok(());
         }
-        log.journal_cursor.bar(self);
+        log.journal_cursor.exclude_until_flush(self);
         self.state.active.seal()?;
         if settings.compact {
             // If a power cut took the segment's end, recovery could not tell that gap from one of compaction. The sync is cheap, because
@@ -316,13 +316,13 @@ impl<'a> LogWriter<'a> {
         }
         self.state.deleted.add(segments, &settings, now);
         self.list_as_pending();
-        self.discount_removed_bytes();
+        self.recount_unflushed_bytes();
         self.state.unsynced.note_folder_change();
         snapshot_offsets
     }
 
     /// Lowers the count of unflushed bytes to the size of the segments that a flush would still sync.
-    pub(super) fn discount_removed_bytes(&self) {
+    pub(super) fn recount_unflushed_bytes(&self) {
         let left = self.state.unsynced.sealed_bytes() + self.state.active.size;
         self.log.unflushed.limit(&self.log.folder.volume, left);
     }
@@ -369,7 +369,7 @@ impl<'a> LogWriter<'a> {
     /// Starts a leader epoch at the log end offset. The epoch's first append writes it to the epoch file.
     pub(super) fn begin_epoch(&mut self, leader_epoch: i32) {
         let state = &mut *self.state;
-        state.led_epoch = leader_epoch;
+        state.own_leader_epoch = leader_epoch;
         state.producers.end_backlog();
         state.has_unwritten_epoch |=
             self.log.view_mut().epochs_mut().assign(leader_epoch, state.next_offset);
@@ -424,7 +424,7 @@ impl<'a> LogWriter<'a> {
 
     /// Writes the producer state and the buffered index entries to their files, where they survive a crash of the process.
     pub(super) fn write_snapshot(&mut self) -> Result<(), Error> {
-        self.state.active.spill()?;
+        self.state.active.write_index_entries()?;
         self.write_snapshot_at(self.state.next_offset)
     }
 

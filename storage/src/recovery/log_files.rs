@@ -101,7 +101,7 @@ fn is_temporary(name: &str) -> bool {
 /// files are finished copies, which replace the segments that they cover.
 fn finish_swap(folder: &LogFolder, names: &[String]) -> Result<(), Error> {
     let offset = |name: &str| parse(name).map(|(offset, _)| offset);
-    let unfinished = names
+    let first_unfinished_offset = names
         .iter()
         .filter(|name| name.ends_with(CLEANED))
         .filter_map(|name| offset(name))
@@ -114,7 +114,9 @@ fn finish_swap(folder: &LogFolder, names: &[String]) -> Result<(), Error> {
     let mut swaps = Vec::new();
     for name in temporary {
         match offset(name) {
-            Some(offset) if name.ends_with(SWAP) && offset < unfinished => swaps.push(name),
+            Some(offset) if name.ends_with(SWAP) && offset < first_unfinished_offset => {
+                swaps.push(name)
+            }
             _ => folder.remove(name)?,
         }
     }

@@ -23,14 +23,14 @@ const SCAN_CHUNK_SIZE: usize = 1 << 20;
 pub(super) struct RecoveryScan<'a> {
     pub(super) folder: &'a Arc<LogFolder>,
     pub(super) settings: &'a LogSettings,
-    pub(super) start: RecoveryInput,
+    pub(super) input: RecoveryInput,
     pub(super) now: i64,
     pub(super) epochs: LeaderEpochCache,
     /// The epochs as the checkpoint has them.
-    pub(super) checkpointed: LeaderEpochCache,
-    pub(super) epochs_lost: bool,
+    pub(super) checkpointed_epochs: LeaderEpochCache,
+    pub(super) are_epochs_lost: bool,
     /// The epochs from the first scanned batch on have been dropped, so that the scan rebuilds them.
-    pub(super) epochs_cut: bool,
+    pub(super) are_epochs_truncated: bool,
     /// The names of the copies of truncated records.
     pub(super) copies: Vec<String>,
     /// The scan has found damaged records, and has kept them.
@@ -64,21 +64,21 @@ impl RecoveryScan<'_> {
     ) -> Result<(ActiveSegment, i64), Error> {
         let file_size = segment.size();
         let mut active = ActiveSegment::resume(Arc::clone(segment), self.settings, self.now);
-        let trusted = if indexes != IndexFiles::Both || self.epochs_lost {
+        let index_trusted_below = if indexes != IndexFiles::Both || self.are_epochs_lost {
             None
         } else {
-            match self.start.shutdown {
+            match self.input.shutdown {
                 ShutdownKind::Clean | ShutdownKind::Killed => Some(i64::MAX),
-                ShutdownKind::PowerLost => Some(self.start.recovery_point),
+                ShutdownKind::PowerLost => Some(self.input.recovery_point),
             }
         };
-        let is_clean = self.start.shutdown == ShutdownKind::Clean && trusted.is_some();
-        let from = match trusted {
+        let is_clean = self.input.shutdown == ShutdownKind::Clean && index_trusted_below.is_some();
+        let from = match index_trusted_below {
             Some(_) if is_clean => self.last_indexed(segment, file_size)?,
-            Some(below) => self.trust_index(segment, file_size, below)?,
+            Some(below) => self.keep_valid_index_entries(segment, file_size, below)?,
             // Creating the two files would take longer than the rest of the scan. They are created at the next clean shutdown.
             None if indexes == IndexFiles::Neither
-                && self.start.shutdown == ShutdownKind::Killed =>
+                && self.input.shutdown == ShutdownKind::Killed =>
             {
                 segment.offset_index.note_missing();
                 segment.time_index.note_missing();
@@ -91,11 +91,11 @@ impl RecoveryScan<'_> {
         if active.size < file_size {
             self.truncate_file(&active, file_size, end_offset)?;
         }
-        match self.start.shutdown {
+        match self.input.shutdown {
             // The index of aborted transactions may have reached the disk without its batches, and truncated entries may be back. Loading
             // the producers restores the entries that are dropped here.
             ShutdownKind::PowerLost => {
-                segment.truncate_aborted(end_offset.min(self.start.recovery_point))?;
+                segment.truncate_aborted(end_offset.min(self.input.recovery_point))?;
             }
             ShutdownKind::Killed => segment.truncate_aborted(end_offset)?,
             ShutdownKind::Clean => (),
@@ -137,7 +137,7 @@ impl RecoveryScan<'_> {
         let done = segment.log.open(self.folder)?.set_size(active.size);
         self.folder.volume.check_io("truncate", &path, done)?;
         segment.set_size(active.size);
-        if self.start.shutdown == ShutdownKind::PowerLost {
+        if self.input.shutdown == ShutdownKind::PowerLost {
             // The truncated part may have intact batches. Another power cut must not bring them back behind the records that are written
             // next.
             segment.sync(false)?;
@@ -156,39 +156,45 @@ impl RecoveryScan<'_> {
         let segment = Arc::clone(&active.segment);
         let end = segment.size();
         let next_base = successor.map(|next| next.base_offset);
-        let power_lost = self.start.shutdown == ShutdownKind::PowerLost;
+        let power_lost = self.input.shutdown == ShutdownKind::PowerLost;
         let mut end_offset = from_offset;
         let chunk = if checks_batches { SCAN_CHUNK_SIZE } else { 4096 };
         let mut leader_epoch = i32::MIN;
         // This holds the position and the first offset of damage that stays in the log.
         let mut damage: Option<(u64, i64)> = None;
-        let mut walk = BatchWalk::new(&segment, active.size, end, chunk)?.after(from_offset);
+        let mut walk =
+            BatchWalk::new(&segment, active.size, end, chunk)?.with_min_base_offset(from_offset);
         loop {
             let next = match walk.next() {
                 Ok(Some((at, mut header))) => {
                     // No CRC covers the epoch and the base offset. The checkpoints know them, except for the last writes before a crash.
-                    let flushed = self.start.recovery_point;
+                    let flushed = self.input.recovery_point;
                     let is_checkpointed =
                         header.next_offset() <= flushed || !power_lost && walk.position() < end;
-                    if is_checkpointed && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
-                        header.leader_epoch =
-                            self.checkpointed.epoch_of(&header).unwrap_or(header.leader_epoch);
+                    if is_checkpointed
+                        && walk.has_corrupt_epoch(at, &header, &self.checkpointed_epochs)?
+                    {
+                        header.leader_epoch = self
+                            .checkpointed_epochs
+                            .epoch_of(&header)
+                            .unwrap_or(header.leader_epoch);
                         self.folder.mark_suspect(segment.base_offset);
                     }
                     // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
                     if is_checkpointed
-                        && let Some(&(epoch, first)) = self.checkpointed.entries().first()
+                        && let Some(&(epoch, first)) = self.checkpointed_epochs.entries().first()
                         && header.base_offset < first
                     {
                         header.leader_epoch = header.leader_epoch.min(epoch);
                     }
-                    let is_raised = end_offset + i64::from(header.last_offset_delta) + 1 == flushed
-                        && self.start.shutdown == ShutdownKind::Clean
-                        && walk.position() == end
-                        && next_base.is_none()
-                        && end_offset < header.base_offset;
+                    let has_raised_base_offset =
+                        end_offset + i64::from(header.last_offset_delta) + 1 == flushed
+                            && self.input.shutdown == ShutdownKind::Clean
+                            && walk.position() == end
+                            && next_base.is_none()
+                            && end_offset < header.base_offset;
                     // Epochs never descend. Trusting a raised one would put the log ahead of the cluster's metadata.
-                    let checkpointed_epoch = self.checkpointed.epoch_of(&header);
+                    let checkpointed_epoch = self.checkpointed_epochs.epoch_of(&header);
                     let mut has_raised_epoch = false;
                     if !is_checkpointed
                         && leader_epoch < header.leader_epoch
@@ -203,21 +209,21 @@ impl RecoveryScan<'_> {
                         self.folder.mark_suspect(segment.base_offset);
                     }
                     // A batch with an older epoch, or with offsets that came before, is left over from an earlier truncation.
-                    let fits = header.base_offset >= end_offset
-                        && !is_raised
+                    let continues_log = header.base_offset >= end_offset
+                        && !has_raised_base_offset
                         && !has_raised_epoch
-                        && !walk.has_raised_offsets(&header)?
+                        && !walk.has_corrupt_base_offset(&header)?
                         && (header.leader_epoch >= leader_epoch || !power_lost)
                         && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
                     // A damaged header must not change the end offset of the log.
                     let is_sparse = header.record_count <= header.last_offset_delta;
-                    let is_whole = fits
+                    let is_intact = continues_log
                         && (!checks_batches && !is_sparse
                             || walk.has_valid_crc(at, header.size)?);
-                    if !is_whole {
-                        walk.reject(at);
+                    if !is_intact {
+                        walk.step_back_to(at);
                     }
-                    is_whole.then_some((at, header))
+                    is_intact.then_some((at, header))
                 }
                 Ok(None) => break,
                 Err(Error::Corrupt { .. }) => None,
@@ -226,8 +232,8 @@ impl RecoveryScan<'_> {
             let Some((at, header)) = next else {
                 let (position, next) = walk.find_damage()?;
                 let offset = walk.next_offset().max(from_offset);
-                let was_flushed = offset < self.start.recovery_point;
-                let is_torn = match self.start.shutdown {
+                let was_flushed = offset < self.input.recovery_point;
+                let is_torn = match self.input.shutdown {
                     _ if was_flushed => false,
                     ShutdownKind::PowerLost => true,
                     // After a kill, only the last write can be torn.
@@ -235,25 +241,31 @@ impl RecoveryScan<'_> {
                         next_base.is_none() && !walk.has_intact_batch_from(next)?
                     }
                     // After a clean shutdown, only a preallocated end that was never written is truncated.
-                    ShutdownKind::Clean => next_base.is_none() && walk.is_blank(position)?,
+                    ShutdownKind::Clean => {
+                        next_base.is_none() && walk.has_only_zeros_from(position)?
+                    }
                 };
                 if is_torn {
                     if let Some((position, offset)) = damage {
-                        self.keep_damage(&segment, position..active.size, offset..end_offset);
+                        self.report_kept_damage(
+                            &segment,
+                            position..active.size,
+                            offset..end_offset,
+                        );
                     }
                     return Ok(end_offset);
                 }
-                walk.resume(next)?;
+                walk.skip_to_intact_batch(next)?;
                 damage.get_or_insert((position, offset));
                 end_offset = offset;
                 active.skip_damage(walk.position());
                 continue;
             };
             if let Some((position, offset)) = damage.take() {
-                self.keep_damage(&segment, position..at, offset..header.base_offset);
+                self.report_kept_damage(&segment, position..at, offset..header.base_offset);
             }
             // The checkpoint's later entries may describe writes that the power cut has undone.
-            if checks_batches && !std::mem::replace(&mut self.epochs_cut, true) {
+            if checks_batches && !std::mem::replace(&mut self.are_epochs_truncated, true) {
                 self.epochs.truncate_from_end(header.base_offset);
             }
             // The scan begins a little before the first epoch that the checkpoint lacks.
@@ -266,18 +278,23 @@ impl RecoveryScan<'_> {
         }
         if let Some((position, offset)) = damage {
             // Only the recovery point shows how many records the damaged end of the log had. No offset may be assigned twice.
-            let known = next_base.unwrap_or(self.start.recovery_point);
+            let known = next_base.unwrap_or(self.input.recovery_point);
             end_offset = known.max(end_offset).max(offset + 1);
-            self.keep_damage(&segment, position..end, offset..end_offset);
+            self.report_kept_damage(&segment, position..end, offset..end_offset);
         }
         Ok(end_offset)
     }
 
-    fn keep_damage(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
+    fn report_kept_damage(
+        &mut self,
+        segment: &Segment,
+        positions: Range<u64>,
+        offsets: Range<i64>,
+    ) {
         self.is_damaged = true;
         self.folder.mark_suspect(segment.base_offset);
         // Only the checkpoint knows the epochs that begin in the damage. A repair takes no batch of another epoch.
-        for &(epoch, first) in self.checkpointed.entries() {
+        for &(epoch, first) in self.checkpointed_epochs.entries() {
             if offsets.contains(&first) && self.epochs.latest() < Some(epoch) {
                 self.epochs.assign(epoch, first);
             }
@@ -295,8 +312,8 @@ impl RecoveryScan<'_> {
 
     /// Returns the batch of the last index entry, for a segment that was closed cleanly.
     fn last_indexed(&self, segment: &Segment, file_size: u64) -> Result<ScanStart, Error> {
-        segment.offset_index.trim(self.folder)?;
-        segment.time_index.trim(self.folder)?;
+        segment.offset_index.trim_zeros(self.folder)?;
+        segment.time_index.trim_zeros(self.folder)?;
         let Some(entry) = segment.offset_index.last(self.folder)? else {
             return Ok(ScanStart::start_of(segment));
         };
@@ -307,7 +324,7 @@ impl RecoveryScan<'_> {
     }
 
     /// Keeps the index entries below an offset that agree with the log. Returns the batch at which the scan continues.
-    fn trust_index(
+    fn keep_valid_index_entries(
         &self,
         segment: &Segment,
         file_size: u64,
@@ -318,14 +335,14 @@ impl RecoveryScan<'_> {
         let base_offset = segment.base_offset;
         let mut entries = self.read_entries(&segment.offset_index)?;
         entries.retain(|entry| base_offset + i64::from(entry.relative_offset) < below);
-        if self.start.shutdown == ShutdownKind::PowerLost
+        if self.input.shutdown == ShutdownKind::PowerLost
             && let Some(last) = entries.last().copied()
         {
             // The index is not synced with its batches. Its last write may be incomplete, and a torn entry can look valid. The entries for
             // the last chunk are therefore dropped, which costs little because a chunk is read at once anyway.
-            let reread = i64::try_from(SCAN_CHUNK_SIZE).unwrap_or(0);
-            let whole = i64::from(last.position) - reread;
-            entries.retain(|entry| i64::from(entry.position) < whole);
+            let chunk_size = i64::try_from(SCAN_CHUNK_SIZE).unwrap_or(0);
+            let trusted_end = i64::from(last.position) - chunk_size;
+            entries.retain(|entry| i64::from(entry.position) < trusted_end);
         }
         for _ in 0..TRIES {
             match entries.last() {
@@ -341,8 +358,8 @@ impl RecoveryScan<'_> {
         };
         let mut times = self.read_entries(&segment.time_index)?;
         times.retain(|entry| entry.relative_offset <= last.relative_offset);
-        segment.offset_index.resume(self.folder, &entries)?;
-        segment.time_index.resume(self.folder, &times)?;
+        segment.offset_index.truncate_to_entries(self.folder, &entries)?;
+        segment.time_index.truncate_to_entries(self.folder, &times)?;
         segment.reread_max_timestamp(from.position)?;
         Ok(from)
     }
@@ -355,8 +372,8 @@ impl RecoveryScan<'_> {
     }
 
     fn drop_index(&self, segment: &Segment) -> Result<ScanStart, Error> {
-        segment.offset_index.resume(self.folder, &[])?;
-        segment.time_index.resume(self.folder, &[])?;
+        segment.offset_index.truncate_to_entries(self.folder, &[])?;
+        segment.time_index.truncate_to_entries(self.folder, &[])?;
         segment.set_max_timestamp_and_offset((NO_TIMESTAMP, segment.base_offset));
         Ok(ScanStart::start_of(segment))
     }

@@ -42,13 +42,13 @@ impl AbortedIndex {
 
 impl Segment {
     pub(crate) fn has_aborted(&self) -> bool {
-        self.has_txns.load(Ordering::Acquire)
+        self.has_txn_index.load(Ordering::Acquire)
     }
 
     /// Returns the aborted transactions whose markers lie in this segment.
     pub(crate) fn aborted(&self) -> Result<Vec<AbortedTxn>, Error> {
         let index = self.read_aborted()?;
-        if index.fails_checksum { Err(self.wrong_aborted()) } else { Ok(index.entries) }
+        if index.fails_checksum { Err(self.corrupt_txn_index_error()) } else { Ok(index.entries) }
     }
 
     pub(crate) fn read_aborted(&self) -> Result<AbortedIndex, Error> {
@@ -100,13 +100,15 @@ impl Segment {
             to,
             found,
         );
-        self.txn_index.check_io(&self.folder, "read", done)?.ok_or_else(|| self.wrong_aborted())
+        self.txn_index
+            .check_io(&self.folder, "read", done)?
+            .ok_or_else(|| self.corrupt_txn_index_error())
     }
 
     /// Adds an aborted transaction, unless the index has it already, as it may during recovery. Returns whether the file was created, in
     /// which case its name is durable only after the folder is synced.
     pub(crate) fn add_aborted(&self, entry: &AbortedTxn) -> Result<bool, Error> {
-        let mut end = lock(&self.txns_end);
+        let mut end = lock(&self.txn_index_end);
         let (count, last_offset) = match *end {
             Some(end) => end,
             None => self.read_aborted()?.end(),
@@ -137,16 +139,16 @@ impl Segment {
         let index = self.read_aborted()?;
         let kept = index.entries.partition_point(|entry| entry.last_offset < end);
         if index.fails_checksum && kept == index.entries.len() {
-            *lock(&self.txns_end) = Some(index.end());
+            *lock(&self.txn_index_end) = Some(index.end());
             self.folder.mark_suspect(self.base_offset);
             return Ok(());
         }
-        self.keep_aborted(&index.entries[..kept])
+        self.truncate_txn_index_to(&index.entries[..kept])
     }
 
     /// Truncates the index after these entries.
-    pub(crate) fn keep_aborted(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
-        *lock(&self.txns_end) =
+    pub(crate) fn truncate_txn_index_to(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
+        *lock(&self.txn_index_end) =
             Some((entries.len(), entries.last().map_or(-1, |entry| entry.last_offset)));
         for (handle, file, entry_size) in [
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
@@ -179,8 +181,8 @@ impl Segment {
             at * ENTRY_SIZE,
             &Vec::from_iter(entries.iter().flat_map(AbortedTxn::encode)),
         )?;
-        self.txns_changed.store(true, Ordering::Release);
-        self.has_txns.store(true, Ordering::Release);
+        self.is_txn_index_unsynced.store(true, Ordering::Release);
+        self.has_txn_index.store(true, Ordering::Release);
         self.write_checksums(at, entries)
     }
 
@@ -204,7 +206,7 @@ impl Segment {
             .transpose()
     }
 
-    fn wrong_aborted(&self) -> Error {
+    fn corrupt_txn_index_error(&self) -> Error {
         self.mark_suspect(Error::Corrupt {
             path: self.txn_index.path(&self.folder),
             position: 0,

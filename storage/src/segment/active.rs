@@ -16,16 +16,16 @@ use crate::{
 
 /// Index entries are written to their files at least once in this many bytes of the log. After a kill, the batches after the last written
 /// entry are checked, and a thousand logs should open within half a second.
-const SPILL_INTERVAL_BYTES: u64 = 512 << 10;
+const INDEX_WRITE_INTERVAL_BYTES: u64 = 512 << 10;
 
 /// The newest segment of a log, with the state that only its single writer needs.
 #[derive(Debug)]
 pub(crate) struct ActiveSegment {
     pub(crate) segment: Arc<Segment>,
     pub(crate) size: u64,
-    bytes_since_index: u64,
+    bytes_since_index_entry: u64,
     /// The bytes that were appended since the buffered index entries were last written to their files.
-    bytes_since_spill: u64,
+    bytes_since_index_write: u64,
     /// The offset index entry for the last batch of a compacted log, unless the index has it already. Sealing adds it, so that a truncated
     /// file can be detected.
     last_entry: Option<OffsetEntry>,
@@ -64,7 +64,7 @@ impl ActiveSegment {
             // The file has its full length, but blocks only where it was written, as in Apache Kafka. If the file system cannot do that,
             // the file grows as it is written.
             if let Err(err) = file.set_size(u64::from(settings.segment_bytes)) {
-                folder.volume.cannot_preallocate(&err);
+                folder.volume.warn_cannot_preallocate(&err);
             }
         }
         let mut active = ActiveSegment::resume(Arc::new(segment), settings, now);
@@ -90,8 +90,8 @@ impl ActiveSegment {
     pub(crate) fn resume(segment: Arc<Segment>, settings: &LogSettings, now: i64) -> ActiveSegment {
         ActiveSegment {
             size: segment.size(),
-            bytes_since_index: 0,
-            bytes_since_spill: 0,
+            bytes_since_index_entry: 0,
+            bytes_since_index_write: 0,
             last_entry: None,
             first_timestamp: None,
             created_ms: now,
@@ -175,8 +175,8 @@ impl ActiveSegment {
         for header in headers {
             self.index(&header, settings)?;
         }
-        if self.bytes_since_spill > SPILL_INTERVAL_BYTES {
-            self.spill()?;
+        if self.bytes_since_index_write > INDEX_WRITE_INTERVAL_BYTES {
+            self.write_index_entries()?;
         }
         Ok(())
     }
@@ -194,26 +194,26 @@ impl ActiveSegment {
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }
-        let mut newest = segment.max_timestamp_and_offset()?;
-        if header.max_timestamp > newest.0 {
-            newest = (header.max_timestamp, last_offset);
-            segment.set_max_timestamp_and_offset(newest);
+        let mut max_so_far = segment.max_timestamp_and_offset()?;
+        if header.max_timestamp > max_so_far.0 {
+            max_so_far = (header.max_timestamp, last_offset);
+            segment.set_max_timestamp_and_offset(max_so_far);
         }
         self.last_entry = None;
         if let Ok(relative_offset) = i32::try_from(last_offset - segment.base_offset)
             && let Ok(position) = i32::try_from(self.size)
         {
             let entry = OffsetEntry { relative_offset, position };
-            if self.bytes_since_index > u64::from(settings.index_interval_bytes) {
+            if self.bytes_since_index_entry > u64::from(settings.index_interval_bytes) {
                 segment.offset_index.push(folder, entry)?;
-                self.index_max_timestamp(newest)?;
-                self.bytes_since_index = 0;
+                self.index_max_timestamp(max_so_far)?;
+                self.bytes_since_index_entry = 0;
             } else if settings.compact && 0 < position {
                 self.last_entry = Some(entry);
             }
         }
-        self.bytes_since_index += header.size as u64;
-        self.bytes_since_spill += header.size as u64;
+        self.bytes_since_index_entry += header.size as u64;
+        self.bytes_since_index_write += header.size as u64;
         self.size += header.size as u64;
         Ok(())
     }
@@ -221,7 +221,7 @@ impl ActiveSegment {
     /// Skips damaged bytes up to `position`. The batch there gets an index entry, so that lookups from there on avoid the damage.
     pub(crate) fn skip_damage(&mut self, position: u64) {
         self.size = position;
-        self.bytes_since_index = u64::from(u32::MAX) + 1;
+        self.bytes_since_index_entry = u64::from(u32::MAX) + 1;
     }
 
     /// Adds the largest timestamp to the time index, if it is larger than that of the last entry.
@@ -239,10 +239,10 @@ impl ActiveSegment {
     }
 
     /// Writes the buffered index entries, so that they survive a crash of the process.
-    pub(crate) fn spill(&mut self) -> Result<(), Error> {
-        self.bytes_since_spill = 0;
-        self.segment.offset_index.spill(&self.segment.folder)?;
-        self.segment.time_index.spill(&self.segment.folder)
+    pub(crate) fn write_index_entries(&mut self) -> Result<(), Error> {
+        self.bytes_since_index_write = 0;
+        self.segment.offset_index.write_buffered(&self.segment.folder)?;
+        self.segment.time_index.write_buffered(&self.segment.folder)
     }
 
     /// Completes the files. Nothing is appended to the segment afterwards.
@@ -260,7 +260,7 @@ impl ActiveSegment {
         }
         // The last entry of a time index is the segment's largest timestamp.
         self.index_max_timestamp(self.segment.max_timestamp_and_offset()?)?;
-        self.spill()?;
+        self.write_index_entries()?;
         // A sealed segment has both index files, even empty ones, because Kafka treats a missing one as damage.
         self.segment.offset_index.handle.create(&self.segment.folder)?;
         self.segment.time_index.handle.create(&self.segment.folder)?;

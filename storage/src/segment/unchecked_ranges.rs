@@ -20,7 +20,7 @@ impl UncheckedRanges {
         *lock(&self.0) = Vec::from_iter((0 < size).then_some(0..size));
     }
 
-    pub(crate) fn touches(&self, range: &Range<u64>) -> bool {
+    pub(crate) fn overlaps(&self, range: &Range<u64>) -> bool {
         lock(&self.0)
             .iter()
             .any(|unchecked| unchecked.start < range.end && range.start < unchecked.end)
@@ -47,9 +47,9 @@ mod tests {
         let unchecked = UncheckedRanges::default();
         unchecked.reset(1000);
         (0..100).for_each(|it| unchecked.remove(10 * it..10 * it + 5));
-        assert!(!unchecked.touches(&(10..15)) && unchecked.touches(&(10..16)));
-        assert!(unchecked.touches(&(900..905)));
+        assert!(!unchecked.overlaps(&(10..15)) && unchecked.overlaps(&(10..16)));
+        assert!(unchecked.overlaps(&(900..905)));
         unchecked.remove(0..1000);
-        assert!(!unchecked.touches(&(0..2000)));
+        assert!(!unchecked.overlaps(&(0..2000)));
     }
 }

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: small logs and batches to put into them.
+//! The helpers that the tests of this crate share: small logs, and batches to put into them.
 
 use std::{
     path::Path,
@@ -26,7 +26,7 @@ pub(crate) fn directory(path: &Path) -> Directory {
     Directory::open(disk::real(), path, &identity(), 64, NOW).unwrap()
 }
 
-/// Rolls and indexes often.
+/// Returns settings with which a log rolls and indexes often.
 pub(crate) fn small() -> LogSettings {
     LogSettings { segment_bytes: 4096, index_interval_bytes: 256, ..LogSettings::default() }
 }
@@ -79,7 +79,7 @@ pub(crate) fn offsets(log: &Log, from: i64) -> Vec<i64> {
     offsets
 }
 
-/// The batches in a slice without the last if that is cut off, as clients take it.
+/// Parses the batches of a slice. Like a client, it discards a last batch that is cut off.
 pub(crate) fn whole_batches(mut bytes: Bytes) -> Vec<Batch> {
     let mut batches = Vec::new();
     while let Ok(header) = BatchHeader::parse(&bytes)

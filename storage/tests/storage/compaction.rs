@@ -1,5 +1,5 @@
-//! Compaction from the outside: who reads a compacted log to its end knows what one knows who has read
-//! it all, and producers, transactions and crashes change nothing in that.
+//! Compaction through the public API. A consumer of the compacted log ends with the same keys and values as a consumer of all records.
+//! Producers, transactions and crashes do not change that.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -51,7 +51,7 @@ fn settings() -> LogSettings {
     }
 }
 
-const SETTINGS: CompactionSettings = CompactionSettings {
+const COMPACTION: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 20,
     map_load_factor: 0.9,
     buffer_bytes: 700,
@@ -64,7 +64,7 @@ fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
 
 fn compact(directory: &Directory, log: &Log, now: i64) -> CompactionStats {
     let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), now).unwrap();
-    let done = log.compact(&dirty, &SETTINGS, now, &mut |_| PaceDecision::Continue).unwrap();
+    let done = log.compact(&dirty, &COMPACTION, now, &mut |_| PaceDecision::Continue).unwrap();
     if done.cleaned.is_some() {
         assert_eq!(directory.cleaned_offset(NAME), done.cleaned);
     }
@@ -72,7 +72,7 @@ fn compact(directory: &Directory, log: &Log, now: i64) -> CompactionStats {
 }
 
 /// Rolls, so that everything so far can be compacted.
-fn seal(log: &Log, now: i64) {
+fn roll_segment(log: &Log, now: i64) {
     let segments = log.segment_count();
     while log.segment_count() == segments {
         log.append(&keyed(now, &[("filler", Some("x"))]), 0, now).unwrap();
@@ -108,17 +108,17 @@ fn batches(log: &Log) -> Vec<Batch> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Read {
+struct ConsumedRecord {
     offset: i64,
     timestamp: i64,
     key: String,
     value: Option<String>,
 }
 
-/// As a `read_committed` consumer sees it.
-fn records(log: &Log) -> Vec<Read> {
+/// Returns the records that a `read_committed` consumer sees.
+fn records(log: &Log) -> Vec<ConsumedRecord> {
     let aborted = log.aborted(log.start_offset(), log.end_offset(), NOW).unwrap();
-    let mut found: Vec<Read> = Vec::new();
+    let mut found: Vec<ConsumedRecord> = Vec::new();
     for batch in batches(log) {
         let header = *batch.header();
         if header.is_control() {
@@ -137,7 +137,7 @@ fn records(log: &Log) -> Vec<Read> {
             assert!(found.last().is_none_or(|last| last.offset < record.offset));
             assert_eq!(record.headers.len(), 1);
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-            found.push(Read {
+            found.push(ConsumedRecord {
                 offset: record.offset,
                 timestamp: record.timestamp,
                 key: text(&record.key.unwrap()),
@@ -206,15 +206,15 @@ fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
     let directory = open(disk, dir.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     let (expected, dirty) = (content(&log), log.dirty(None, log.end_offset(), NOW).unwrap());
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
+    log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
     drop((log, directory));
     let directory = open(disk::real(), dir.path());
     assert_eq!(content(&directory.load_log(NAME, settings(), NOW).unwrap()), expected);
 }
 
-/// A damaged record in a copy would have a right CRC, and be believed for ever.
+/// A damaged record would get a valid CRC in the copy, and its damage could never be found.
 #[test]
 fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
     for is_cleaned in [false, true] {
@@ -226,11 +226,11 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
                 let key = format!("key-{}", at % 10);
                 log.append(&keyed(NOW, &[(&key, Some("value"))]), 0, NOW).unwrap();
             }
-            seal(&log, NOW);
+            roll_segment(&log, NOW);
         };
         fill();
         if is_cleaned {
-            // The first pass does not look there any more.
+            // The first pass no longer reads the part that is compacted.
             compact(&directory, &log, NOW);
         }
         let segments = std::fs::read_dir(dir.path().join(NAME)).unwrap();
@@ -250,17 +250,16 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
         let cleaned = directory.cleaned_offset(NAME);
         let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
         let refused =
-            log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
+            log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
         let reason = "the batch's CRC is wrong";
         assert!(refused.to_string().contains(reason), "{refused}");
         assert_eq!(std::fs::read(path).unwrap(), damaged);
     }
 }
 
-/// Random keys and deletions, several rounds, restarts: after each compaction a reader has what one has
-/// who was there all the time.
+/// The log gets random keys and deletions over several restarts. After each compaction it has the newest value of each key.
 #[test]
-fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
+fn a_compacted_log_has_the_newest_value_of_each_key() {
     for seed in 0..10 {
         let disk = FaultyDisk::new(seed, Path::new(ROOT));
         let mut random = Random::new(seed);
@@ -295,10 +294,10 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
                     assert_eq!(log.end_offset(), before);
                     assert_eq!(content(&log), expected, "seed {seed}");
                     log.retain(before, now).unwrap();
-                    times(&log, now);
+                    check_time_index(&log, now);
                 }
             }
-            seal(&log, now);
+            roll_segment(&log, now);
             expected.insert("filler".to_owned(), "x".to_owned());
             compact(&directory, &log, now);
             // Of each key at most one record is left below the active segment.
@@ -311,19 +310,19 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
                 }
             }
             assert_eq!(content(&log), expected);
-            // Killed or closed.
+            // The process is killed, or stops cleanly.
             if random.chance(50) {
                 directory.close(1).unwrap();
             }
         }
-        // All tombstones but those that were just found go when their time is over.
+        // Older tombstones are removed when `delete.retention.ms` has passed.
         now += 5000;
         let directory = open(disk.disk(), Path::new(ROOT));
         let log = directory.load_log(NAME, settings(), now).unwrap();
-        seal(&log, now);
+        roll_segment(&log, now);
         compact(&directory, &log, now);
         now += 1001;
-        seal(&log, now);
+        roll_segment(&log, now);
         compact(&directory, &log, now);
         let cleaned = directory.cleaned_offset(NAME).unwrap();
         let tombstones = records(&log)
@@ -335,8 +334,8 @@ fn a_reader_of_the_compacted_log_knows_what_one_of_the_whole_log_knows() {
     }
 }
 
-/// The time index finds what a look at all records finds.
-fn times(log: &Log, now: i64) {
+/// Checks that the time index finds the same record as a scan of all records.
+fn check_time_index(log: &Log, now: i64) {
     let all = records(log);
     for timestamp in (NOW..now).step_by(97) {
         let expected = all.iter().find(|record| record.timestamp >= timestamp);
@@ -345,7 +344,7 @@ fn times(log: &Log, now: i64) {
     }
 }
 
-/// Below the start, compaction may leave a value and drop the tombstone behind it.
+/// Below the log start offset, compaction may keep a value and drop its tombstone.
 #[test]
 fn what_is_below_the_start_does_not_come_back_after_a_compaction() {
     let root = tempfile::tempdir().unwrap();
@@ -356,10 +355,10 @@ fn what_is_below_the_start_does_not_come_back_after_a_compaction() {
     }
     log.delete_records(2).unwrap();
     for now in [NOW + 10, NOW + 2000] {
-        seal(&log, NOW);
+        roll_segment(&log, NOW);
         compact(&directory, &log, now);
     }
-    // Killed.
+    // The process is killed.
     drop((log, directory));
     let directory = open(disk::real(), root.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
@@ -374,7 +373,7 @@ fn a_tombstone_gets_a_horizon_and_goes_after_it() {
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("1")), ("b", Some("1"))]), 7, NOW).unwrap();
     log.append(&keyed(NOW + 1, &[("b", Some("2")), ("a", None)]), 7, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW + 10);
     let first = &batches(&log)[0];
     let header = first.header();
@@ -386,11 +385,11 @@ fn a_tombstone_gets_a_horizon_and_goes_after_it() {
     assert_eq!((left[0].offset, left[0].timestamp), (2, NOW + 1));
     assert_eq!((left[1].offset, left[1].value.as_ref()), (3, None));
 
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW + 1009);
     assert_eq!(records(&log)[1].offset, 3, "not yet");
     assert_eq!(batches(&log)[0].header().delete_horizon(), Some(NOW + 1010));
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW + 1010);
     let header = *batches(&log)[0].header();
     assert_eq!((header.base_offset, header.last_offset()), (2, 3));
@@ -423,7 +422,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
         )
         .unwrap();
         log.append(&keyed(NOW, &[("d", Some("3"))]), 0, NOW).unwrap();
-        seal(&log, NOW);
+        roll_segment(&log, NOW);
         compact(&directory, &log, NOW);
         let left = batches(&log);
         let header = left[0].header();
@@ -441,7 +440,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
 }
 
 #[test]
-fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
+fn a_producer_continues_its_sequence_after_its_records_were_compacted() {
     let root = tempfile::tempdir().unwrap();
     let produced = |sequence| {
         let builder = BatchBuilder::new().producer(9, 0, sequence);
@@ -454,7 +453,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
             log.append(&produced(2 * at), 0, NOW).unwrap();
         }
         log.append(&keyed(NOW, &[("a", Some("2")), ("b", Some("2"))]), 0, NOW).unwrap();
-        seal(&log, NOW);
+        roll_segment(&log, NOW);
         compact(&directory, &log, NOW);
         // Apache Kafka keeps only the last of these headers.
         for (last, batch) in [1, 3, 5, 7, 9].into_iter().zip(batches(&log)) {
@@ -466,7 +465,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
         assert!(log.append(&produced(8), 0, NOW).unwrap().duplicate.is_some());
         directory.close(1).unwrap();
     }
-    // All it knows is what the batches say.
+    // Without snapshots, the producer state comes from the batches alone.
     for entry in std::fs::read_dir(root.path().join(NAME)).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|suffix| suffix == "snapshot") {
@@ -485,7 +484,7 @@ fn in_transaction(producer: i64, sequence: i32, records: &[(&str, Option<&str>)]
     keyed_in(builder, NOW, records)
 }
 
-fn end(log: &Log, producer: i64, commit: bool) {
+fn end_transaction(log: &Log, producer: i64, commit: bool) {
     log.append_from(&marker(producer, 0, 0, commit), 0, COORDINATOR, NOW).unwrap();
 }
 
@@ -496,13 +495,13 @@ fn what_was_aborted_goes_and_its_marker_later() {
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
     log.append(&in_transaction(2, 0, &[("a", Some("no"))]), 0, NOW).unwrap();
-    end(&log, 2, false);
-    end(&log, 1, true);
-    // These are what producers are remembered by.
+    end_transaction(&log, 2, false);
+    end_transaction(&log, 1, true);
+    // These are the producers' last batches, which compaction keeps.
     log.append(&in_transaction(1, 1, &[("b", Some("1"))]), 0, NOW).unwrap();
-    end(&log, 1, true);
+    end_transaction(&log, 1, true);
     log.append(&in_transaction(2, 1, &[("c", Some("1"))]), 0, NOW).unwrap();
-    end(&log, 2, true);
+    end_transaction(&log, 2, true);
     let before = content(&log);
     assert_eq!(before["a"], "1", "an aborted record outdates nothing");
     let bases = |log: &Log| -> Vec<i64> {
@@ -511,7 +510,7 @@ fn what_was_aborted_goes_and_its_marker_later() {
         bases.take_while(|base| *base < 8).collect()
     };
     let at = |now| {
-        seal(&log, NOW);
+        roll_segment(&log, NOW);
         compact(&directory, &log, now);
     };
     let horizon = |place: usize| batches(&log)[place].header().delete_horizon();
@@ -537,7 +536,7 @@ fn what_was_aborted_goes_and_its_marker_later() {
     assert_eq!(bases(&log), [4, 5, 6, 7]);
 }
 
-/// What the offsets topic sees of a consumer that commits its offsets in transactions for ever.
+/// The offsets topic gets such a log from a consumer that keeps committing its offsets in transactions.
 #[test]
 fn endless_transactions_leave_a_log_that_does_not_grow() {
     let root = tempfile::tempdir().unwrap();
@@ -553,7 +552,7 @@ fn endless_transactions_leave_a_log_that_does_not_grow() {
             let value = format!("{sequence}");
             let batch = in_transaction(1, sequence, &[("group", Some(&value))]);
             log.append(&batch, 0, now).unwrap();
-            end(&log, 1, !aborted);
+            end_transaction(&log, 1, !aborted);
             sequence += 1;
         }
         compact(&directory, &log, now);
@@ -573,16 +572,16 @@ fn a_transaction_across_segments_stays_hidden_until_it_ends_and_after() {
     let directory = open(disk::real(), root.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("0"))]), 0, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
-    seal(&log, NOW);
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW);
     let cleaned = directory.cleaned_offset(NAME).unwrap();
     assert!(cleaned <= log.last_stable_offset(log.end_offset(), NOW).unwrap());
     assert_eq!(records(&log)[0].key, "a", "what is open outdates nothing");
-    end(&log, 1, false);
-    seal(&log, NOW);
+    end_transaction(&log, 1, false);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW);
     assert!(directory.cleaned_offset(NAME).unwrap() > cleaned);
     assert_eq!(content(&log)["a"], "0");
@@ -599,9 +598,9 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
                 let log = directory.load_log(NAME, settings(), NOW).unwrap();
                 log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
                 log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
-                seal(&log, NOW);
+                roll_segment(&log, NOW);
                 log.flush().unwrap();
-                end(&log, 1, commit);
+                end_transaction(&log, 1, commit);
                 assert!(compact(&directory, &log, NOW).cleaned.is_some());
             }
             disk.lose_power();
@@ -625,16 +624,16 @@ fn a_power_cut_reopens_no_transaction_whose_marker_was_compacted() {
             (directory, log)
         };
         let (directory, log) = reopen();
-        // Two of these keep their segments apart, and so the snapshot between them.
+        // Two such batches keep their segments from being merged, so the snapshot between them stays.
         let large = |key| keyed(NOW, &[(key, Some(&"x".repeat(1100)))]);
         log.append(&large("first"), 0, NOW).unwrap();
         log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
-        seal(&log, NOW);
+        roll_segment(&log, NOW);
         // With a new epoch, as in transaction version 2, the producer's last batch need not stay.
         log.append_from(&marker(1, 1, 0, true), 0, COORDINATOR, NOW).unwrap();
         log.append(&large("a"), 0, NOW).unwrap();
         for now in [NOW, NOW + 2000, NOW + 4000] {
-            seal(&log, now);
+            roll_segment(&log, now);
             compact(&directory, &log, now);
         }
         drop((log, directory));
@@ -652,17 +651,17 @@ fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
     log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
-    seal(&log, NOW);
-    end(&log, 1, true);
+    roll_segment(&log, NOW);
+    end_transaction(&log, 1, true);
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     log.truncate(log.end_offset() - 1, NOW).unwrap();
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap();
-    end(&log, 1, false);
+    log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap();
+    end_transaction(&log, 1, false);
     assert_eq!(content(&log).get("a").map(String::as_str), Some("old"));
 }
 
 #[test]
-fn with_little_memory_it_takes_more_than_one_turn() {
+fn a_small_offset_map_needs_several_passes() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
@@ -674,9 +673,9 @@ fn with_little_memory_it_takes_more_than_one_turn() {
             expected.insert(key, value);
         }
     }
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     expected.insert("filler".to_owned(), "x".to_owned());
-    let little = CompactionSettings { map_bytes: 50 * 16, ..SETTINGS };
+    let little = CompactionSettings { map_bytes: 50 * 16, ..COMPACTION };
     let mut turns = 0;
     loop {
         let cleaned = directory.cleaned_offset(NAME);
@@ -692,13 +691,13 @@ fn with_little_memory_it_takes_more_than_one_turn() {
     assert!(turns > 3, "{turns}");
     let left = records(&log);
     assert_eq!(left.iter().filter(|record| record.key != "filler").count(), 100);
-    // A batch that needs more than there is cannot be compacted at all.
+    // A batch whose keys do not fit into the offset map cannot be compacted at all.
     let keys: Vec<String> = (0..60).map(|key| format!("{key}")).collect();
     let many: Vec<_> = keys.iter().map(|key| (&**key, Some("y"))).collect();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW);
     log.append(&keyed(NOW, &many), 0, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     let mut failed = None;
     for _ in 0..3 {
         let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), NOW).unwrap();
@@ -712,7 +711,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
 }
 
 #[test]
-fn it_stops_when_told_to_and_leaves_nothing_behind() {
+fn a_stopped_compaction_leaves_no_files() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
@@ -722,7 +721,7 @@ fn it_stops_when_told_to_and_leaves_nothing_behind() {
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     for calls in 0..20 {
         let mut left = calls;
-        let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| {
+        let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| {
             left -= 1;
             if left < 0 { PaceDecision::Stop } else { PaceDecision::Continue }
         });
@@ -745,7 +744,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
     }
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     let mut truncated = false;
-    let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| {
+    let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| {
         if !truncated {
             log.truncate(10, NOW).unwrap();
             truncated = true;
@@ -757,7 +756,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
 }
 
 #[test]
-fn who_reads_an_old_segment_reads_on() {
+fn a_slice_of_a_replaced_segment_stays_readable() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
@@ -769,12 +768,12 @@ fn who_reads_an_old_segment_reads_on() {
     compact(&directory, &log, NOW);
     assert!(log.read(0, 1 << 20, true, log.end_offset()).unwrap().size() < 1000);
     assert_eq!(slice.read().unwrap(), before);
-    // And is told so when the files are gone.
+    // The removal of the old segment's files does not take the directory offline.
     log.retain(log.end_offset(), NOW + 100).unwrap();
     assert!(!directory.is_offline());
 }
 
-/// A reader who knows an older end may find nothing below it any more; with the end of now it goes on.
+/// A reader with an outdated end offset may find no record below it. With the current end offset it continues.
 #[test]
 fn nothing_is_left_below_an_older_end() {
     let root = tempfile::tempdir().unwrap();
@@ -789,7 +788,7 @@ fn nothing_is_left_below_an_older_end() {
         batches.first().map(|batch| batch.header().base_offset)
     };
     assert_eq!(seen(10), Some(5));
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     compact(&directory, &log, NOW);
     assert_eq!(seen(10), None);
     assert!(seen(log.end_offset()).is_some_and(|offset| offset > 10));
@@ -807,8 +806,8 @@ fn small_segments_become_one_and_old_ones_are_still_deleted() {
     let segments = log.segment_count();
     assert!(segments > 5);
     compact(&directory, &log, NOW);
-    // They are small only now.
-    seal(&log, NOW + 300);
+    // The segments are small only after the first compaction, so the second merges them.
+    roll_segment(&log, NOW + 300);
     compact(&directory, &log, NOW);
     assert!(log.segment_count() <= 3, "{}", log.segment_count());
     let (count, end) = (log.segment_count(), log.end_offset());
@@ -817,15 +816,15 @@ fn small_segments_become_one_and_old_ones_are_still_deleted() {
 }
 
 #[test]
-fn what_is_younger_than_the_least_lag_is_left_alone() {
+fn records_within_min_compaction_lag_ms_are_not_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let lagging = LogSettings { min_compaction_lag_ms: 1000, ..settings() };
     let log = directory.load_log(NAME, lagging, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     let first = log.end_offset() - 1;
     log.append(&keyed(NOW + 500, &[("a", Some("x"))]), 0, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     let second = log.end_offset() - 1;
     for (now, end) in [(999, 0), (1001, first), (1499, first), (1501, second)] {
         let dirty = log.dirty(None, log.end_offset(), NOW + now).unwrap();
@@ -833,14 +832,14 @@ fn what_is_younger_than_the_least_lag_is_left_alone() {
     }
 }
 
-/// It is due however little of the log it is, and does not wait for its segment to be full.
+/// The compaction is due at any dirty ratio, and does not wait for the segment to be full.
 #[test]
-fn what_is_older_than_the_greatest_lag_is_compacted() {
+fn records_beyond_max_compaction_lag_ms_are_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let prompt = LogSettings { max_compaction_lag_ms: 1000, ..settings() };
     let log = directory.load_log(NAME, prompt, NOW).unwrap();
-    seal(&log, NOW);
+    roll_segment(&log, NOW);
     let is_due = |now| {
         let dirty = log.dirty(None, log.end_offset(), now).unwrap();
         dirty.is_due(1.0)
@@ -856,7 +855,7 @@ fn what_is_older_than_the_greatest_lag_is_compacted() {
     }
 }
 
-/// One log, its keys written over and over, with an idempotent producer and transactions.
+/// Overwrites a few keys many times, partly in transactions. Returns the expected content.
 fn fill(log: &Log) -> Content {
     let mut expected = Content::new();
     for at in 0..60_i32 {
@@ -870,7 +869,7 @@ fn fill(log: &Log) -> Content {
         };
         log.append(&batch, 0, NOW).unwrap();
         if let Some(commit) = ends {
-            end(log, if commit { 1 } else { 2 }, commit);
+            end_transaction(log, if commit { 1 } else { 2 }, commit);
         }
         match at % 4 {
             2 => None,
@@ -881,8 +880,7 @@ fn fill(log: &Log) -> Content {
     expected
 }
 
-/// A crash at every call that changes something: the old content or the new, never a mixture that
-/// tells something else, and the next compaction gets through.
+/// The process crashes at each call that changes the disk. The log keeps its content, and the next compaction succeeds.
 #[test]
 fn a_crash_at_any_point_loses_nothing() {
     for power in [false, true] {
@@ -902,7 +900,7 @@ fn a_crash_at_any_point_loses_nothing() {
                 let log = directory.load_log(NAME, settings(), NOW).unwrap();
                 let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
                 disk.fail_in(calls, Fault::Die);
-                let done = log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue);
+                let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue);
                 done.is_err()
             };
             if power {
@@ -921,7 +919,7 @@ fn a_crash_at_any_point_loses_nothing() {
             assert!(log.append(&again, 0, NOW).unwrap().duplicate.is_some());
             compact(&directory, &log, NOW);
             assert_eq!(content(&log), expected, "power {power}, call {calls}, again");
-            seal(&log, NOW);
+            roll_segment(&log, NOW);
             compact(&directory, &log, NOW + 2000);
             let mut expected = expected;
             expected.insert("filler".to_owned(), "x".to_owned());
@@ -934,7 +932,7 @@ fn a_crash_at_any_point_loses_nothing() {
     }
 }
 
-/// A reader at work while segments are exchanged under it.
+/// A thread reads the log while compaction replaces its segments.
 #[test]
 fn readers_go_on_while_segments_are_exchanged() {
     let root = tempfile::tempdir().unwrap();
@@ -958,7 +956,7 @@ fn readers_go_on_while_segments_are_exchanged() {
                 while next < end {
                     let batches = read(next, end);
                     if batches.is_empty() {
-                        // All up to the end of a moment ago has gone since; not what follows it.
+                        // Compaction has removed all records below the outdated end offset, but not the later ones.
                         let later = read(next, log.end_offset());
                         assert!(!later.is_empty(), "nothing at {next}");
                         break;

@@ -1,10 +1,9 @@
-//! A log on a disk that fails: whatever happens, what was acknowledged as flushed is there, nothing
-//! is there twice, offsets have no hole, and a producer's retry is recognised.
+//! A log on a disk that fails. After any failure, the log has all flushed records, no record twice and no hole in its offsets, and it
+//! recognises a producer's retry.
 //!
-//! Each seed is one life of a directory: random appends, flushes, rolls, truncations, deletions and
-//! clean stops, a fault at a random system call, a restart or a power cut, a check, and on. A failure
-//! prints its seed: `CRASH_SEED=n cargo test --release -p sordini-storage --test storage crash::` repeats it,
-//! and `CRASH_SEEDS=n` runs as many.
+//! Each seed is one scenario: random appends, flushes, rolls, truncations, deletions and clean stops, a fault at a random system call, a
+//! restart or a power cut, and a check, in several rounds. A failure prints its seed. `CRASH_SEED=n cargo test --release -p sordini-storage
+//! --test storage crash::` repeats it, and `CRASH_SEEDS=n` runs that many.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -23,22 +22,23 @@ use crate::{
     faulty::{Fault, FaultyDisk, Random},
 };
 
-/// Seeds that have found something once.
-const FOUND: &[u64] = &[91, 105, 238, 249, 312, 352, 664, 775, 1220, 1237, 1689, 1708, 3790];
+/// These seeds have each found a bug.
+const REGRESSION_SEEDS: &[u64] =
+    &[91, 105, 238, 249, 312, 352, 664, 775, 1220, 1237, 1689, 1708, 3790];
 
 #[test]
 fn what_was_flushed_survives_whatever_happens() {
-    for_seeds(Life::new);
+    for_seeds(Scenario::new);
 }
 
 /// Checkpoints run on a thread of their own, so a seed may need several tries to fail again.
 #[test]
 fn what_was_committed_in_groups_survives_whatever_happens() {
     for_seeds(|seed| {
-        let life = Life { commits_groups: true, ..Life::new(seed) };
+        let scenario = Scenario { uses_group_commit: true, ..Scenario::new(seed) };
         // The journal's files are then full after eight commits.
-        life.disk.set_size(1 << 20);
-        life
+        scenario.disk.set_size(1 << 20);
+        scenario
     });
 }
 
@@ -46,10 +46,10 @@ fn what_was_committed_in_groups_survives_whatever_happens() {
 #[test]
 fn nothing_relies_on_a_syncfs_that_does_nothing() {
     for_seeds(|seed| {
-        let life = Life { commits_groups: seed % 2 == 0, ..Life::new(seed) };
-        life.disk.set_size(1 << 20);
-        life.disk.ignore_syncfs();
-        life
+        let scenario = Scenario { uses_group_commit: seed % 2 == 0, ..Scenario::new(seed) };
+        scenario.disk.set_size(1 << 20);
+        scenario.disk.ignore_syncfs();
+        scenario
     });
 }
 
@@ -107,16 +107,16 @@ fn a_new_log_directory_survives_a_power_cut() {
     }
 }
 
-fn for_seeds(life: fn(u64) -> Life) {
+fn for_seeds(scenario: fn(u64) -> Scenario) {
     let seeds: Vec<u64> = match std::env::var("CRASH_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
         Err(_) => {
             let count = std::env::var("CRASH_SEEDS").map_or(1200, |count| count.parse().unwrap());
-            FOUND.iter().copied().chain(0..count).collect()
+            REGRESSION_SEEDS.iter().copied().chain(0..count).collect()
         }
     };
     for seed in seeds {
-        let result = std::panic::catch_unwind(|| life(seed).live());
+        let result = std::panic::catch_unwind(|| scenario(seed).run());
         if let Err(panic) = result {
             eprintln!("CRASH_SEED={seed}");
             std::panic::resume_unwind(panic);
@@ -124,7 +124,7 @@ fn for_seeds(life: fn(u64) -> Life) {
     }
 }
 
-/// The kernel reports a page that it could not write once, and then takes it for written.
+/// The kernel reports a page that it could not write only once, and then treats it as written.
 #[test]
 fn after_a_failed_sync_the_page_cache_is_not_believed() {
     let root = Path::new(ROOT);
@@ -154,15 +154,15 @@ fn after_a_failed_sync_the_page_cache_is_not_believed() {
     assert!((50..250).contains(&end), "{end}");
     assert_eq!(common::offsets(&log, 0), (0..end).collect::<Vec<_>>());
     drop((log, directory));
-    // `recovered` was not called, so the logs still count as unchecked.
+    // `mark_recovered` was not called, so the logs still count as unchecked.
     assert_eq!(open().shutdown(), ShutdownKind::PowerLost);
     let directory = open();
-    directory.recovered().unwrap();
+    directory.mark_recovered().unwrap();
     drop(directory);
     assert_eq!(open().shutdown(), ShutdownKind::Killed);
 }
 
-/// A log that could not be opened is such a one.
+/// A log that could not be opened, for example, has not been recovered.
 #[test]
 fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
     let root = Path::new(ROOT);
@@ -177,7 +177,7 @@ fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
     open().close(1).unwrap();
     let directory = open();
     assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
-    directory.recovered().unwrap();
+    directory.mark_recovered().unwrap();
     directory.close(1).unwrap();
     drop(directory);
     assert_eq!(open().shutdown(), ShutdownKind::Clean);
@@ -186,7 +186,7 @@ fn a_clean_stop_does_not_vouch_for_logs_that_were_not_recovered() {
 const ROOT: &str = "/data";
 const LOGS: [&str; 2] = ["orders-0", "orders-1"];
 
-/// What a log must hold.
+/// The content that a log must have.
 #[derive(Default)]
 struct Model {
     /// Batches by base offset as they must be read back. The last ones may be missing after a
@@ -194,15 +194,14 @@ struct Model {
     batches: BTreeMap<i64, Bytes>,
     start: i64,
     flushed: i64,
-    /// The start offset the disk is known to have.
+    /// The start offset that is known to be on the disk.
     durable_start: i64,
     /// The append that was under way when the process died may have happened or not.
-    maybe: Option<(i64, Bytes)>,
+    append_in_doubt: Option<(i64, Bytes)>,
     /// A truncation was under way: anything from here on may be gone.
     cut: Option<i64>,
-    /// What it would have cut off. It was not said to be done, and until the next flush a power cut
-    /// may undo it.
-    undone: BTreeMap<i64, Bytes>,
+    /// The batches that an interrupted truncation would have removed. Until the next flush, a power cut may bring them back.
+    maybe_restored: BTreeMap<i64, Bytes>,
 }
 
 impl Model {
@@ -215,69 +214,77 @@ impl Model {
     }
 }
 
-struct Life {
+struct Scenario {
     random: Random,
     disk: FaultyDisk,
     models: Vec<Model>,
     clock: i64,
     /// The logs have `flush.messages=1`, and are flushed often and together.
-    commits_groups: bool,
+    uses_group_commit: bool,
 }
 
-impl Life {
-    fn new(seed: u64) -> Life {
-        Life {
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
+        Scenario {
             random: Random::new(seed),
             disk: FaultyDisk::new(seed, Path::new(ROOT)),
             models: LOGS.iter().map(|_| Model::default()).collect(),
             clock: NOW,
-            commits_groups: false,
+            uses_group_commit: false,
         }
     }
 
-    fn live(mut self) {
+    fn run(mut self) {
         let rounds = 2 + self.random.below(5);
-        let mut left = Left::Fresh;
+        let mut last_shutdown = LastShutdown::Fresh;
         for _ in 0..rounds {
             let fault = match self.random.below(4) {
                 0 => Fault::Full,
                 1 => Fault::SyncFails,
                 _ => Fault::Die,
             };
-            let broken = self.random.chance(20);
-            if let Some(opened) = self.open(left, broken) {
+            let fails_while_opening = self.random.chance(20);
+            if let Some(opened) = self.open(last_shutdown, fails_while_opening) {
                 self.disk.fail_in(1 + self.random.below(150), fault);
-                let clean = self.act(&opened);
-                left = self.end(opened, clean, fault);
+                let clean = self.run_random_steps(&opened);
+                last_shutdown = self.end(opened, clean, fault);
             } else {
-                left = Left::PowerLost;
+                last_shutdown = LastShutdown::PowerLost;
                 self.disk.lose_power();
             }
         }
         self.disk.restart();
-        assert!(self.open(left, false).is_some(), "opens without a fault");
+        assert!(self.open(last_shutdown, false).is_some(), "opens without a fault");
     }
 
     /// Opens all logs, perhaps with a fault on the way, and checks what they hold.
-    fn open(&mut self, left: Left, broken: bool) -> Option<(Directory, Vec<Arc<Log>>)> {
-        if broken {
+    fn open(
+        &mut self,
+        last_shutdown: LastShutdown,
+        fails_while_opening: bool,
+    ) -> Option<(Directory, Vec<Arc<Log>>)> {
+        if fails_while_opening {
             self.disk.fail_in(self.random.below(20), Fault::Die);
         }
         let opened = self.try_open();
         match opened {
             Ok((directory, logs)) => {
-                if left == Left::Closed {
+                if last_shutdown == LastShutdown::Closed {
                     assert_eq!(directory.shutdown(), ShutdownKind::Clean);
                 }
                 self.disk.restart();
                 for (at, log) in logs.iter().enumerate() {
-                    self.check(at, log, left);
+                    self.check(at, log, last_shutdown);
                 }
                 Some((directory, logs))
             }
             Err(err) => {
-                assert!(broken, "cannot open: {err}: {:?}", std::error::Error::source(&err));
-                // Dying while opening loses nothing either.
+                assert!(
+                    fails_while_opening,
+                    "cannot open: {err}: {:?}",
+                    std::error::Error::source(&err)
+                );
+                // A crash during the start must lose nothing either.
                 None
             }
         }
@@ -286,7 +293,7 @@ impl Life {
     fn try_open(&mut self) -> Result<(Directory, Vec<Arc<Log>>), Error> {
         let root = Path::new(ROOT);
         let directory = Directory::open(self.disk.disk(), root, &identity(), 16, NOW)?;
-        let settings = match self.commits_groups {
+        let settings = match self.uses_group_commit {
             true => LogSettings { flush_messages: 1, segment_bytes: 6000, ..settings() },
             false => settings(),
         };
@@ -294,25 +301,25 @@ impl Life {
             .iter()
             .map(|name| directory.load_log(name, settings.clone(), self.clock))
             .collect::<Result<Vec<_>, _>>()?;
-        directory.recovered()?;
+        directory.mark_recovered()?;
         Ok((directory, logs))
     }
 
-    /// Does things until one fails. True if the directory was closed at the end.
-    fn act(&mut self, (directory, logs): &(Directory, Vec<Arc<Log>>)) -> bool {
+    /// Runs random operations until one fails. Returns whether the directory was closed at the end.
+    fn run_random_steps(&mut self, (directory, logs): &(Directory, Vec<Arc<Log>>)) -> bool {
         let steps = self.random.below(120);
         for _ in 0..steps {
             self.clock += 1;
             let at = usize::try_from(self.random.below(LOGS.len() as u64)).unwrap();
             let done = match self.random.below(100) {
-                0..25 | 70..78 if self.commits_groups => self.commit(directory, logs),
+                0..25 | 70..78 if self.uses_group_commit => self.commit(directory, logs),
                 0..70 => self.append(at, &logs[at]),
                 70..80 => self.flush(at, &logs[at]),
                 80..84 => self.truncate(at, &logs[at]),
                 84..88 => self.delete(at, directory, &logs[at]),
                 88..92 => logs[at].retain(self.models[at].end(), self.clock).map(|_| ()),
                 92..96 => directory.checkpoint(),
-                _ => self.stable(at, &logs[at]),
+                _ => self.check_last_stable_offset(at, &logs[at]),
             };
             if std::env::var_os("CRASH_SEED").is_some() {
                 let model = &self.models[at];
@@ -336,25 +343,30 @@ impl Life {
             for (model, log) in self.models.iter_mut().zip(logs) {
                 model.flushed = log.end_offset();
                 model.durable_start = model.start;
-                model.undone.clear();
+                model.maybe_restored.clear();
             }
             return true;
         }
         false
     }
 
-    fn end(&mut self, opened: (Directory, Vec<Arc<Log>>), clean: bool, fault: Fault) -> Left {
+    fn end(
+        &mut self,
+        opened: (Directory, Vec<Arc<Log>>),
+        clean: bool,
+        fault: Fault,
+    ) -> LastShutdown {
         drop(opened);
         if self.random.chance(50) {
             self.disk.lose_power();
-            if clean { Left::Closed } else { Left::PowerLost }
+            if clean { LastShutdown::Closed } else { LastShutdown::PowerLost }
         } else if fault == Fault::SyncFails && self.disk.has_failed_to_sync() {
-            // What could not be written is not in the page cache for long.
+            // The page cache soon drops the pages that could not be written.
             self.disk.restart();
-            Left::PowerLost
+            LastShutdown::PowerLost
         } else {
             self.disk.restart();
-            if clean { Left::Closed } else { Left::Killed }
+            if clean { LastShutdown::Closed } else { LastShutdown::Killed }
         }
     }
 
@@ -368,8 +380,8 @@ impl Life {
         builder.build().unwrap()
     }
 
-    /// A batch of a producer that continues what the log holds of it.
-    fn produced(&mut self, log: &Log) -> Result<(Batch, AppendOrigin), Error> {
+    /// Returns a batch that continues a random producer's sequence, or a marker that ends its transaction.
+    fn next_producer_batch(&mut self, log: &Log) -> Result<(Batch, AppendOrigin), Error> {
         let producer = i64::try_from(self.random.below(3)).unwrap();
         let known = log.producers(self.clock)?;
         let known = known.iter().find(|(id, _)| *id == producer);
@@ -395,7 +407,7 @@ impl Life {
         let (batch, origin) = if self.random.chance(50) {
             (self.record(), AppendOrigin::Client)
         } else {
-            self.produced(log)?
+            self.next_producer_batch(log)?
         };
         let epoch = i32::try_from((self.clock - NOW) / 64).unwrap();
         let end = log.end_offset();
@@ -412,7 +424,7 @@ impl Life {
                 Ok(())
             }
             Err(err) => {
-                self.models[at].maybe = Some((end, stored));
+                self.models[at].append_in_doubt = Some((end, stored));
                 Err(err)
             }
         }
@@ -423,7 +435,7 @@ impl Life {
         let model = &mut self.models[at];
         assert_eq!(flushed, model.end());
         model.flushed = flushed;
-        model.undone.clear();
+        model.maybe_restored.clear();
         Ok(())
     }
 
@@ -462,7 +474,7 @@ impl Life {
         let model = &mut self.models[at];
         let span = u64::try_from(model.end() - model.start).unwrap();
         let before = model.start + i64::try_from(self.random.below(span + 1)).unwrap();
-        // As a broker does it: never above what is durable.
+        // Like a broker, the test never deletes beyond the durable offset.
         let before = before.min(model.flushed);
         model.start = log.delete_records(before)?.max(model.start);
         model
@@ -473,18 +485,18 @@ impl Life {
         Ok(())
     }
 
-    fn stable(&mut self, at: usize, log: &Log) -> Result<(), Error> {
+    fn check_last_stable_offset(&mut self, at: usize, log: &Log) -> Result<(), Error> {
         let end = self.models[at].end();
         let stable = log.last_stable_offset(end, self.clock)?;
         if self.models[at].start == 0 {
-            assert_eq!(stable, self.first_open(at).unwrap_or(end));
+            assert_eq!(stable, self.first_open_transaction_offset(at).unwrap_or(end));
         }
         Ok(())
     }
 
-    /// Where the oldest open transaction begins, by the model's batches. Of no use once the start
-    /// was deleted: one may have begun there.
-    fn first_open(&self, at: usize) -> Option<i64> {
+    /// Returns the first offset of the oldest open transaction in the model. It is wrong once records were deleted, because a transaction
+    /// may have begun among them.
+    fn first_open_transaction_offset(&self, at: usize) -> Option<i64> {
         let mut open = BTreeMap::new();
         for bytes in self.models[at].batches.values() {
             let header = BatchHeader::parse(bytes).unwrap();
@@ -497,13 +509,13 @@ impl Life {
         open.values().min().copied()
     }
 
-    /// The log holds what it must, and nothing else.
-    fn check(&mut self, at: usize, log: &Log, left: Left) {
+    /// Checks that the log has the batches of the model, and no others.
+    fn check(&mut self, at: usize, log: &Log, last_shutdown: LastShutdown) {
         let model = &mut self.models[at];
         let (start, end) = (log.start_offset(), log.end_offset());
         if std::env::var_os("CRASH_SEED").is_some() {
             eprintln!(
-                "{} {left:?}: {start}..{end}, model {}..{} flushed {} cut {:?}",
+                "{} {last_shutdown:?}: {start}..{end}, model {}..{} flushed {} cut {:?}",
                 LOGS[at],
                 model.start,
                 model.end(),
@@ -511,14 +523,14 @@ impl Life {
                 model.cut
             );
         }
-        let mut floor = match left {
-            Left::PowerLost => model.flushed,
-            Left::Fresh => 0,
-            Left::Closed | Left::Killed => model.end(),
+        let mut floor = match last_shutdown {
+            LastShutdown::PowerLost => model.flushed,
+            LastShutdown::Fresh => 0,
+            LastShutdown::Closed | LastShutdown::Killed => model.end(),
         };
         if let Some(cut) = model.cut.take() {
             floor = floor.min(cut);
-            model.undone = model.batches.clone();
+            model.maybe_restored = model.batches.clone();
             let straddles = |bytes: &&Bytes| {
                 let header = BatchHeader::parse(bytes).unwrap();
                 header.base_offset < cut && header.next_offset() > cut
@@ -527,14 +539,14 @@ impl Life {
                 floor = floor.min(BatchHeader::parse(bytes).unwrap().base_offset);
             }
         }
-        assert!(end >= floor, "{left:?}: ends at {end}, {floor} was promised");
+        assert!(end >= floor, "{last_shutdown:?}: ends at {end}, {floor} was promised");
         assert!(start >= model.durable_start.min(end) && start <= end);
-        if let Some((offset, bytes)) = model.maybe.take()
+        if let Some((offset, bytes)) = model.append_in_doubt.take()
             && (start..end).contains(&offset)
         {
             model.batches.insert(offset, bytes);
         }
-        let undone_end = model.undone.values().next_back();
+        let undone_end = model.maybe_restored.values().next_back();
         let undone_end =
             undone_end.map_or(0, |bytes| BatchHeader::parse(bytes).unwrap().next_offset());
         assert!(end <= model.end().max(start).max(undone_end), "nothing was made up");
@@ -557,20 +569,23 @@ impl Life {
         for (offset, bytes) in &model.batches {
             let found = read.get(offset);
             // A batch that has come back need not end where its unflushed replacement does.
-            let is_undone = |(at, it)| model.undone.get(at) == Some(it);
+            let is_undone = |(at, it)| model.maybe_restored.get(at) == Some(it);
             let is_covered = read.range(..offset).next_back().is_some_and(is_undone);
-            if left == Left::PowerLost && model.flushed <= *offset && found.is_none() && is_covered
+            if last_shutdown == LastShutdown::PowerLost
+                && model.flushed <= *offset
+                && found.is_none()
+                && is_covered
             {
                 continue;
             }
             if BatchHeader::parse(bytes).unwrap().last_offset() >= start
-                && (found.is_none() || found != model.undone.get(offset))
+                && (found.is_none() || found != model.maybe_restored.get(offset))
             {
                 assert_eq!(found, Some(bytes), "at {offset}");
             }
         }
-        if left == Left::PowerLost {
-            model.undone.clear();
+        if last_shutdown == LastShutdown::PowerLost {
+            model.maybe_restored.clear();
         }
         model.batches = read;
         model.start = start;
@@ -582,12 +597,12 @@ impl Life {
             let offset = header.base_offset.max(start);
             assert_eq!(log.epoch_at(offset), Some(header.leader_epoch), "{epochs:?}");
         }
-        self.retries(at, log);
-        self.times(at, log);
+        self.check_retries(at, log);
+        self.check_time_index(at, log);
     }
 
-    /// The last batch of each producer is recognised when it comes again.
-    fn retries(&mut self, at: usize, log: &Log) {
+    /// Checks that a retry of each producer's last batch is recognised.
+    fn check_retries(&mut self, at: usize, log: &Log) {
         let mut last = BTreeMap::new();
         for bytes in self.models[at].batches.values() {
             let batch = Batch::parse(bytes.clone()).unwrap();
@@ -602,16 +617,16 @@ impl Life {
             assert!(again.duplicate.is_some());
             assert_eq!(again.base_offset, batch.header().base_offset);
         }
-        // A transaction may have begun below the start offset: then nothing is said here.
+        // The model does not know transactions that began below the start offset.
         if self.models[at].start == 0 {
             let end = log.end_offset();
             let stable = log.last_stable_offset(end, self.clock).unwrap();
-            assert_eq!(stable, self.first_open(at).unwrap_or(end));
-            self.aborts(at, log);
+            assert_eq!(stable, self.first_open_transaction_offset(at).unwrap_or(end));
+            self.check_aborted(at, log);
         }
     }
 
-    fn aborts(&self, at: usize, log: &Log) {
+    fn check_aborted(&self, at: usize, log: &Log) {
         let mut open = BTreeMap::new();
         let mut expected = Vec::new();
         for bytes in self.models[at].batches.values() {
@@ -635,8 +650,8 @@ impl Life {
         assert_eq!(found, expected);
     }
 
-    /// The time index finds what a look at all records finds.
-    fn times(&mut self, at: usize, log: &Log) {
+    /// Checks that the time index finds the same record as a scan of all records.
+    fn check_time_index(&mut self, at: usize, log: &Log) {
         let model = &self.models[at];
         let mut records = Vec::new();
         for bytes in model.batches.values() {
@@ -659,9 +674,9 @@ impl Life {
     }
 }
 
-/// How the last process ended.
+/// The way in which the last process has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Left {
+enum LastShutdown {
     Fresh,
     Closed,
     Killed,

@@ -1,5 +1,5 @@
-//! Logs whose files are damaged, while they are open and before they are opened: whatever is whole is served, and nothing
-//! is cut off that a crash cannot have torn.
+//! Logs whose files are damaged while they are open or closed. All intact batches are served, and only damage that a crash explains is
+//! truncated.
 
 use std::{
     fs,
@@ -28,8 +28,8 @@ use crate::{
 
 const NAME: &str = "orders-0";
 
-/// What damage does to a batch: bytes, by their place in it. `None` for a batch that is shorter than that.
-const KINDS: [(&str, u64, &[u8]); 7] = [
+/// The kinds of damage: a name, a position in the batch, and the bytes that are written there.
+const DAMAGE_KINDS: [(&str, u64, &[u8]); 7] = [
     ("zeros", 0, &[0; 30]),
     ("its length is too large", 8, &[0, 0, 200, 0]),
     ("its length is too small", 8, &[0, 0, 0, 70]),
@@ -43,13 +43,13 @@ const KINDS: [(&str, u64, &[u8]); 7] = [
 const COUNT: i64 = 3;
 
 /// A segment's file, and where its batches are: first offset, position, size.
-struct File {
+struct SegmentFile {
     path: PathBuf,
     batches: Vec<(i64, u64, usize)>,
 }
 
 /// The segments of the log, oldest first.
-fn files(root: &Path) -> Vec<File> {
+fn files(root: &Path) -> Vec<SegmentFile> {
     let entries = fs::read_dir(root.join(NAME)).unwrap();
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
@@ -62,7 +62,7 @@ fn files(root: &Path) -> Vec<File> {
             batches.push((header.base_offset, at as u64, header.size));
             at += header.size;
         }
-        File { path, batches }
+        SegmentFile { path, batches }
     };
     paths.into_iter().map(file).collect()
 }
@@ -72,7 +72,7 @@ fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
     file.write_all_at(bytes, position).unwrap();
 }
 
-/// What a consumer gets that begins at `from`: offsets, and where it is told of damage.
+/// Consumes from `from` on. Returns the offsets that were read, and the offset of the first corruption.
 fn consume(log: &Log, from: i64, max_bytes: usize) -> (Vec<i64>, Option<i64>) {
     let (mut offsets, mut next) = (Vec::new(), from);
     while next < log.end_offset() {
@@ -102,10 +102,10 @@ fn filled(directory: &Directory, settings: LogSettings, count: i64) -> Arc<Log> 
     log
 }
 
-/// librdkafka ends its process when it is sent zeros where a batch should begin.
+/// librdkafka crashes when it receives zeros where a batch should begin.
 #[test]
-fn a_reader_gets_what_is_whole_and_is_told_of_damage_where_it_begins() {
-    for (kind, place, bytes) in KINDS {
+fn a_reader_gets_the_intact_batches_and_an_error_at_the_damage() {
+    for (kind, position_in_batch, bytes) in DAMAGE_KINDS {
         for max_bytes in [1000, 1 << 20] {
             let root = tempfile::tempdir().unwrap();
             let directory = directory(root.path());
@@ -113,16 +113,16 @@ fn a_reader_gets_what_is_whole_and_is_told_of_damage_where_it_begins() {
             let end = log.end_offset();
             let files = files(root.path());
             assert!(files.len() > 2);
-            // In a closed segment, and in the one that is written to.
+            // The damage is in a sealed segment, and then in the active one.
             for file in [&files[0], &files[files.len() - 1]] {
                 let (offset, position, _) = file.batches[3];
-                overwrite(&file.path, position + place, bytes);
+                overwrite(&file.path, position + position_in_batch, bytes);
                 let first = file.batches[0].0;
                 let what = format!("{kind} at {offset}, {max_bytes} bytes at a time");
                 let (read, damaged) = consume(&log, first, max_bytes);
                 assert_eq!(damaged, Some(offset), "{what}");
                 assert_eq!(read, (first..offset).collect::<Vec<_>>(), "{what}");
-                // Who passes over it goes on.
+                // A consumer that skips the damaged batch continues.
                 let next = offset + COUNT;
                 let (read, _) = consume(&log, next, max_bytes);
                 assert_eq!(read.first(), Some(&next), "{what}");
@@ -135,7 +135,7 @@ fn a_reader_gets_what_is_whole_and_is_told_of_damage_where_it_begins() {
 /// Large reads are sent by `sendfile`, so their bytes never pass through the broker's memory.
 #[test]
 fn damaged_headers_are_not_sent_from_the_file() {
-    // Large batches are always looked at, small ones once after a start.
+    // The headers of large batches are always checked, and those of small ones once after a start.
     for (size, count, reopened) in [(400_000, 6, false), (100, 600, true)] {
         let root = tempfile::tempdir().unwrap();
         let mut opened = directory(root.path());
@@ -156,35 +156,36 @@ fn damaged_headers_are_not_sent_from_the_file() {
         }
         let files = files(root.path());
         overwrite(&files[0].path, files[0].batches[4].1, &[0; 30]);
-        let sound = |offset| {
-            let sound = log.read(offset, 8 << 20, true, count)?.sound()?;
-            Ok::<_, Error>(whole_batches(sound.read()?).len())
+        let valid_batch_count = |offset| {
+            let slice = log.read(offset, 8 << 20, true, count)?.valid_prefix()?;
+            Ok::<_, Error>(whole_batches(slice.read()?).len())
         };
-        assert_eq!(sound(0).unwrap(), 4, "{size}");
-        assert!(matches!(sound(4), Err(Error::Corrupt { .. })), "{size}");
-        assert_eq!(i64::try_from(sound(5).unwrap()), Ok(count - 5), "{size}");
+        assert_eq!(valid_batch_count(0).unwrap(), 4, "{size}");
+        assert!(matches!(valid_batch_count(4), Err(Error::Corrupt { .. })), "{size}");
+        assert_eq!(i64::try_from(valid_batch_count(5).unwrap()), Ok(count - 5), "{size}");
     }
 }
 
-/// How the process ended, or the machine.
-fn leave(directory: Directory, log: Arc<Log>, left: ShutdownKind) {
+/// Leaves the directory as this kind of shutdown does.
+fn shut_down(directory: Directory, log: Arc<Log>, shutdown: ShutdownKind) {
     let root = directory.path().to_owned();
-    if left == ShutdownKind::Clean {
+    if shutdown == ShutdownKind::Clean {
         directory.close(0).unwrap();
     }
     drop((log, directory));
-    if left == ShutdownKind::PowerLost {
+    if shutdown == ShutdownKind::PowerLost {
         fs::write(root.join(".lock"), "another start of the machine").unwrap();
     }
 }
 
-/// Once, the log was cut there, and the whole records behind the damage were lost with one line in the log.
+/// Recovery once truncated the log at such damage, and the intact records after it were lost.
 #[test]
 fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
     use ShutdownKind::{Clean, Killed, PowerLost};
-    for left in [Clean, Killed, PowerLost] {
-        for (kind, place, bytes) in KINDS {
-            // Of the last segment: its first batch, one in the middle, the last. Of the first one, with and without its indexes.
+    for shutdown in [Clean, Killed, PowerLost] {
+        for (kind, position_in_batch, bytes) in DAMAGE_KINDS {
+            // The cases are the first, a middle and the last batch of the last segment, and a batch of the first segment. Some lack the
+            // index.
             for (at_end, at, indexed) in [
                 (true, 0, true),
                 (true, 5, true),
@@ -201,24 +202,24 @@ fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
                 let opened = directory(root.path());
                 let log = filled(&opened, small(), 70);
                 let end = log.end_offset();
-                // Written is enough where the machine has stayed up.
-                if left == PowerLost || at == 11 {
+                // Records need no flush if the machine stays up.
+                if shutdown == PowerLost || at == 11 {
                     opened.flush(&log, end).unwrap();
                     opened.checkpoint().unwrap();
                 }
-                leave(opened, log, left);
+                shut_down(opened, log, shutdown);
                 let files = files(root.path());
                 let file = if at_end { files.last() } else { files.first() }.unwrap();
                 assert!(file.batches.len() >= 12);
                 let at = if at == 11 { file.batches.len() - 1 } else { at };
                 let (offset, position, _) = file.batches[at];
-                overwrite(&file.path, position + place, bytes);
+                overwrite(&file.path, position + position_in_batch, bytes);
                 if !indexed {
                     fs::remove_file(file.path.with_extension("index")).unwrap_or_default();
                 }
-                let mut what = format!("{left:?}: {kind} at {offset}, indexed: {indexed}");
+                let mut what = format!("{shutdown:?}: {kind} at {offset}, indexed: {indexed}");
 
-                // It stays so, however the next ones end.
+                // The result stays the same after any later shutdown.
                 for next in [Killed, PowerLost, Clean, Killed] {
                     eprintln!("{what}");
                     let opened = directory(root.path());
@@ -238,7 +239,7 @@ fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
                     assert_eq!(appended.base_offset, end, "{what}");
                     opened.flush(&log, end + COUNT).unwrap();
                     opened.checkpoint().unwrap();
-                    leave(opened, log, next);
+                    shut_down(opened, log, next);
                     what = format!("{what}, then {next:?}");
                 }
                 let opened = directory(root.path());
@@ -262,7 +263,7 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     let root = tempfile::tempdir().unwrap();
     let opened = directory(root.path());
     let log = filled(&opened, small(), 70);
-    leave(opened, log, ShutdownKind::Killed);
+    shut_down(opened, log, ShutdownKind::Killed);
     let file = files(root.path()).pop().unwrap();
     let (offset, position, size) = *file.batches.last().unwrap();
     let torn = position + size as u64 - 5;
@@ -277,8 +278,8 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     };
     let position = usize::try_from(position).unwrap();
     assert_eq!(fs::read(copy).unwrap(), whole[position..]);
-    // It is found again after a start, and goes when its records would have gone.
-    leave(opened, log, ShutdownKind::Killed);
+    // The next start finds the copy, and retention removes it when it would have deleted its records.
+    shut_down(opened, log, ShutdownKind::Killed);
     let opened = directory(root.path());
     let log = opened.load_log(NAME, small(), NOW + 20).unwrap();
     log.set_settings(LogSettings { retention_ms: 1000, ..small() });
@@ -294,7 +295,7 @@ fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     let root = tempfile::tempdir().unwrap();
     let opened = directory(root.path());
     let log = filled(&opened, small(), 70);
-    leave(opened, log, ShutdownKind::PowerLost);
+    shut_down(opened, log, ShutdownKind::PowerLost);
     let files = files(root.path());
     let [first, rest @ ..] = &files[..] else {
         panic!("segments");
@@ -323,7 +324,7 @@ fn a_torn_base_offset_takes_no_earlier_batch_along() {
     opened.flush(&log, COUNT).unwrap();
     opened.checkpoint().unwrap();
     log.append(&batch(1, NOW), 0, NOW).unwrap();
-    leave(opened, log, ShutdownKind::PowerLost);
+    shut_down(opened, log, ShutdownKind::PowerLost);
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[1].1, &[0; 8]);
     let opened = directory(root.path());
@@ -334,17 +335,17 @@ fn a_torn_base_offset_takes_no_earlier_batch_along() {
 /// A file system may reserve a whole segment. After a kill it ends in zeros.
 #[test]
 fn zeros_at_the_end_of_a_file_are_no_records() {
-    for left in [ShutdownKind::Clean, ShutdownKind::Killed, ShutdownKind::PowerLost] {
+    for shutdown in [ShutdownKind::Clean, ShutdownKind::Killed, ShutdownKind::PowerLost] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
         let log = filled(&opened, small(), 5);
-        leave(opened, log, left);
+        shut_down(opened, log, shutdown);
         let file = files(root.path()).pop().unwrap();
         let open = fs::File::options().write(true).open(&file.path).unwrap();
         open.set_len(1 << 40).unwrap();
         let opened = directory(root.path());
         let log = opened.load_log(NAME, small(), NOW).unwrap();
-        assert_eq!((log.end_offset(), log.size()), (15, 5 * 139), "{left:?}");
+        assert_eq!((log.end_offset(), log.size()), (15, 5 * 139), "{shutdown:?}");
         assert_eq!(copies(root.path()).len(), 0);
     }
 }
@@ -357,7 +358,7 @@ fn producers_go_on_after_damage() {
     for at in 0..10 {
         log.append(&idempotent(9, 0, at, 1), 0, NOW).unwrap();
     }
-    leave(opened, log, ShutdownKind::Killed);
+    shut_down(opened, log, ShutdownKind::Killed);
     let file = files(root.path()).pop().unwrap();
     overwrite(&file.path, file.batches[4].1, &[0; 30]);
     let opened = directory(root.path());
@@ -369,10 +370,10 @@ fn producers_go_on_after_damage() {
     assert_eq!(next.base_offset, 10);
 }
 
-/// Without the index, who reads what is committed is given what was aborted.
+/// Without the index, a `read_committed` consumer would get aborted records.
 #[test]
 fn a_damaged_index_of_aborted_transactions_is_made_again() {
-    for left in [ShutdownKind::Clean, ShutdownKind::Killed] {
+    for shutdown in [ShutdownKind::Clean, ShutdownKind::Killed] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
         let log = opened.load_log(NAME, small(), NOW).unwrap();
@@ -383,16 +384,16 @@ fn a_damaged_index_of_aborted_transactions_is_made_again() {
         let end = log.end_offset();
         let aborted = log.aborted(0, end, NOW).unwrap();
         assert!(log.segment_count() > 2);
-        leave(opened, log, left);
+        shut_down(opened, log, shutdown);
         let segments = files(root.path());
         overwrite(&segments[1].path.with_extension("txnindex"), 34, &[0; 34]);
         let opened = directory(root.path());
         let log = opened.load_log(NAME, small(), NOW).unwrap();
-        assert_eq!(log.aborted(0, end, NOW).unwrap(), aborted, "{left:?}");
+        assert_eq!(log.aborted(0, end, NOW).unwrap(), aborted, "{shutdown:?}");
     }
 }
 
-/// Its leader has what is damaged here.
+/// The follower's leader has the records that are damaged here.
 #[test]
 fn a_follower_can_cut_damage_off() {
     let root = tempfile::tempdir().unwrap();
@@ -460,7 +461,7 @@ fn a_follower_goes_on_if_it_cannot_keep_what_it_cuts_off() {
     }
 }
 
-/// A look at a header takes more than a hundredth of the time that a megabyte takes to be sent.
+/// Reading one header takes more than a hundredth of the time for sending a megabyte.
 #[test]
 fn small_batches_are_looked_at_once_after_a_start() {
     let reads = Arc::new(AtomicUsize::new(0));
@@ -478,13 +479,13 @@ fn small_batches_are_looked_at_once_after_a_start() {
     let reads_for = |log: &Log| {
         let slice = log.read(0, 8 << 20, true, log.end_offset()).unwrap();
         reads.store(0, Ordering::Relaxed);
-        assert_eq!(slice.clone().sound().unwrap().size(), slice.size());
+        assert_eq!(slice.clone().valid_prefix().unwrap().size(), slice.size());
         reads.load(Ordering::Relaxed)
     };
     let opened = open();
     let log = filled(&opened, LogSettings::default(), 1000);
     assert_eq!(reads_for(&log), 1, "written by this process");
-    leave(opened, log, ShutdownKind::Killed);
+    shut_down(opened, log, ShutdownKind::Killed);
     let opened = open();
     let log = opened.load_log(NAME, LogSettings::default(), NOW).unwrap();
     let first = reads_for(&log);

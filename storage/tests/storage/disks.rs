@@ -112,7 +112,7 @@ fn a_disk_that_cannot_preallocate_is_used_all_the_same() {
     directory.close(1).unwrap();
 }
 
-/// Written and not synced by itself since.
+/// The files that were written and have not been synced individually since.
 type Unsynced = Arc<Mutex<BTreeSet<PathBuf>>>;
 
 /// Notes which files of segments are not known to be on the disk when the marker of a clean stop is written.
@@ -139,7 +139,7 @@ fn watch_the_marker(unsynced: &Unsynced) -> impl Fn(Call, &Path) -> io::Result<(
 }
 
 #[test]
-fn where_a_sync_of_all_tells_nothing_each_file_is_synced_before_a_stop_counts_as_clean() {
+fn without_a_reliable_syncfs_a_clean_stop_syncs_each_file() {
     for is_old in [false, true] {
         let root = tempfile::tempdir().unwrap();
         let unsynced = Unsynced::default();
@@ -174,7 +174,7 @@ fn a_write_that_failed_on_an_old_kernel_makes_a_stop_unclean() {
     assert_eq!(directory(root.path()).shutdown(), ShutdownKind::PowerLost);
 }
 
-/// A file system that discards freed blocks waits for the disk then.
+/// A removal waits for the disk on a file system that discards freed blocks.
 #[test]
 fn appends_leave_the_removal_of_old_snapshots_to_the_background_task() {
     let root = tempfile::tempdir().unwrap();
@@ -217,7 +217,7 @@ fn a_power_cut_that_took_all_logs_is_known_until_the_broker_has_recovered() {
 
     let last = directory(root.path());
     assert_eq!(last.shutdown(), ShutdownKind::PowerLost);
-    last.recovered().unwrap();
+    last.mark_recovered().unwrap();
     drop(last);
     assert_eq!(directory(root.path()).shutdown(), ShutdownKind::Killed);
 }

@@ -1,6 +1,5 @@
-//! A disk in memory that does what disks do when the power goes: what was not synced is lost in
-//! part and in any order, writes are torn, names come back. It also cuts writes short, runs full and
-//! fails to sync.
+//! A disk in memory that simulates power cuts: unsynced changes are lost partly and in any order, writes are torn, and old names come back.
+//! It also makes short writes, runs full and fails syncs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +11,7 @@ use std::{
 
 use storage::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
-/// Small, seeded, and good enough to choose what breaks.
+/// A small seeded generator, which is good enough to choose faults.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(u64);
 
@@ -34,14 +33,14 @@ impl Random {
     }
 }
 
-/// What goes wrong when a chosen system call is made.
+/// The failure that a chosen system call gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The process dies in the middle of the call.
     Die,
     /// No space is left: a write is cut short and then refused.
     Full,
-    /// A sync fails, and what it should have written is lost though it can still be read.
+    /// A sync fails. Its data is lost, although it can still be read.
     SyncFails,
 }
 
@@ -88,7 +87,7 @@ struct Inode {
     now: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<Change>,
-    /// A sync has failed: what is in memory counts as written, and may be dropped.
+    /// A sync has failed, so the data in memory counts as written, and may be dropped.
     failed: bool,
 }
 
@@ -185,7 +184,7 @@ impl FaultyDisk {
         self.state.lock().unwrap()
     }
 
-    /// As a log takes it.
+    /// Returns this disk as the trait object that a log takes.
     pub(crate) fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(FaultyDisk { state: Arc::clone(&self.state) })
     }
@@ -195,7 +194,7 @@ impl FaultyDisk {
         FaultyDisk { state: Arc::new(Mutex::new(self.state().clone())) }
     }
 
-    /// The size that it reports. It never runs full by itself.
+    /// Sets the size that the disk reports. The disk never runs full by itself.
     pub(crate) fn set_size(&self, size: u64) {
         self.state().size = size;
     }
@@ -205,12 +204,12 @@ impl FaultyDisk {
         self.state().has_syncfs = false;
     }
 
-    /// Of files, directories and the file system.
+    /// Returns the number of syncs of files, directories and the file system.
     pub(crate) fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// Something goes wrong after this many more changes.
+    /// Injects the fault after this many more calls that change the disk.
     pub(crate) fn fail_in(&self, calls: u64, fault: Fault) {
         let mut state = self.state();
         state.fault = Some((state.calls + calls, fault));
@@ -225,8 +224,7 @@ impl FaultyDisk {
         self.state().dead
     }
 
-    /// The process is started again; the machine stayed up. Of files whose sync has failed what is on the disk
-    /// is read.
+    /// Simulates a restart of the process while the machine stays up. A file whose sync has failed reverts to its durable content.
     pub(crate) fn restart(&self) {
         let mut state = self.state();
         state.dead = false;
@@ -246,7 +244,7 @@ impl FaultyDisk {
         self.state().inodes.iter().any(|inode| inode.failed)
     }
 
-    /// The power goes and comes back: of what was not synced, some is there.
+    /// Simulates a power cut, which keeps a random part of the unsynced changes.
     pub(crate) fn lose_power(&self) {
         self.restart();
         let mut state = self.state();
@@ -263,7 +261,7 @@ impl FaultyDisk {
         for inode in &mut state.inodes {
             let mut content = std::mem::take(&mut inode.durable);
             for change in inode.pending.drain(..) {
-                survive(&change, &mut content, &mut state.random);
+                apply_partially(&change, &mut content, &mut state.random);
             }
             inode.now = content.clone();
             inode.durable = content;
@@ -273,8 +271,8 @@ impl FaultyDisk {
     }
 }
 
-/// What is left of a change that was not synced: all, nothing, or some of its sectors.
-fn survive(change: &Change, content: &mut Vec<u8>, random: &mut Random) {
+/// Applies all of an unsynced change, none of it, or some of its sectors.
+fn apply_partially(change: &Change, content: &mut Vec<u8>, random: &mut Random) {
     const SECTOR: usize = 64;
     match random.below(3) {
         0 => (),
@@ -293,8 +291,8 @@ fn survive(change: &Change, content: &mut Vec<u8>, random: &mut Random) {
 }
 
 impl State {
-    /// Counts a call that changes something, and fails it if it is its turn.
-    fn change(&mut self, sync: bool) -> io::Result<Option<Fault>> {
+    /// Counts a call that changes the disk, and returns the fault if that is due.
+    fn count_change(&mut self, sync: bool) -> io::Result<Option<Fault>> {
         if self.dead {
             return Err(io::Error::other("the process is dead"));
         }
@@ -320,15 +318,15 @@ impl State {
         }
     }
 
-    fn alive(&self) -> io::Result<()> {
+    fn check_alive(&self) -> io::Result<()> {
         if self.dead {
             return Err(io::Error::other("the process is dead"));
         }
         Ok(())
     }
 
-    fn rename_now(&mut self, change: NameChange) -> io::Result<()> {
-        if self.change(false)?.is_some() {
+    fn change_name(&mut self, change: NameChange) -> io::Result<()> {
+        if self.count_change(false)?.is_some() {
             return Err(io::Error::other("a fault was injected"));
         }
         self.now.apply(&change);
@@ -345,7 +343,7 @@ impl State {
 impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let mut state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         let inode = match state.find(path) {
             Ok(inode) => inode,
             Err(err) if mode == OpenMode::Open => return Err(err),
@@ -354,7 +352,7 @@ impl Disk for FaultyDisk {
                     return Err(io::ErrorKind::NotFound.into());
                 }
                 let inode = state.inodes.len();
-                state.rename_now(NameChange::Create(path.to_owned(), inode))?;
+                state.change_name(NameChange::Create(path.to_owned(), inode))?;
                 state.inodes.push(Inode::default());
                 inode
             }
@@ -369,7 +367,7 @@ impl Disk for FaultyDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         if !state.now.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -385,7 +383,7 @@ impl Disk for FaultyDisk {
 
     fn size(&self, path: &Path) -> io::Result<u64> {
         let state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         if state.now.dirs.contains(path) {
             return Ok(0);
         }
@@ -398,37 +396,37 @@ impl Disk for FaultyDisk {
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         if state.now.dirs.contains(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        state.rename_now(NameChange::Dir(path.to_owned()))
+        state.change_name(NameChange::Dir(path.to_owned()))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         if !state.now.dirs.contains(from) {
             state.find(from)?;
         }
-        state.rename_now(NameChange::Rename(from.to_owned(), to.to_owned()))
+        state.change_name(NameChange::Rename(from.to_owned(), to.to_owned()))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         state.find(path)?;
-        state.rename_now(NameChange::Remove(path.to_owned()))
+        state.change_name(NameChange::Remove(path.to_owned()))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.rename_now(NameChange::RemoveDir(path.to_owned()))
+        state.change_name(NameChange::RemoveDir(path.to_owned()))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        if state.change(true)?.is_some() {
+        if state.count_change(true)?.is_some() {
             return Err(io::Error::other("a fault was injected"));
         }
         let pending = std::mem::take(&mut state.pending);
@@ -477,7 +475,7 @@ impl DirectoryLock for FaultyLock {
         if !state.has_syncfs {
             return Ok(());
         }
-        if state.change(true)?.is_some() {
+        if state.count_change(true)?.is_some() {
             return Err(io::Error::other("a fault was injected"));
         }
         let state = &mut *state;
@@ -506,7 +504,7 @@ impl FaultyFile {
 impl File for FaultyFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         let content = &state.inodes[self.inode].now;
         let start = usize::try_from(position).unwrap().min(content.len());
         let count = buffer.len().min(content.len() - start);
@@ -517,7 +515,7 @@ impl File for FaultyFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
         let mut state = self.state();
-        let fault = state.change(false)?;
+        let fault = state.count_change(false)?;
         if fault.is_some() || state.random.chance(10) {
             let kept = state.random.below(bytes.len() as u64 + 1);
             // A kernel writes at least something or fails.
@@ -537,7 +535,7 @@ impl File for FaultyFile {
         let mut state = self.state();
         // Cutting back works on a full disk.
         let full = std::mem::take(&mut state.full);
-        let fault = state.change(false);
+        let fault = state.count_change(false);
         state.full |= full;
         if fault?.is_some() {
             return Err(io::Error::other("a fault was injected"));
@@ -551,13 +549,13 @@ impl File for FaultyFile {
 
     fn size(&self) -> io::Result<u64> {
         let state = self.state();
-        state.alive()?;
+        state.check_alive()?;
         Ok(state.inodes[self.inode].now.len() as u64)
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.state();
-        let fault = state.change(true)?;
+        let fault = state.count_change(true)?;
         let inode = &mut state.inodes[self.inode];
         inode.pending.clear();
         match fault {

@@ -105,7 +105,7 @@ fn a_log_on_disk_is_kafkas_byte_for_byte() {
     });
 }
 
-/// Base offsets and leader epochs are ours, all else is the client's.
+/// The log sets base offsets and leader epochs, and keeps all other bytes as the client has sent them.
 fn batches(log: &[u8]) {
     let expected = [
         (batch(3, NOW), 0, 0),

@@ -1,4 +1,4 @@
-//! The journal: what it saves, and what its replay must never undo. `crash` has it under random faults.
+//! The syncs that the journal saves, and the changes that its replay must never undo. `crash` tests it under random faults.
 
 use std::{path::Path, sync::Arc};
 
@@ -194,7 +194,7 @@ fn shorten_segment(disk: &FaultyDisk) {
     segment.set_size(segment.size().unwrap() / 5).unwrap();
 }
 
-/// Not every system tells that a file system was mounted again.
+/// Not every system shows that a file system was mounted again.
 #[test]
 fn a_journal_is_replayed_under_the_same_boot_and_shows_that_the_page_cache_is_lost() {
     for (is_short, shutdown) in [(false, ShutdownKind::Killed), (true, ShutdownKind::PowerLost)] {
@@ -257,7 +257,7 @@ fn the_journal_is_bounded() {
 #[test]
 fn a_commit_without_a_write_does_not_count_as_progress_of_the_disk() {
     let (_disk, directory, log) = committed(1, settings());
-    let before = directory.progress();
+    let before = directory.call_progress();
     directory.flush(&log, log.end_offset()).unwrap();
-    assert_eq!(directory.progress(), before);
+    assert_eq!(directory.call_progress(), before);
 }

@@ -1,4 +1,4 @@
-//! What idle logs do not cost: visits by a timer, and new files at a start.
+//! Idle logs need no visits by a timer, and no new files at a start.
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ fn the_scrub_finds_nothing() {
     for name in ["compacted-0", "transactions-0"] {
         with_log(&root, name, |log| {
             let mut offset = 0;
-            while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
+            while let Some(base_offset) = log.next_segment_to_scrub(offset..i64::MAX, i64::MAX) {
                 let findings = log.scrub_segment(base_offset, NOW, &mut |_| PaceDecision::Continue);
                 let findings = findings.unwrap().unwrap();
                 assert_eq!((findings.damaged_file, findings.rebuilt_files), (None, Vec::new()));
@@ -54,7 +54,7 @@ fn fixture() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka-3.9.0"))
 }
 
-/// Of the files in the logs' folders, it has only those with a wanted name.
+/// Copies the fixture, but only the wanted files in the logs' folders.
 fn copy(is_wanted: impl Fn(&str) -> bool) -> TempDir {
     let root = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(fixture()).unwrap().map(Result::unwrap) {

@@ -68,7 +68,7 @@ fn the_epoch_of_a_clean_stop_is_kept_until_a_start_has_opened_all_logs() {
     let again = directory(dir.path());
     assert_eq!(again.previous_broker_epoch(), Some(7));
     assert_ne!(again.shutdown(), ShutdownKind::Clean, "the metadata log may have changed");
-    again.recovered().unwrap();
+    again.mark_recovered().unwrap();
     drop(again);
     assert_eq!(directory(dir.path()).previous_broker_epoch(), None);
 }
@@ -238,7 +238,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
     let log = directory.load_log("orders-0", small(), NOW).unwrap();
     let append = |batch| log.append(&batch, 0, NOW).unwrap();
     let end = |producer, commit| append(marker(producer, 0, 0, commit));
-    // Ends in another segment than it begins in.
+    // This transaction ends in a later segment.
     append(transactional(7, 0, 1));
     for at in 0..COUNT {
         let sequence = i32::try_from(2 * at).unwrap();
@@ -268,7 +268,7 @@ fn a_read_names_the_aborted_transactions_within_it() {
         reads += 1;
     }
     assert!(reads > 60, "{reads} reads");
-    // The long one in half of them, the others once, and again where a read ends within an interval of the index.
+    // Half of the reads list the long transaction. The others are listed once, and again if a read ends within an interval of the index.
     assert!(listed < 300 + reads * 6, "{listed} listed in {reads} reads");
     let (_, none) = log.read_committed(stable, 800, true, stable, NOW).unwrap();
     assert!(none.is_empty());
@@ -283,7 +283,7 @@ fn ended_transactions_are_forgotten_with_each_round_of_retention() {
     log.append(&transactional(1, 0, 2), 0, NOW).unwrap();
     log.append(&marker(1, 0, 0, true), 0, NOW).unwrap();
     log.retain(3, NOW).unwrap();
-    // Were it still known, it would hold back who may not read its end.
+    // If the log still knew the transaction, it would lower the last stable offset at this high watermark.
     assert_eq!(log.last_stable_offset(2, NOW).unwrap(), 2);
 }
 
@@ -299,9 +299,9 @@ fn the_last_stable_offset_is_never_below_the_start() {
     assert_eq!(log.last_stable_offset(10, NOW).unwrap(), 5);
 }
 
-/// What is said in the log of the broker, one line each: message and fields.
+/// The broker's log lines, each with its message and its fields.
 #[derive(Default)]
-struct Lines(Mutex<Vec<String>>);
+struct CapturedLines(Mutex<Vec<String>>);
 
 struct Line(String);
 
@@ -311,7 +311,7 @@ impl tracing::field::Visit for Line {
     }
 }
 
-impl tracing::Subscriber for Lines {
+impl tracing::Subscriber for CapturedLines {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
         *metadata.level() <= tracing::Level::INFO
     }
@@ -354,7 +354,7 @@ fn what_has_waited_for_flush_ms_is_due() {
     assert!(log.flush_due(NOW + 6000));
 }
 
-/// `segment.ms` counts by the times of records, and `segment.jitter.ms` takes no more than itself from that.
+/// `segment.ms` counts by the timestamps of records, and the jitter shortens it by at most `segment.jitter.ms`.
 #[test]
 fn a_segment_that_was_written_to_for_segment_ms_is_followed_by_another() {
     let segments = |name: &str, jitter_ms: i64, later: i64| {
@@ -375,12 +375,12 @@ fn a_segment_that_was_written_to_for_segment_ms_is_followed_by_another() {
     }
 }
 
-/// "Where are yesterday's records?"
+/// An operator who misses records must find the reason in the broker's log.
 #[test]
-fn whatever_is_deleted_is_said() {
+fn every_deletion_is_logged() {
     let dir = tempfile::tempdir().unwrap();
-    let lines = Arc::new(Lines::default());
-    let said = |wanted: &[&str]| {
+    let lines = Arc::new(CapturedLines::default());
+    let count_logged = |wanted: &[&str]| {
         let lines = lines.0.lock().unwrap();
         let count =
             lines.iter().filter(|line| wanted.iter().all(|wanted| line.contains(wanted))).count();
@@ -389,7 +389,7 @@ fn whatever_is_deleted_is_said() {
     };
     // While a process has one subscriber, `tracing` checks whether an event is enabled only on the thread that first reaches it, and caches
     // the result. Another test would disable events for this one. With two subscribers, it checks both.
-    let _second = tracing::Dispatch::new(Lines::default());
+    let _second = tracing::Dispatch::new(CapturedLines::default());
     let _here = tracing::subscriber::set_default(Arc::clone(&lines));
     {
         let directory = directory(dir.path());
@@ -399,10 +399,14 @@ fn whatever_is_deleted_is_said() {
             log.append(&batch(10, NOW), 0, NOW).unwrap();
         }
         log.delete_records(15).unwrap();
-        said(&["INFO", "start offset moved: records were deleted by request", "from=0 to=15"]);
+        count_logged(&[
+            "INFO",
+            "start offset moved: records were deleted by request",
+            "from=0 to=15",
+        ]);
         let deleted = log.retain(300, NOW + 2000).unwrap();
         assert!(deleted > 1);
-        let each = said(&[
+        let each = count_logged(&[
             "INFO",
             "deleting a segment: its newest record is older than retention.ms=1000",
             "orders-0",
@@ -410,10 +414,10 @@ fn whatever_is_deleted_is_said() {
             "bytes=",
         ]);
         assert_eq!(each, deleted);
-        said(&["INFO", "start offset moved: segments were deleted", "from=15"]);
+        count_logged(&["INFO", "start offset moved: segments were deleted", "from=15"]);
         directory.flush(&log, 400).unwrap();
     }
-    // The power goes, and with it the end of a segment.
+    // A power cut loses the end of a segment.
     let logs = std::fs::read_dir(dir.path().join("orders-0")).unwrap();
     let mut logs: Vec<_> = logs
         .map(|entry| entry.unwrap().path())
@@ -429,11 +433,11 @@ fn whatever_is_deleted_is_said() {
     let directory = directory(dir.path());
     assert_eq!(directory.shutdown(), ShutdownKind::PowerLost);
     directory.load_log("orders-0", small(), NOW).unwrap();
-    said(&["WARN", "cut the log", damaged.to_str().unwrap()]);
-    said(&["WARN", "removed a segment", lost.to_str().unwrap()]);
+    count_logged(&["WARN", "cut the log", damaged.to_str().unwrap()]);
+    count_logged(&["WARN", "removed a segment", lost.to_str().unwrap()]);
 }
 
-/// There may be a million in a segment: an abort must not read them all.
+/// A segment may have a million aborted transactions, so an abort must not read them all.
 #[test]
 fn an_abort_does_not_read_those_before_it() {
     let reads = Arc::new(AtomicUsize::new(0));
@@ -464,14 +468,14 @@ fn an_abort_does_not_read_those_before_it() {
     let directory = open();
     let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
     (100..200).for_each(|at| abort(&log, at));
-    // Recovery looks for what is too much at its end.
+    // Recovery reads the index to truncate surplus entries.
     assert!(reads.load(Ordering::Relaxed) <= 3);
     let aborted = log.aborted(0, 400, NOW).unwrap();
     let first: Vec<i64> = aborted.iter().map(|aborted| aborted.first_offset).collect();
     assert_eq!(first, (0..200).map(|at| 2 * at).collect::<Vec<_>>());
 }
 
-/// A consumer's first question must not wait until a gigabyte of cold batches has been looked at.
+/// A consumer's first request must not wait for a scan of a gigabyte of uncached batches.
 #[test]
 fn the_first_lookup_of_transactions_reads_little_of_the_log() {
     let reads = Arc::new(AtomicUsize::new(0));
@@ -499,7 +503,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
         reads.store(0, Ordering::Relaxed);
         assert_eq!(log.last_stable_offset(batches, NOW).unwrap(), batches);
         assert_eq!(reads.load(Ordering::Relaxed), 0, "it was begun here");
-        // Killed.
+        // The process is killed.
     }
     let directory = open();
     let log = directory.load_log("orders-0", LogSettings::default(), NOW).unwrap();
@@ -509,7 +513,7 @@ fn the_first_lookup_of_transactions_reads_little_of_the_log() {
     assert!(reads <= 50, "{reads} reads for 4 MiB of such batches");
 }
 
-/// It mirrors another cluster, say: silence is not told by its records' time.
+/// A producer that mirrors another cluster writes old timestamps, so they do not show that it is idle.
 #[test]
 fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
     const DAY: i64 = 24 * 3_600_000;
@@ -535,39 +539,39 @@ fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
     assert!(again());
 }
 
-/// It would hold back the last stable offset for good.
+/// Such a transaction would hold back the last stable offset for ever.
 #[test]
-fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
+fn a_batch_that_was_verified_before_a_marker_begins_no_transaction_after_it() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.load_log("orders-0", small(), NOW).unwrap();
-    let standing = |bumps| log.verification_guard(1, 0, bumps, NOW);
-    let append = |standing, bumps, sequence| {
-        let origin = AppendOrigin::Transaction { standing, bumps };
+    let guard = |bumps_epoch| log.verification_guard(1, 0, bumps_epoch, NOW);
+    let append = |guard, bumps_epoch, sequence| {
+        let origin = AppendOrigin::Transaction { standing: guard, bumps: bumps_epoch };
         log.append_from(&transactional(1, sequence, 2), 0, origin, NOW)
     };
     let refused = |outcome| matches!(outcome, Err(Error::InvalidTxnState { .. }));
-    let late = standing(false).unwrap();
+    let late = guard(false).unwrap();
     assert_eq!(late, VerificationGuard::Verified { marker_count: 0 });
     assert!(refused(append(VerificationGuard::Open, false, 0)), "it is not open");
     append(late, false, 0).unwrap();
-    assert_eq!(standing(false).unwrap(), VerificationGuard::Open);
+    assert_eq!(guard(false).unwrap(), VerificationGuard::Open);
     append(VerificationGuard::Open, false, 2).unwrap();
     let end = AppendOrigin::Coordinator { transaction_version: 0 };
     log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     assert!(refused(append(late, false, 4)));
     assert!(refused(append(VerificationGuard::Open, false, 4)));
     assert_eq!(log.last_stable_offset(5, NOW).unwrap(), 5);
-    // A retry of what was in time is recognised all the same.
+    // The retry of a batch from before the marker is still recognised.
     assert!(append(late, false, 2).unwrap().duplicate.is_some());
-    append(standing(false).unwrap(), false, 4).unwrap();
+    append(guard(false).unwrap(), false, 4).unwrap();
     assert_eq!(log.last_stable_offset(7, NOW).unwrap(), 5);
 
-    // Where each transaction has an epoch of its own that alone tells who comes late, and all begin at 0.
+    // If each transaction has its own epoch, the epoch alone identifies a late batch, and each transaction begins with sequence 0.
     let end = AppendOrigin::Coordinator { transaction_version: 2 };
     log.append_from(&marker(1, 1, 0, true), 0, end, NOW).unwrap();
     let fenced = |outcome| matches!(outcome, Err(Error::InvalidProducerEpoch { .. }));
-    assert!(fenced(standing(true).map(|_| ())));
+    assert!(fenced(guard(true).map(|_| ())));
     let unknown = AppendOrigin::Transaction {
         standing: VerificationGuard::Verified { marker_count: 0 },
         bumps: true,
@@ -591,8 +595,8 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
         log.append(&batch(3, NOW), 0, NOW).unwrap();
     }
     log.truncate(log.end_offset() - 3, NOW).unwrap();
-    let append = |standing| {
-        let origin = AppendOrigin::Transaction { standing, bumps: false };
+    let append = |guard| {
+        let origin = AppendOrigin::Transaction { standing: guard, bumps: false };
         log.append_from(&transactional(1, 0, 2), 0, origin, NOW)
     };
     assert!(matches!(append(late), Err(Error::InvalidTxnState { .. })));
@@ -697,7 +701,7 @@ fn retention_deletes_from_the_start_and_readers_finish() {
 }
 
 #[test]
-fn a_follower_takes_batches_from_a_time_of_larger_segments() {
+fn a_follower_accepts_a_batch_larger_than_segment_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.load_log("orders-0", small(), NOW).unwrap();
@@ -726,18 +730,18 @@ fn nothing_is_called_committed_that_was_truncated_or_deleted() {
         log.append(&batch(1, NOW), 1, NOW).unwrap();
     }
     let committed = [("orders-0".to_owned(), 7), ("orders-1".to_owned(), 3)];
-    directory.write_committed(|| committed.into_iter().collect()).unwrap();
+    directory.checkpoint_high_watermarks(|| committed.into_iter().collect()).unwrap();
     log.truncate(5, NOW).unwrap();
     drop(log);
     // As after a crash: the directory is not closed.
     drop(directory);
 
     let directory = self::directory(dir.path());
-    assert_eq!(directory.committed_offset("orders-0"), Some(5));
-    assert_eq!(directory.committed_offset("orders-1"), Some(3));
+    assert_eq!(directory.checkpointed_high_watermark("orders-0"), Some(5));
+    assert_eq!(directory.checkpointed_high_watermark("orders-1"), Some(3));
     // A log of another topic with the same name.
     directory.load_log("orders-1", small(), NOW).unwrap();
-    assert_eq!(directory.committed_offset("orders-1"), None);
+    assert_eq!(directory.checkpointed_high_watermark("orders-1"), None);
 }
 
 #[test]
@@ -770,7 +774,7 @@ fn a_follower_truncates_and_goes_on() {
 }
 
 #[test]
-fn one_sync_serves_all_who_wait() {
+fn one_sync_serves_all_waiting_flushes() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.load_log("orders-0", small(), NOW).unwrap();
@@ -791,7 +795,7 @@ fn one_sync_serves_all_who_wait() {
 }
 
 #[test]
-fn a_directory_is_held_by_one_and_knows_its_logs() {
+fn a_directory_is_locked_by_one_owner_and_lists_its_logs() {
     let dir = tempfile::tempdir().unwrap();
     let held = directory(dir.path());
     let again = Directory::open(disk::real(), dir.path(), &identity(), 64, NOW).unwrap_err();

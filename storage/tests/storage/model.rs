@@ -1,11 +1,10 @@
 //! A log against a model of it: a list of batches.
 //!
-//! Each seed is one life of a log: random appends of plain, idempotent and transactional producers and of a
-//! leader to its follower, reads at random, look-ups by time, deletions, truncations, retention, compaction,
-//! clean stops and kills. After each step the log tells what the list tells. A failure prints its seed:
-//! `MODEL_SEED=n cargo test -p sordini-storage --test storage model::` repeats it, and `MODEL_SEEDS=n` runs as many.
+//! Each seed is one scenario: random appends of plain, idempotent and transactional producers and of a follower, reads, lookups by time,
+//! deletions, truncations, retention, compaction, clean stops and kills. After each step the log must agree with the list. A failure prints
+//! its seed. `MODEL_SEED=n cargo test -p sordini-storage --test storage model::` repeats it, and `MODEL_SEEDS=n` runs that many.
 //!
-//! What a failing disk does to a log is another test's matter: `crash.rs`.
+//! `crash.rs` tests a log on a failing disk.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -31,7 +30,7 @@ use crate::{
 };
 
 /// Seeds that have failed once.
-const FAILED: [u64; 3] = [1296, 1691, 2037];
+const REGRESSION_SEEDS: [u64; 3] = [1296, 1691, 2037];
 
 #[test]
 fn a_log_is_a_list_of_batches() {
@@ -39,11 +38,11 @@ fn a_log_is_a_list_of_batches() {
         Ok(seed) => vec![seed.parse().expect("a number")],
         Err(_) => {
             let count = std::env::var("MODEL_SEEDS").map_or(250, |count| count.parse().unwrap());
-            FAILED.into_iter().chain(0..count).collect()
+            REGRESSION_SEEDS.into_iter().chain(0..count).collect()
         }
     };
     for seed in seeds {
-        let result = std::panic::catch_unwind(|| Life::new(seed).live());
+        let result = std::panic::catch_unwind(|| Scenario::new(seed).run());
         if let Err(panic) = result {
             eprintln!("MODEL_SEED={seed}");
             std::panic::resume_unwind(panic);
@@ -57,7 +56,7 @@ const DELETE_RETENTION_MS: i64 = 40;
 const RETENTION_MS: i64 = 150;
 const RETENTION_BYTES: i64 = 6000;
 
-const SETTINGS: CompactionSettings = CompactionSettings {
+const COMPACTION: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 700,
@@ -65,7 +64,7 @@ const SETTINGS: CompactionSettings = CompactionSettings {
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Rec {
+struct ModelRecord {
     offset: i64,
     timestamp: i64,
     key: Option<Bytes>,
@@ -74,32 +73,36 @@ struct Rec {
 
 /// A batch as it must be read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Entry {
+struct ModelBatch {
     header: BatchHeader,
     bytes: Bytes,
-    records: Vec<Rec>,
+    records: Vec<ModelRecord>,
 }
 
-impl Entry {
-    fn of(batch: &Batch) -> Entry {
+impl ModelBatch {
+    fn of(batch: &Batch) -> ModelBatch {
         let records = batch.records(1 << 20).unwrap().map(|record| {
             let record = record.unwrap();
-            Rec {
+            ModelRecord {
                 offset: record.offset,
                 timestamp: record.timestamp,
                 key: record.key,
                 value: record.value,
             }
         });
-        Entry { header: *batch.header(), bytes: batch.bytes().clone(), records: records.collect() }
+        ModelBatch {
+            header: *batch.header(),
+            bytes: batch.bytes().clone(),
+            records: records.collect(),
+        }
     }
 
-    /// What the log makes of a batch that is appended.
-    fn stored(batch: &Batch, base_offset: i64, leader_epoch: i32) -> Entry {
+    /// Returns the batch as the log stores it.
+    fn stored(batch: &Batch, base_offset: i64, leader_epoch: i32) -> ModelBatch {
         let mut bytes = batch.bytes().to_vec();
         bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
         bytes[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
-        Entry::of(&Batch::parse(bytes.into()).unwrap())
+        ModelBatch::of(&Batch::parse(bytes.into()).unwrap())
     }
 
     fn last(&self) -> i64 {
@@ -107,9 +110,9 @@ impl Entry {
     }
 }
 
-/// A batch of a producer, or a marker that ended its transaction. Remembered when the batch is gone.
+/// A producer's batch, or a marker that has ended its transaction. The model keeps it after the log has deleted it.
 #[derive(Debug, Clone)]
-struct Written {
+struct ProducerBatch {
     header: BatchHeader,
     batch: Batch,
     commit: Option<bool>,
@@ -119,13 +122,13 @@ struct Written {
 struct Transaction {
     producer: i64,
     first: i64,
-    /// The offset of its marker, and what that says.
+    /// The offset of the transaction's marker, and whether that commits.
     end: Option<(i64, bool)>,
 }
 
-fn transactions<'a>(written: impl Iterator<Item = &'a Written>) -> Vec<Transaction> {
+fn transactions<'a>(written: impl Iterator<Item = &'a ProducerBatch>) -> Vec<Transaction> {
     let mut all: Vec<Transaction> = Vec::new();
-    for Written { header, commit, .. } in written {
+    for ProducerBatch { header, commit, .. } in written {
         let open = all.iter_mut().find(|it| it.producer == header.producer_id && it.end.is_none());
         match (open, commit) {
             (Some(open), Some(commit)) => open.end = Some((header.base_offset, *commit)),
@@ -140,20 +143,22 @@ fn transactions<'a>(written: impl Iterator<Item = &'a Written>) -> Vec<Transacti
     all
 }
 
-/// Of a producer.
+/// The expected state of one producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Known {
+struct ModelProducer {
     epoch: i16,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction.
     open: Option<i64>,
     /// Sequence and offset of its last record.
     last: Option<(i32, i64)>,
 }
 
-fn known<'a>(written: impl Iterator<Item = &'a Written> + Clone) -> BTreeMap<i64, Known> {
+fn producer_states<'a>(
+    written: impl Iterator<Item = &'a ProducerBatch> + Clone,
+) -> BTreeMap<i64, ModelProducer> {
     let mut all = BTreeMap::new();
-    for Written { header, commit, .. } in written.clone() {
-        let known = all.entry(header.producer_id).or_insert(Known {
+    for ProducerBatch { header, commit, .. } in written.clone() {
+        let known = all.entry(header.producer_id).or_insert(ModelProducer {
             epoch: header.producer_epoch,
             open: None,
             last: None,
@@ -169,7 +174,7 @@ fn known<'a>(written: impl Iterator<Item = &'a Written> + Clone) -> BTreeMap<i64
     all
 }
 
-struct Life {
+struct Scenario {
     seed: u64,
     random: Random,
     disk: FaultyDisk,
@@ -177,23 +182,23 @@ struct Life {
     clock: i64,
     leader_epoch: i32,
     high_watermark: i64,
-    /// Ascending; those below `start` as long as their segment is there.
-    entries: Vec<Entry>,
+    /// The batches in ascending order. Those below `start` stay as long as their segment exists.
+    entries: Vec<ModelBatch>,
     start: i64,
     end: i64,
     /// The start offset that a kill leaves.
     checkpointed_start: i64,
-    written: Vec<Written>,
+    written: Vec<ProducerBatch>,
     /// Leader epochs and where they begin.
     epochs: Vec<(i32, i64)>,
-    /// Markers below may count as known to all: a log that was opened or cut off has lost sight of them.
-    settled: i64,
+    /// The log end offset at the last start or truncation. The log has forgotten the markers below it, so they may count as replicated.
+    reloaded_end: i64,
 }
 
 type Opened = (Directory, Arc<Log>);
 
-impl Life {
-    fn new(seed: u64) -> Life {
+impl Scenario {
+    fn new(seed: u64) -> Scenario {
         let mut random = Random::new(seed);
         let delete = random.chance(60);
         let compact = !delete || random.chance(30);
@@ -211,7 +216,7 @@ impl Life {
             compact,
             ..LogSettings::default()
         };
-        Life {
+        Scenario {
             seed,
             disk: FaultyDisk::new(seed, Path::new(ROOT)),
             random,
@@ -225,11 +230,11 @@ impl Life {
             checkpointed_start: 0,
             written: Vec::new(),
             epochs: Vec::new(),
-            settled: 0,
+            reloaded_end: 0,
         }
     }
 
-    fn live(mut self) {
+    fn run(mut self) {
         let mut opened = self.open(ShutdownKind::PowerLost);
         for _ in 0..60 + self.random.below(120) {
             self.clock += i64::try_from(self.random.below(4)).unwrap();
@@ -240,15 +245,15 @@ impl Life {
             }
             match step {
                 0..50 => self.append(log),
-                50..58 => self.refused(log),
-                58..64 => self.assigned(log),
-                64..74 => self.advance(),
+                50..58 => self.append_invalid(log),
+                58..64 => self.append_as_follower(log),
+                64..74 => self.advance_high_watermark(),
                 74..77 => assert_eq!(log.flush().unwrap(), self.end),
                 77..79 => self.truncate(log),
                 79..82 => self.delete_records(directory, log),
                 82..87 => self.retain(log),
                 87..93 => self.compact(directory, log),
-                93..95 => self.lead(log),
+                93..95 => self.begin_leader_epoch(log),
                 95..97 => opened = self.close(opened),
                 97..99 => opened = self.kill(opened),
                 _ => self.scan(log),
@@ -267,7 +272,7 @@ impl Life {
             Directory::open(self.disk.disk(), root, &identity(), 8, self.clock).unwrap();
         assert_eq!(directory.shutdown(), expected);
         let log = directory.load_log(NAME, self.settings.clone(), self.clock).unwrap();
-        directory.recovered().unwrap();
+        directory.mark_recovered().unwrap();
         (directory, log)
     }
 
@@ -285,7 +290,7 @@ impl Life {
     }
 
     fn after_restart(&mut self, shutdown: ShutdownKind) -> Opened {
-        // A log that was cut off inside of a hole has forgotten the hole, as Kafka's has.
+        // A log that was truncated inside a gap forgets the gap, as in Kafka.
         let last = self.entries.last().map_or(0, |it| it.header.next_offset());
         let newest = self.segments().last().map_or(0, |(base, _)| *base);
         self.end = last.max(newest);
@@ -299,7 +304,7 @@ impl Life {
             self.start
         );
         self.start = start;
-        // Those that a deletion had passed are found in the batches again.
+        // Recovery finds the epochs that a deletion had dropped in the batches again.
         let known = std::mem::take(&mut self.epochs);
         let first_known = known.first().map_or(self.end, |(_, first)| *first);
         let again = self.entries.iter().filter(|it| it.last() >= start);
@@ -311,24 +316,24 @@ impl Life {
             }
         }
         if self.start == self.end {
-            // Whether the last epoch is known of an empty log depends on whether its files are empty too.
+            // An empty log knows its last epoch only if its files still have batches.
             let latest = self.entries.last().map(|it| (it.header.leader_epoch, self.end));
             self.epochs = opened.1.epochs();
             assert!(self.epochs.iter().all(|epoch| Some(*epoch) == latest));
         }
-        self.settled = self.end;
+        self.reloaded_end = self.end;
         self.scan(&opened.1);
         self.check_producers(&opened.1);
         opened
     }
 
-    // What is done to both.
+    // The operations below change both the log and the model.
 
     fn batch(&mut self, mut builder: BatchBuilder) -> Batch {
         let codec = Compression::ALL[usize::try_from(self.seed % 5).unwrap()];
         builder = builder.compression(codec, None);
         for _ in 0..=self.random.below(3) {
-            // Times come as producers' clocks have them.
+            // The producers' clocks differ a little.
             let timestamp = self.clock + i64::try_from(self.random.below(30)).unwrap() - 15;
             let key = format!("key-{}", self.random.below(12));
             let size = usize::try_from(self.random.below(120)).unwrap();
@@ -344,7 +349,7 @@ impl Life {
         let (batch, commit) = if producer < 0 {
             (self.batch(BatchBuilder::new()), None)
         } else {
-            let last = self.last_of(producer);
+            let last = self.last_batch_of(producer);
             let open = self.is_open(producer);
             let (epoch, next) = match last.map(|last| last.header) {
                 Some(last) if open || !self.random.chance(5) => {
@@ -377,23 +382,23 @@ impl Life {
     }
 
     fn push(&mut self, batch: &Batch, base_offset: i64, commit: Option<bool>) {
-        let entry = Entry::stored(batch, base_offset, self.leader_epoch);
+        let entry = ModelBatch::stored(batch, base_offset, self.leader_epoch);
         if self.epochs.last().map(|(epoch, _)| *epoch) != Some(self.leader_epoch) {
-            // One that had nothing to its name is forgotten.
+            // An epoch without records is forgotten.
             self.epochs.retain(|(_, first)| *first < base_offset);
             self.epochs.push((self.leader_epoch, base_offset));
         }
         self.end = entry.header.next_offset();
         if entry.header.has_producer() {
-            self.written.push(Written { header: entry.header, batch: batch.clone(), commit });
+            self.written.push(ProducerBatch { header: entry.header, batch: batch.clone(), commit });
         }
         self.entries.push(entry);
     }
 
-    /// What producers send and must not be appended: retries, gaps, zombies.
-    fn refused(&mut self, log: &Log) {
+    /// Sends batches that must not be appended: retries, sequence gaps and fenced epochs.
+    fn append_invalid(&mut self, log: &Log) {
         let producer = i64::try_from(self.random.below(4)).unwrap();
-        let Some(last) = self.last_of(producer).cloned() else {
+        let Some(last) = self.last_batch_of(producer).cloned() else {
             return;
         };
         let header = last.header;
@@ -422,21 +427,21 @@ impl Life {
         }
     }
 
-    /// As a follower, of a leader whose log has holes.
-    fn assigned(&mut self, log: &Log) {
-        // A follower begins with a look for what it has and its leader has not.
+    /// Appends as the follower of a leader whose log has gaps.
+    fn append_as_follower(&mut self, log: &Log) {
+        // A follower first truncates what its leader does not have.
         assert_eq!(log.truncate(self.end, self.clock).unwrap(), self.end);
         self.epochs.retain(|(_, first)| *first < self.end);
         let mut next = self.end + i64::try_from(self.random.below(4)).unwrap();
         let mut batches = Vec::new();
         for _ in 0..=self.random.below(4) {
             let batch = self.batch(BatchBuilder::new());
-            let entry = Entry::stored(&batch, next, self.leader_epoch);
+            let entry = ModelBatch::stored(&batch, next, self.leader_epoch);
             batches.push(Batch::parse(entry.bytes).unwrap());
             next = entry.header.next_offset() + i64::try_from(self.random.below(3)).unwrap();
         }
         if let Some(below) = self.end.checked_sub(1).filter(|below| *below >= 0) {
-            let entry = Entry::stored(&batches[0], below, self.leader_epoch);
+            let entry = ModelBatch::stored(&batches[0], below, self.leader_epoch);
             let wrong = log.append_assigned(&[Batch::parse(entry.bytes).unwrap()], self.clock);
             assert!(matches!(wrong, Err(Error::UnexpectedOffset { .. })), "{wrong:?}");
         }
@@ -449,7 +454,7 @@ impl Life {
     }
 
     /// The high watermark moves to the end of some batch.
-    fn advance(&mut self) {
+    fn advance_high_watermark(&mut self) {
         let above = self
             .entries
             .iter()
@@ -465,8 +470,8 @@ impl Life {
         }
     }
 
-    /// A new epoch begins. Its leader says so before it writes anything; followers find out by its first batch.
-    fn lead(&mut self, log: &Log) {
+    /// Begins a leader epoch. A leader assigns it before it writes, and a follower learns of it from its first batch.
+    fn begin_leader_epoch(&mut self, log: &Log) {
         self.leader_epoch += 1;
         if self.random.chance(70) {
             log.assign_epoch(self.leader_epoch).unwrap();
@@ -477,11 +482,11 @@ impl Life {
 
     fn truncate(&mut self, log: &Log) {
         let floor = self.high_watermark.max(self.start);
-        let to = self.between(floor, self.end + 3);
+        let to = self.random_between(floor, self.end + 3);
         let got = log.truncate(to, self.clock).unwrap();
         if to >= self.end {
             assert_eq!(got, self.end);
-            // Of an epoch that has not written anything nothing stays.
+            // An epoch without records is forgotten.
             self.epochs.retain(|(_, first)| *first < self.end);
             return;
         }
@@ -502,13 +507,13 @@ impl Life {
         self.written.retain(|it| it.header.last_offset() < end);
         self.epochs.retain(|(_, first)| *first < end);
         self.end = end;
-        self.settled = end;
+        self.reloaded_end = end;
         self.high_watermark = self.high_watermark.min(end);
         self.check_producers(log);
     }
 
     fn delete_records(&mut self, directory: &Directory, log: &Log) {
-        let before = self.between(self.start, self.high_watermark.max(self.start));
+        let before = self.random_between(self.start, self.high_watermark.max(self.start));
         assert_eq!(log.delete_records(before).unwrap(), before);
         self.move_start(before);
         if self.random.chance(50) {
@@ -588,7 +593,7 @@ impl Life {
             return;
         }
         let done =
-            log.compact(&dirty, &SETTINGS, self.clock, &mut |_| PaceDecision::Continue).unwrap();
+            log.compact(&dirty, &COMPACTION, self.clock, &mut |_| PaceDecision::Continue).unwrap();
         // Nothing that was below the start comes back from now on.
         self.checkpointed_start = self.start;
         let Some(cleaned) = done.cleaned else {
@@ -600,15 +605,15 @@ impl Life {
         self.entries = left;
     }
 
-    // What is known.
+    // The functions below query the model.
 
-    fn between(&mut self, from: i64, to: i64) -> i64 {
+    fn random_between(&mut self, from: i64, to: i64) -> i64 {
         from + i64::try_from(self.random.below(u64::try_from(to - from + 1).unwrap())).unwrap()
     }
 
     /// The last batch of records of a producer.
-    fn last_of(&self, producer: i64) -> Option<&Written> {
-        let of = |it: &&Written| it.header.producer_id == producer && it.commit.is_none();
+    fn last_batch_of(&self, producer: i64) -> Option<&ProducerBatch> {
+        let of = |it: &&ProducerBatch| it.header.producer_id == producer && it.commit.is_none();
         self.written.iter().rfind(of)
     }
 
@@ -636,7 +641,7 @@ impl Life {
         segments
     }
 
-    // What is compared.
+    // The functions below compare the log with the model.
 
     fn check(&mut self, log: &Log) {
         assert_eq!((log.start_offset(), log.end_offset()), (self.start, self.end));
@@ -651,7 +656,7 @@ impl Life {
         self.check_aborted(log);
     }
 
-    /// All as it is read from the start on.
+    /// Reads the whole log from its start offset, and compares it with the model.
     fn scan(&self, log: &Log) {
         let mut next = self.start;
         let mut expected = self.entries.iter().filter(|it| it.last() >= self.start);
@@ -663,14 +668,14 @@ impl Life {
             };
             next = last.header().next_offset();
             for batch in &batches {
-                assert_eq!(Some(&Entry::of(batch)), expected.next());
+                assert_eq!(Some(&ModelBatch::of(batch)), expected.next());
             }
         }
         assert_eq!(expected.next(), None);
     }
 
-    /// All that the files hold, below the start too.
-    fn on_disk(&self) -> Vec<Entry> {
+    /// Returns all batches in the files, including those below the start offset.
+    fn on_disk(&self) -> Vec<ModelBatch> {
         let disk = self.disk.disk();
         let mut found = Vec::new();
         for (base, size) in self.segments() {
@@ -678,13 +683,13 @@ impl Life {
             let mut bytes = vec![0; usize::try_from(size).unwrap()];
             let file = disk.open(&path, OpenMode::Open).unwrap();
             assert_eq!(file.read_at(&mut bytes, 0).unwrap(), bytes.len());
-            found.extend(whole_batches(bytes.into()).iter().map(Entry::of));
+            found.extend(whole_batches(bytes.into()).iter().map(ModelBatch::of));
         }
         found
     }
 
     fn check_read(&mut self, log: &Log, stable: i64) {
-        let offset = self.between((self.start - 3).max(0), self.end + 2);
+        let offset = self.random_between((self.start - 3).max(0), self.end + 2);
         let max = usize::try_from(self.random.below(1500)).unwrap();
         let min_one = self.random.chance(50);
         let end = match self.random.below(3) {
@@ -704,7 +709,7 @@ impl Life {
         let found = slice.read().unwrap();
         assert_eq!(found.len(), slice.size());
         let readable = self.entries.iter().filter(|it| it.last() >= offset);
-        let readable: Vec<&Entry> = readable.take_while(|it| it.last() < end).collect();
+        let readable: Vec<&ModelBatch> = readable.take_while(|it| it.last() < end).collect();
         let mut rest = &found[..];
         for entry in &readable {
             let (one, more) = rest.split_at(entry.bytes.len().min(rest.len()));
@@ -727,7 +732,7 @@ impl Life {
     }
 
     fn check_time(&mut self, log: &Log) {
-        let timestamp = self.between(self.clock - 150, self.clock + 20);
+        let timestamp = self.random_between(self.clock - 150, self.clock + 20);
         let found = log.offset_for_timestamp(timestamp).unwrap();
         let mut records = self.entries.iter().flat_map(|entry| {
             let epoch = entry.header.leader_epoch;
@@ -739,9 +744,9 @@ impl Life {
             expected.map(|(it, epoch)| (it.offset, it.timestamp, Some(epoch))),
             "the first at {timestamp}"
         );
-        // What compaction has emptied still has its time, and nothing to point at.
+        // A batch that compaction has emptied still has its timestamp, but no record to return.
         let newest = self.entries.iter().map(|it| it.header.max_timestamp).max();
-        let of = |it: &&Entry| Some(it.header.max_timestamp) == newest;
+        let of = |it: &&ModelBatch| Some(it.header.max_timestamp) == newest;
         let first = self.entries.iter().find(of);
         if let Some(first) = first.filter(|first| !first.records.is_empty()) {
             let found = log.offset_of_max_timestamp().unwrap().unwrap();
@@ -755,7 +760,7 @@ impl Life {
         let Some(latest) = self.epochs.last().map(|(epoch, _)| *epoch) else {
             return;
         };
-        let epoch = i32::try_from(self.between(0, i64::from(latest) + 1)).unwrap();
+        let epoch = i32::try_from(self.random_between(0, i64::from(latest) + 1)).unwrap();
         let floor = self.epochs.iter().rfind(|(it, _)| *it <= epoch);
         let above = self.epochs.iter().find(|(it, _)| *it > epoch);
         let expected = match (floor, above) {
@@ -777,8 +782,9 @@ impl Life {
                 .map_or(self.high_watermark, |first| first.max(self.start).min(self.high_watermark))
         };
         let above = self.high_watermark;
-        let certain =
-            |it: &Transaction| it.end.is_none_or(|(marker, _)| marker >= above.max(self.settled));
+        let certain = |it: &Transaction| {
+            it.end.is_none_or(|(marker, _)| marker >= above.max(self.reloaded_end))
+        };
         let possible = |it: &Transaction| it.end.is_none_or(|(marker, _)| marker >= above);
         assert!(
             (lowest(&possible)..=lowest(&certain)).contains(&found),
@@ -791,8 +797,8 @@ impl Life {
     }
 
     fn check_aborted(&mut self, log: &Log) {
-        let from = self.between(self.start, self.end);
-        let to = self.between(from, self.end);
+        let from = self.random_between(self.start, self.end);
+        let to = self.random_between(from, self.end);
         let found = log.aborted(from, to, self.clock).unwrap();
         let transactions = self.transactions();
         let aborted = |it: &Transaction| match it.end {
@@ -805,7 +811,7 @@ impl Life {
             assert!(is_known, "{it:?} is none of {known:?}");
         }
         for (producer, first, last) in known {
-            let of = |it: &&Entry| {
+            let of = |it: &&ModelBatch| {
                 let header = &it.header;
                 header.producer_id == producer
                     && (first..last).contains(&header.base_offset)
@@ -826,11 +832,11 @@ impl Life {
     /// The producer state is that of all that was ever written, whichever records are left.
     fn check_producers(&self, log: &Log) {
         let found: BTreeMap<i64, _> = log.producers(self.clock).unwrap().into_iter().collect();
-        let found: BTreeMap<i64, Known> = found
+        let found: BTreeMap<i64, ModelProducer> = found
             .into_iter()
             .map(|(id, found)| {
                 let last = found.batches.back();
-                let known = Known {
+                let known = ModelProducer {
                     epoch: found.epoch,
                     open: found.current_txn_first_offset,
                     last: last.map(|last| (last.last_sequence, last.last_offset)),
@@ -838,13 +844,13 @@ impl Life {
                 (id, known)
             })
             .collect();
-        assert_eq!(found, known(self.written.iter()));
+        assert_eq!(found, producer_states(self.written.iter()));
     }
 
-    /// What compaction up to `cleaned` has left is what it had to leave.
-    fn check_compacted(&self, left: &[Entry], cleaned: i64) {
+    /// Checks that a compaction up to `cleaned` has left exactly the records that it must keep.
+    fn check_compacted(&self, left: &[ModelBatch], cleaned: i64) {
         let transactions = self.transactions();
-        let fate = |entry: &Entry| {
+        let is_committed = |entry: &ModelBatch| {
             let header = &entry.header;
             let of = |it: &&Transaction| {
                 it.producer == header.producer_id
@@ -859,7 +865,7 @@ impl Life {
         };
         let mut newest = BTreeMap::new();
         for entry in &self.entries {
-            if entry.header.is_control() || fate(entry) != Some(true) {
+            if entry.header.is_control() || is_committed(entry) != Some(true) {
                 continue;
             }
             let below = entry.records.iter().filter(|it| it.offset < cleaned);
@@ -868,7 +874,7 @@ impl Life {
         let mut kept = left.iter().peekable();
         for entry in &self.entries {
             let header = &entry.header;
-            let same = |it: &&Entry| it.header.base_offset == header.base_offset;
+            let same = |it: &&ModelBatch| it.header.base_offset == header.base_offset;
             let now = kept.next_if(|it| same(it));
             if header.base_offset >= cleaned {
                 assert_eq!(now, Some(entry), "above {cleaned} nothing changes");
@@ -890,11 +896,11 @@ impl Life {
             let (below, records) = records.split_at(from);
             assert!(below.iter().all(|it| entry.records.contains(it)));
             let expired = header.delete_horizon().is_some_and(|at| at <= self.clock);
-            let expected: Vec<Rec> = entry
+            let expected: Vec<ModelRecord> = entry
                 .records
                 .iter()
                 .filter(|it| it.offset >= self.start)
-                .filter(|it| fate(entry) == Some(true) && newest[&it.key] == it.offset)
+                .filter(|it| is_committed(entry) == Some(true) && newest[&it.key] == it.offset)
                 .filter(|it| it.value.is_some() || !expired)
                 .cloned()
                 .collect();
@@ -907,14 +913,14 @@ impl Life {
         }
         assert_eq!(kept.next(), None, "nothing comes from nowhere");
         for id in 0..4 {
-            let last = self.last_of(id).map(|it| it.header.base_offset);
-            let has = |all: &[Entry]| all.iter().any(|it| Some(it.header.base_offset) == last);
+            let last = self.last_batch_of(id).map(|it| it.header.base_offset);
+            let has = |all: &[ModelBatch]| all.iter().any(|it| Some(it.header.base_offset) == last);
             assert_eq!(has(&self.entries), has(left), "the last batch of {id}");
         }
     }
 
     /// A marker stays while there are records of its transaction, and then for some time.
-    fn check_marker(&self, left: &[Entry], marker: &Entry, records: &[Rec]) {
+    fn check_marker(&self, left: &[ModelBatch], marker: &ModelBatch, records: &[ModelRecord]) {
         if !records.is_empty() {
             assert_eq!(records, marker.records);
             return;
@@ -926,7 +932,7 @@ impl Life {
                 && it.header.base_offset < header.base_offset
         });
         let before = before.map_or(0, |it| it.header.base_offset);
-        let of = |it: &&Entry| {
+        let of = |it: &&ModelBatch| {
             it.header.producer_id == header.producer_id
                 && it.header.is_transactional()
                 && (before..header.base_offset).contains(&it.header.base_offset)

@@ -1,5 +1,4 @@
-//! Readers of a log that is appended to, rolled, cut at its start and compacted at the same time: each sees
-//! all there is, in order, whole.
+//! Readers of a log during appends, rolls, retention and compaction. Each reader sees all records, intact and in order.
 
 use std::{
     path::Path,
@@ -21,7 +20,7 @@ use crate::common::{NOW, identity, whole_batches};
 const NAME: &str = "orders-0";
 const KEYS: i64 = 7;
 
-const SETTINGS: CompactionSettings = CompactionSettings {
+const COMPACTION: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 1 << 12,
@@ -40,17 +39,17 @@ fn settings() -> LogSettings {
     }
 }
 
-/// A log under change, and what is known of it by who changes it.
-struct Changing<'a> {
+/// A log that is being changed, and the facts that its writer shares with the readers.
+struct SharedLog<'a> {
     log: &'a Log,
-    /// Compaction has made holes below, or may be about to.
+    /// Compaction has left gaps below this offset, or is about to.
     holes_below: AtomicI64,
     ended: AtomicBool,
 }
 
-impl Changing<'_> {
+impl SharedLog<'_> {
     /// Reads from the start to the end, over and over, until the changes have ended and all is read.
-    fn read_on(&self, max_bytes: usize) -> u64 {
+    fn read_repeatedly(&self, max_bytes: usize) -> u64 {
         let mut batches = 0;
         loop {
             let ended = self.ended.load(Ordering::Acquire);
@@ -78,7 +77,7 @@ impl Changing<'_> {
         }
     }
 
-    /// How many batches there were at `next`, which moves behind them. `None` at the end.
+    /// Reads at `next`, and advances it. Returns the number of batches, or `None` at the end of the log.
     fn next_batches(&self, next: &mut i64, max_bytes: usize) -> Option<u64> {
         let end = self.log.end_offset();
         if *next >= end {
@@ -95,13 +94,13 @@ impl Changing<'_> {
         };
         let bytes = match slice.read() {
             Ok(bytes) => bytes,
-            // Compacted twice since it was found: it can be found again.
+            // Two compactions have run since the lookup, so the read is repeated.
             Err(Error::Gone { .. }) if self.holes_below.load(Ordering::Acquire) > *next => {
                 return Some(0);
             }
             Err(err) => panic!("{err}"),
         };
-        // Which looks at each CRC.
+        // This checks each CRC.
         let batches = whole_batches(bytes);
         let holes_below = self.holes_below.load(Ordering::Acquire);
         for batch in &batches {
@@ -116,7 +115,7 @@ impl Changing<'_> {
             *next = header.next_offset();
         }
         if batches.is_empty() {
-            // All up to the end of a moment ago has gone since.
+            // Compaction has removed all records below the outdated end offset.
             assert!(end <= holes_below, "nothing at {next} below {end}");
             *next = end;
         }
@@ -124,7 +123,7 @@ impl Changing<'_> {
     }
 }
 
-/// Records that tell of themselves where they belong.
+/// Returns a batch whose records have their own offsets as their values.
 fn batch(first: i64, count: i64) -> Batch {
     let mut builder = BatchBuilder::new();
     for offset in first..first + count {
@@ -142,31 +141,31 @@ fn check(batch: &Batch) {
     }
 }
 
-/// Appends so many batches and calls `change` after each, with readers at work.
+/// Appends this many batches and calls `change` after each, while other threads read.
 fn with_readers(
     settings: LogSettings,
     batches: i64,
-    change: impl Fn(&Directory, &Changing<'_>, i64),
+    change: impl Fn(&Directory, &SharedLog<'_>, i64),
 ) {
     let root = tempfile::tempdir().unwrap();
-    // Few files at a time: they are opened again and again, under whatever name they have by then.
+    // Few files stay open, so they are reopened often, under their current names.
     let directory = open(root.path(), 4);
     let log = directory.load_log(NAME, settings, NOW).unwrap();
-    let changing =
-        Changing { log: &log, holes_below: AtomicI64::new(0), ended: AtomicBool::new(false) };
+    let shared =
+        SharedLog { log: &log, holes_below: AtomicI64::new(0), ended: AtomicBool::new(false) };
     std::thread::scope(|scope| {
         let readers = [
-            scope.spawn(|| changing.follow(500)),
-            scope.spawn(|| changing.read_on(700)),
-            scope.spawn(|| changing.read_on(100_000)),
+            scope.spawn(|| shared.follow(500)),
+            scope.spawn(|| shared.read_repeatedly(700)),
+            scope.spawn(|| shared.read_repeatedly(100_000)),
         ];
-        let ends = Ends(&changing.ended);
+        let end_guard = EndGuard(&shared.ended);
         for at in 0..batches {
             let batch = batch(log.end_offset(), 1 + at % 4);
             log.append(&batch, 0, NOW).unwrap();
-            change(&directory, &changing, at);
+            change(&directory, &shared, at);
         }
-        drop(ends);
+        drop(end_guard);
         for reader in readers {
             assert!(reader.join().unwrap() > 0);
         }
@@ -178,29 +177,29 @@ fn open(root: &Path, files_max: usize) -> Directory {
     Directory::open(disk::real(), root, &identity(), files_max, NOW).unwrap()
 }
 
-/// Tells readers that nothing comes any more, in a panic too.
-struct Ends<'a>(&'a AtomicBool);
+/// Tells the readers that the changes have ended, even after a panic.
+struct EndGuard<'a>(&'a AtomicBool);
 
-impl Drop for Ends<'_> {
+impl Drop for EndGuard<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
 }
 
 #[test]
-fn of_a_log_that_grows() {
-    with_readers(settings(), 1500, |_, changing, at| {
+fn readers_see_all_of_a_log_that_grows() {
+    with_readers(settings(), 1500, |_, shared, at| {
         if at % 100 == 0 {
-            changing.log.flush().unwrap();
+            shared.log.flush().unwrap();
         }
     });
 }
 
 #[test]
-fn of_a_log_whose_oldest_segments_go() {
+fn readers_see_all_of_a_log_under_retention() {
     let small = LogSettings { retention_bytes: 12_000, ..settings() };
-    with_readers(small, 1000, |_, changing, at| {
-        let log = changing.log;
+    with_readers(small, 1000, |_, shared, at| {
+        let log = shared.log;
         if at % 20 == 0 {
             log.retain(log.end_offset(), NOW).unwrap();
         }
@@ -212,30 +211,30 @@ fn of_a_log_whose_oldest_segments_go() {
 }
 
 #[test]
-fn of_a_log_that_is_compacted() {
+fn readers_see_all_of_a_log_under_compaction() {
     let compacted = LogSettings { delete: false, compact: true, ..settings() };
     with_readers(compacted, 800, compact);
 }
 
 #[test]
-fn of_a_log_that_is_compacted_and_whose_oldest_segments_go() {
+fn readers_see_all_of_a_log_under_compaction_and_retention() {
     let both = LogSettings { retention_bytes: 9000, compact: true, ..settings() };
-    with_readers(both, 800, |directory, changing, at| {
-        compact(directory, changing, at);
+    with_readers(both, 800, |directory, shared, at| {
+        compact(directory, shared, at);
         if at % 30 == 0 {
-            let log = changing.log;
+            let log = shared.log;
             log.retain(log.end_offset(), NOW).unwrap();
         }
     });
 }
 
-fn compact(directory: &Directory, changing: &Changing<'_>, at: i64) {
+fn compact(directory: &Directory, shared: &SharedLog<'_>, at: i64) {
     if at % 50 != 49 {
         return;
     }
-    let log = changing.log;
+    let log = shared.log;
     let cleaned = directory.cleaned_offset(NAME);
     let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
-    changing.holes_below.fetch_max(dirty.end, Ordering::AcqRel);
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue).unwrap();
+    shared.holes_below.fetch_max(dirty.end, Ordering::AcqRel);
+    log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap();
 }

@@ -1,5 +1,5 @@
-//! Logs that are deleted while others still look at them, or made anew under the same name: neither costs the
-//! directory, nor the new log its records.
+//! Logs that are deleted while they are in use, or created again under the same name. The directory stays online, and the new log keeps its
+//! records.
 
 use std::{
     cell::Cell,
@@ -49,7 +49,7 @@ fn fill(log: &Log, batches: i32) {
 }
 
 /// The checkpoints of the directory that name the log.
-fn naming(root: &Path, name: &str) -> Vec<&'static str> {
+fn checkpoints_naming(root: &Path, name: &str) -> Vec<&'static str> {
     let names = |file: &&str| {
         let offsets = checkpoint::read_offsets(&*disk::real(), &root.join(file)).unwrap();
         offsets.contains_key(name)
@@ -65,17 +65,17 @@ fn checkpointed_and_deleted(directory: &Directory, name: &str) {
     log.delete_records(20).unwrap();
     directory.set_cleaned_offset(name, 30).unwrap();
     directory.checkpoint().unwrap();
-    assert_eq!(naming(directory.path(), name), CHECKPOINTS);
+    assert_eq!(checkpoints_naming(directory.path(), name), CHECKPOINTS);
     directory.rename(&log, name, FolderState::Deleted).unwrap();
 }
 
 #[test]
-fn a_log_made_anew_has_nothing_of_its_namesake_after_a_kill() {
+fn a_recreated_log_inherits_no_checkpoint_after_a_kill() {
     let root = tempfile::tempdir().unwrap();
     let old = directory(root.path());
     checkpointed_and_deleted(&old, NAME);
     let log = old.load_log(NAME, small(), NOW).unwrap();
-    assert_eq!(naming(root.path(), NAME), [""; 0]);
+    assert_eq!(checkpoints_naming(root.path(), NAME), [""; 0]);
     fill(&log, 1);
     drop((log, old));
 
@@ -88,7 +88,7 @@ fn a_log_made_anew_has_nothing_of_its_namesake_after_a_kill() {
 }
 
 #[test]
-fn a_log_that_is_moved_to_where_its_namesake_was_has_nothing_of_it() {
+fn a_log_that_takes_the_name_of_a_deleted_one_inherits_no_checkpoint() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     checkpointed_and_deleted(&directory, NAME);
@@ -96,7 +96,7 @@ fn a_log_that_is_moved_to_where_its_namesake_was_has_nothing_of_it() {
     let copy = directory.load_log(&copy, small(), NOW).unwrap();
     fill(&copy, 1);
     directory.rename(&copy, NAME, FolderState::Live).unwrap();
-    assert_eq!(naming(root.path(), NAME), [CHECKPOINTS[0]]);
+    assert_eq!(checkpoints_naming(root.path(), NAME), [CHECKPOINTS[0]]);
     let recovery_points =
         checkpoint::read_offsets(&*disk::real(), &root.path().join(CHECKPOINTS[0]));
     assert_eq!(recovery_points.unwrap()[NAME], 10);
@@ -109,7 +109,7 @@ fn a_compacted_log_made_anew_is_not_taken_for_compacted_after_a_clean_stop() {
     checkpointed_and_deleted(&old, NAME);
     old.close(1).unwrap();
     drop(old);
-    assert_eq!(naming(root.path(), NAME), [""; 0]);
+    assert_eq!(checkpoints_naming(root.path(), NAME), [""; 0]);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
 }
 
 #[test]
-fn who_flushes_a_log_does_not_wait_while_a_checkpoint_is_written() {
+fn a_flush_does_not_wait_while_a_checkpoint_is_written() {
     let root = tempfile::tempdir().unwrap();
     let (arrived, at_the_sync) = mpsc::sync_channel(1);
     let (flushed, go_on) = mpsc::sync_channel(1);
@@ -252,8 +252,8 @@ fn a_log_may_be_deleted_while_a_flush_writes_its_leader_epochs() {
     assert!(!directory.is_offline());
 }
 
-/// Whatever looks at a log.
-fn look_at_all_of(log: &Log, directory: &Directory) {
+/// Calls the methods that use a log's files, and checks that the directory stays online.
+fn call_every_method(log: &Log, directory: &Directory) {
     let online = |what: &str| assert!(!directory.is_offline(), "after {what}");
     let _ = log.retain(log.end_offset(), NOW);
     online("retain");
@@ -276,7 +276,7 @@ fn look_at_all_of(log: &Log, directory: &Directory) {
 }
 
 #[test]
-fn who_still_looks_at_a_removed_log_finds_it_gone() {
+fn calls_on_a_removed_log_find_it_gone() {
     let root = tempfile::tempdir().unwrap();
     {
         let directory = directory(root.path());
@@ -292,7 +292,7 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
     directory.remove(&name).unwrap();
     let read = slice.read();
     assert!(matches!(read, Err(Error::Gone { .. })), "{read:?}");
-    look_at_all_of(&log, &directory);
+    call_every_method(&log, &directory);
     assert!(matches!(log.flush(), Err(Error::Gone { .. })));
 
     // One that was never read, and whose records have no time.
@@ -300,14 +300,14 @@ fn who_still_looks_at_a_removed_log_finds_it_gone() {
     log.append(&batch(1, -1), 0, NOW).unwrap();
     let slice = log.read(0, 1000, true, 1).unwrap();
     directory.remove("orders-1").unwrap();
-    look_at_all_of(&log, &directory);
+    call_every_method(&log, &directory);
     drop(log);
     assert!(matches!(slice.read(), Err(Error::Gone { .. })));
     assert!(!directory.is_offline());
 }
 
 #[test]
-fn who_still_reads_of_a_removed_log_finds_it_gone_when_its_file_is_not_open_any_more() {
+fn a_read_of_a_removed_log_finds_it_gone_after_its_file_was_closed() {
     let root = tempfile::tempdir().unwrap();
     let directory = Directory::open(disk::real(), root.path(), &identity(), 1, NOW).unwrap();
     let log = directory.load_log(NAME, small(), NOW).unwrap();
@@ -332,8 +332,7 @@ fn removed_but_open(root: &Path) -> BTreeSet<String> {
     removed.collect()
 }
 
-/// A file that is removed gives its space back when it is closed. The log of a deleted topic is often given up
-/// before its files are removed.
+/// A removed file frees its space only when it is closed. The log of a deleted topic is often dropped before its files are removed.
 #[test]
 fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
     let root = tempfile::tempdir().unwrap();
@@ -353,7 +352,7 @@ fn the_files_of_a_removed_log_are_closed_even_while_a_part_of_it_is_held() {
     }
 }
 
-/// Retention comes by again only minutes later.
+/// The next retention check is minutes away.
 #[test]
 fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
     let root = tempfile::tempdir().unwrap();
@@ -377,7 +376,7 @@ fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
 }
 
 #[test]
-fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
+fn each_segment_with_a_future_timestamp_is_reported_once() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
     let settings = LogSettings { retention_ms: 1000, ..small() };
@@ -389,11 +388,11 @@ fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
     }
     let end = log.end_offset();
     assert_eq!(log.retain(end, NOW + 5000).unwrap(), 0);
-    let segment = log.postponed(NOW + 5000).unwrap().unwrap();
+    let segment = log.take_postponed_segment(NOW + 5000).unwrap().unwrap();
     assert_eq!((segment.base_offset, segment.largest_timestamp), (0, later));
-    assert_eq!(log.postponed(NOW + 5000).unwrap(), None);
+    assert_eq!(log.take_postponed_segment(NOW + 5000).unwrap(), None);
     assert_eq!(log.retain(end, later + 1001).unwrap(), 2);
-    assert_eq!(log.postponed(later + 1001).unwrap(), None);
+    assert_eq!(log.take_postponed_segment(later + 1001).unwrap(), None);
 }
 
 #[test]
@@ -454,7 +453,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
     thread_local! {
         static RETAINS: Cell<bool> = const { Cell::new(false) };
     }
-    /// During which calls of retention an append went through, and during which it did not.
+    /// The system calls of retention during which an append completed, and those during which it stalled.
     #[derive(Default)]
     struct Seen {
         free: BTreeSet<String>,
@@ -519,12 +518,12 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
 fn retention_does_not_wait_for_a_flush_and_the_flush_passes_over_what_it_has_deleted() {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let root = tempfile::tempdir().unwrap();
-    let (tell, syncing) = mpsc::channel();
+    let (sync_sender, syncing) = mpsc::channel();
     let (go_on, held) = mpsc::channel::<()>();
     let held = Mutex::new(held);
     let disk = watched(move |call, path| {
         if call == Call::Sync && path.extension().is_some_and(|it| it == "log") {
-            tell.send(()).unwrap();
+            sync_sender.send(()).unwrap();
             // It goes on when the sender is dropped.
             let _ = held.lock().unwrap().recv_timeout(TIMEOUT);
         }

@@ -30,7 +30,7 @@ use crate::{
 const ROOT: &str = "/data";
 const NAME: &str = "t-0";
 
-const SETTINGS: CompactionSettings = CompactionSettings {
+const COMPACTION: CompactionSettings = CompactionSettings {
     map_bytes: 1 << 16,
     map_load_factor: 0.9,
     buffer_bytes: 1 << 12,
@@ -252,7 +252,7 @@ fn damage_below_the_start_offset_loses_no_sequence_and_no_marker() {
         // The bit is in the producer id. A clean stop writes the wrong state into a snapshot.
         let [running, stopped] = [(); 2].map(|()| good.with_flip(path, position + 50, 4));
         stopped.log.append(&marker(4, 0, 0, true), 0, NOW).unwrap();
-        stopped.directory.recovered().unwrap();
+        stopped.directory.mark_recovered().unwrap();
         stopped.directory.close(0).unwrap();
         for (case, node) in [running, stopped.restarted(|_| ())].iter().enumerate() {
             let case = format!("offset {}, case {case}", header.base_offset);
@@ -327,7 +327,7 @@ fn a_copy_in_place_goes_on_after_a_crash_at_any_step() {
     let mut wanted = read(&leader.log);
     wanted.split_off(&purges.cleaned_end);
     let copy = |node: &Node| {
-        (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue)
+        (node.log).download_from_leader(&leader, purges, NOW, &mut |_| PaceDecision::Continue)
     };
     assert!(old.log.would_miss_purge(purges, 0).unwrap());
     for step in 0.. {
@@ -356,7 +356,8 @@ fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history()
     let leader = Node::filled(compacted()).compact(4);
     let purges = leader.log.purges().unwrap();
     let node = Node::filled(compacted()).truncated(purges.cleaned_end);
-    let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
+    let copied =
+        (node.log).download_from_leader(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
     copied.unwrap();
     let would_miss = |end_offset, end_epoch| {
         let later = PurgeState { end_offset, end_epoch, ..purges };
@@ -375,7 +376,7 @@ fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key(
         let node = old.restarted(|_| ());
         node.disk.fail_in(step, Fault::Die);
         let copied =
-            (node.log).copy_in_place(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
+            (node.log).download_from_leader(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
         node.disk.kill();
         let node = node.restarted(|_| ());
         assert_eq!(content(&node.log), content(&old.log), "step {step}");
@@ -482,7 +483,7 @@ fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches
             assert!(matches!(error, Some(Error::Corrupt { .. })), "{case}");
             let dirty = node.log.dirty(None, node.log.end_offset(), NOW).unwrap();
             let compaction =
-                node.log.compact(&dirty, &SETTINGS, NOW, &mut |_| PaceDecision::Continue);
+                node.log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue);
             assert!(compaction.is_err() && scrub(&node.log, &[]).is_err(), "{case}");
             assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
             assert_eq!(read(&node.log), read(&good.log), "{case}");
@@ -518,7 +519,7 @@ impl Node {
         Self { disk, directory, log }
     }
 
-    /// Its files are as a clean stop leaves them.
+    /// Returns a node with records, whose files are as a clean stop leaves them.
     fn filled(settings: LogSettings) -> Self {
         let node = Self::open(FaultyDisk::new(0, ROOT.as_ref()), settings);
         fill(&node.log, 0);
@@ -532,7 +533,7 @@ impl Node {
                 .log
                 .dirty(self.directory.cleaned_offset(NAME), self.log.end_offset(), now)
                 .unwrap();
-            self.log.compact(&dirty, &SETTINGS, now, &mut |_| PaceDecision::Continue).unwrap();
+            self.log.compact(&dirty, &COMPACTION, now, &mut |_| PaceDecision::Continue).unwrap();
         }
         assert_eq!(scrub(&self.log, &[]).unwrap(), 0);
         self.directory.close(0).unwrap();
@@ -644,7 +645,7 @@ fn headers(bytes: &[u8]) -> Vec<(usize, BatchHeader)> {
 /// Checks and repairs all segments. Returns how many needed a repair.
 fn scrub(log: &Log, replicas: &[&dyn RepairSource]) -> Result<usize, RepairError> {
     let (mut offset, mut count) = (0, 0);
-    while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
+    while let Some(base_offset) = log.next_segment_to_scrub(offset..i64::MAX, i64::MAX) {
         let findings =
             log.scrub_segment(base_offset, NOW, &mut |_| PaceDecision::Continue)?.unwrap();
         if findings.damaged_file.is_some() {
@@ -662,7 +663,7 @@ fn batches(log: &Log) -> Vec<(Batch, bool)> {
     while offset < log.end_offset() {
         match log
             .read_committed(offset, 700, true, i64::MAX, NOW)
-            .and_then(|(slice, aborted)| Ok((slice.sound()?, aborted)))
+            .and_then(|(slice, aborted)| Ok((slice.valid_prefix()?, aborted)))
         {
             Err(Error::Corrupt { .. }) => offset = log.next_batch(offset).unwrap(),
             read => {

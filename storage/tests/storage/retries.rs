@@ -41,11 +41,11 @@ fn the_last_five_batches_outlive_any_four_events() {
         let node = Node::with_seven_batches(story as u64);
         let node = events.iter().fold(node, |node, (_, event)| event(node));
         let names = events.map(|(name, _)| name);
-        assert_eq!(recognised(&node.log), [2, 3, 4, 5, 6], "{names:?}");
+        assert_eq!(duplicate_sequences(&node.log), [2, 3, 4, 5, 6], "{names:?}");
     }
 }
 
-/// A log that started beyond its batches would have nothing to tell its producers by.
+/// A log that started beyond its batches would have lost the state of its producers.
 #[test]
 fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
     for (seed, is_acknowledged) in (0..40).map(|it| (it, it % 2 == 0)) {
@@ -63,7 +63,7 @@ fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
         let Node { log, .. } = &node.reopen(FaultyDisk::lose_power);
         if is_acknowledged || 0 < log.start_offset() {
             assert_eq!(log.start_offset(), start, "seed {seed}");
-            assert_eq!(recognised(log), [2, 3, 4, 5, 6], "seed {seed}");
+            assert_eq!(duplicate_sequences(log), [2, 3, 4, 5, 6], "seed {seed}");
         }
     }
 }
@@ -78,7 +78,7 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
         let batches = whole_batches(slice.unwrap().read().unwrap());
         follower.log.append_assigned(&batches, NOW).unwrap();
     }
-    assert_eq!(recognised(&follower.log), [2, 3, 4, 5, 6]);
+    assert_eq!(duplicate_sequences(&follower.log), [2, 3, 4, 5, 6]);
 }
 
 /// Apache Kafka and earlier releases do not send their producer state.
@@ -89,12 +89,12 @@ fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
     let (known, forgotten) = (leader.log.producer_state(NOW).unwrap(), ProducerTable::default());
     for (state, is_kept) in [(Some(&known), true), (None, true), (Some(&forgotten), false)] {
         let Node { log, .. } = &Node::new(1);
-        assert!(log.is_new_backlog(&batches, 4, NOW));
+        assert!(log.needs_backlog(&batches, 4, NOW));
         log.begin_backlog(state, 4).unwrap();
         log.append_assigned(&batches[..4], NOW).unwrap();
         assert_eq!(log.producer_count(), usize::from(is_kept));
         // A producer that goes on writing must not cost the leader's state for each fetch.
-        assert_eq!(log.is_new_backlog(&batches[4..], 7, NOW), !is_kept);
+        assert_eq!(log.needs_backlog(&batches[4..], 7, NOW), !is_kept);
     }
 }
 
@@ -128,8 +128,8 @@ fn a_kill_brings_no_expired_producer_back() {
     assert_eq!(node.kill().log.producers(NOW + DAY_MS).unwrap(), []);
 }
 
-/// The sequences that pass for duplicates, with the offset and the timestamp of the original.
-fn recognised(log: &Log) -> Vec<i32> {
+/// Returns the sequences whose retries count as duplicates, with the offset and the timestamp of the original.
+fn duplicate_sequences(log: &Log) -> Vec<i32> {
     let is_duplicate = |sequence: &i32| {
         let batch = old_batch(*sequence);
         let original = (i64::from(*sequence), Some(batch.header().max_timestamp));
@@ -139,7 +139,7 @@ fn recognised(log: &Log) -> Vec<i32> {
     (0..7).filter(is_duplicate).collect()
 }
 
-/// Its timestamp is older than `producer.id.expiration.ms`.
+/// Returns a batch whose timestamp is older than `producer.id.expiration.ms`.
 fn old_batch(sequence: i32) -> Batch {
     let mut builder = BatchBuilder::new().producer(PRODUCER, 0, sequence);
     let timestamp = NOW - 2 * DAY_MS + i64::from(sequence);

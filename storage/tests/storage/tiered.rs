@@ -14,7 +14,7 @@ use crate::{
     faulty::{Fault, FaultyDisk},
 };
 
-/// Keeps nothing on the disk that is copied.
+/// Returns settings with which no copied segment stays on the disk.
 fn tiered() -> LogSettings {
     let tiering = Tiering {
         local_retention_ms: -1,
@@ -134,7 +134,7 @@ fn a_missing_file_of_epochs_is_made_again_from_all_local_segments() {
     assert_eq!(log.epochs(), [(1, 0), (2, 300)]);
 }
 
-/// A fault at each system call in turn, of local retention and then of a new beginning.
+/// Each system call of local retention, and then of `begin_at`, fails in turn.
 #[test]
 fn after_a_crash_the_local_part_is_whole_and_the_start_has_not_risen() {
     let dir = tempfile::tempdir().unwrap();

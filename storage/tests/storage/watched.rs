@@ -22,7 +22,7 @@ pub(crate) enum Call {
     Resize,
     Sync,
     SyncDir,
-    /// Of so many bytes from the start of the file.
+    /// The write-back of this many bytes from the start of the file.
     Writeback(u64),
 }
 
@@ -35,14 +35,14 @@ pub(crate) struct Watched {
     reports_failed_writes: bool,
 }
 
-/// A disk of which `watch` is told. A rename is told by the name it begins with.
+/// Returns a disk that calls `watch` before each call. For a rename, `watch` gets the old path.
 pub(crate) fn watched(
     watch: impl Fn(Call, &Path) -> io::Result<()> + Send + Sync + 'static,
 ) -> Arc<dyn Disk> {
     Arc::new(Watched { disk: disk::real(), watch: Arc::new(watch), reports_failed_writes: true })
 }
 
-/// The same on a kernel whose `syncfs` does not tell of failed writes.
+/// Works like [`watched`], on a kernel whose `syncfs` does not report failed writes.
 pub(crate) fn watched_on_an_old_kernel(
     watch: impl Fn(Call, &Path) -> io::Result<()> + Send + Sync + 'static,
 ) -> Arc<dyn Disk> {

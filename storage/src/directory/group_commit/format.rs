@@ -73,7 +73,7 @@ impl CommitFrame {
         })
     }
 
-    pub(super) fn revoke(&mut self, log: &str) {
+    pub(super) fn revoke_entries(&mut self, log: &str) {
         self.put_header(log, 0, 0, 0);
     }
 

@@ -49,7 +49,7 @@ pub(in crate::directory) fn recover(
     match outcome {
         ReplayOutcome::Complete | ReplayOutcome::Restored => remove(volume, order)?,
         ReplayOutcome::Unrestored => {
-            volume.forget_registration()?;
+            volume.clear_registration()?;
             set_aside(volume, order, now)?;
         }
     }
@@ -203,39 +203,45 @@ fn restore(
     end_offset: i64,
     shutdown: ShutdownKind,
 ) -> io::Result<ReplayOutcome> {
-    let is_there = read(file, entry.position, entry.bytes.len())? == entry.bytes;
-    if !is_there && !continues(file, entry, end_offset)? {
+    let is_in_segment = read(file, entry.position, entry.bytes.len())? == entry.bytes;
+    if !is_in_segment && !continues_segment(file, entry, end_offset)? {
         return Ok(ReplayOutcome::Unrestored);
     }
     // After a failed sync the bytes may be in the page cache alone.
-    if !is_there || shutdown == ShutdownKind::PowerLost {
+    if !is_in_segment || shutdown == ShutdownKind::PowerLost {
         let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
         match &volume.file_system {
             // The node cannot start without these records, so they may use the space that the ballast file reserves.
-            Some(it) => it.retrying(LogClass::Metadata, entry.bytes.len() as u64, write)?,
+            Some(it) => {
+                it.retry_with_ballast(LogClass::Metadata, entry.bytes.len() as u64, write)?
+            }
             None => write()?,
         }
     }
-    Ok(if is_there { ReplayOutcome::Complete } else { ReplayOutcome::Restored })
+    Ok(if is_in_segment { ReplayOutcome::Complete } else { ReplayOutcome::Restored })
 }
 
 /// Whether the entry continues the segment. It does not if Apache Kafka, an older release or an operator has put other records there
 /// without replaying the journal.
-fn continues(file: &dyn File, entry: &CommitEntry<'_>, end_offset: i64) -> io::Result<bool> {
+fn continues_segment(
+    file: &dyn File,
+    entry: &CommitEntry<'_>,
+    end_offset: i64,
+) -> io::Result<bool> {
     let overlap = entry.overlap;
-    let ours = BatchHeader::parse(entry.bytes);
+    let journaled = BatchHeader::parse(entry.bytes);
     if read(file, entry.position - overlap.len() as u64, overlap.len())? != overlap
-        || ours.as_ref().is_ok_and(|header| end_offset <= header.base_offset)
+        || journaled.as_ref().is_ok_and(|header| end_offset <= header.base_offset)
     {
         return Ok(false);
     }
     let existing = BatchHeader::parse(&read(file, entry.position, HEADER_SIZE)?);
-    let (Ok(ours), Ok(existing)) = (ours, existing) else {
+    let (Ok(journaled), Ok(existing)) = (journaled, existing) else {
         return Ok(true);
     };
-    let is_other =
-        existing.crc != ours.crc && entry.position + existing.size as u64 <= file.size()?;
-    Ok(!is_other || Batch::parse(read(file, entry.position, existing.size)?.into()).is_err())
+    let is_other_batch =
+        existing.crc != journaled.crc && entry.position + existing.size as u64 <= file.size()?;
+    Ok(!is_other_batch || Batch::parse(read(file, entry.position, existing.size)?.into()).is_err())
 }
 
 /// Reads `size` bytes, or fewer at the end of the file.

@@ -75,7 +75,7 @@ impl Ballast {
     }
 
     /// Grows the ballast towards `size` by at most `spare` bytes, or shrinks it if it is far larger. Returns the number of bytes added.
-    pub(super) fn keep(&self, size: u64, spare: u64) -> u64 {
+    pub(super) fn resize(&self, size: u64, spare: u64) -> u64 {
         let mut files = lock(&self.files);
         let size_per_file = size / files.len().max(1) as u64 / PIECE_BYTES * PIECE_BYTES;
         let mut grown = 0;
@@ -99,7 +99,7 @@ impl Ballast {
     }
 
     /// Frees space for a write of `size` bytes, unless less than `kept` bytes would be left. Returns whether it has freed any.
-    pub(super) fn give_up(&self, size: u64, kept: u64) -> bool {
+    pub(super) fn release(&self, size: u64, kept: u64) -> bool {
         let mut files = lock(&self.files);
         let piece = size.max(1).next_multiple_of(PIECE_BYTES);
         if 0 < kept && self.size() < kept + piece {
@@ -110,7 +110,7 @@ impl Ballast {
     }
 
     /// Syncs the files, because some file systems reuse released blocks only after their own journal has committed.
-    pub(super) fn commit(&self) {
+    pub(super) fn sync_files(&self) {
         let files = lock(&self.files);
         for ballast_file in files.iter() {
             // The caller's next write shows whether the sync has helped.

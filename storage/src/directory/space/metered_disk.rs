@@ -93,10 +93,14 @@ impl MeteredDisk {
         }
     }
 
-    fn retrying<T>(&self, path: &Path, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn retry_with_ballast<T>(
+        &self,
+        path: &Path,
+        call: impl Fn() -> io::Result<T>,
+    ) -> io::Result<T> {
         match self.file_system_of(path) {
             Some(file_system) => {
-                file_system.retrying(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, call)
+                file_system.retry_with_ballast(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, call)
             }
             None => call(),
         }
@@ -106,7 +110,7 @@ impl MeteredDisk {
 impl FileSystem {
     /// Makes a call that needs about `size` bytes, and retries it with released ballast if the disk is full. `call` must have no effect
     /// when it fails.
-    pub(in crate::directory) fn retrying<T>(
+    pub(in crate::directory) fn retry_with_ballast<T>(
         &self,
         class: LogClass,
         size: u64,
@@ -114,28 +118,28 @@ impl FileSystem {
     ) -> io::Result<T> {
         // The call is retried right after a piece is released, before another writer takes the space. The ballast is synced only if that
         // fails.
-        let mut is_uncommitted = false;
+        let mut needs_ballast_sync = false;
         let mut piece = size.max(PIECE_BYTES);
         loop {
             match call() {
-                Err(err) if is_out_of_space(&err) && is_uncommitted => {
-                    self.ballast.commit();
-                    is_uncommitted = false;
+                Err(err) if is_out_of_space(&err) && needs_ballast_sync => {
+                    self.ballast.sync_files();
+                    needs_ballast_sync = false;
                 }
                 Err(err) if is_out_of_space(&err) => {
-                    self.note_failure();
+                    self.note_out_of_space();
                     let kept = match class {
                         LogClass::Records if SMALL_WRITE_MAX < size => return Err(err),
-                        LogClass::Records | LogClass::State => self.ballast.kept_for_metadata(),
+                        LogClass::Records | LogClass::Internal => self.ballast.kept_for_metadata(),
                         LogClass::Metadata => 0,
                     };
-                    if !self.ballast.give_up(piece, kept) {
+                    if !self.ballast.release(piece, kept) {
                         return Err(err);
                     }
                     // The next piece is twice as large. If this one does not help, another writer has taken the space before the retry, and
                     // would take a piece of the same size again.
                     piece = piece.saturating_mul(2).min(self.ballast.size());
-                    is_uncommitted = true;
+                    needs_ballast_sync = true;
                 }
                 done => return done,
             }
@@ -155,9 +159,10 @@ impl Disk for MeteredDisk {
             return self.disk.open(path, mode);
         };
         let open = || self.disk.open(path, mode);
-        let file = file_system.retrying(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, open)?;
+        let file =
+            file_system.retry_with_ballast(LogClass::Metadata, DIRECTORY_CHANGE_BYTES, open)?;
         if mode != OpenMode::Open {
-            file_system.spend(BLOCK_BYTES);
+            file_system.note_written(BLOCK_BYTES);
         }
         Ok(Box::new(MeteredFile {
             file,
@@ -187,20 +192,20 @@ impl Disk for MeteredDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.retrying(path, || self.disk.create_dir(path))
+        self.retry_with_ballast(path, || self.disk.create_dir(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.retrying(to, || self.disk.rename(from, to))
+        self.retry_with_ballast(to, || self.disk.rename(from, to))
     }
 
     // A copy-on-write file system needs space even to remove a file.
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.retrying(path, || self.disk.remove_file(path))
+        self.retry_with_ballast(path, || self.disk.remove_file(path))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.retrying(path, || self.disk.remove_dir(path))
+        self.retry_with_ballast(path, || self.disk.remove_dir(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -208,7 +213,7 @@ impl Disk for MeteredDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirectoryLock>> {
-        let lock = self.retrying(path, || self.disk.lock(path))?;
+        let lock = self.retry_with_ballast(path, || self.disk.lock(path))?;
         Ok(match self.file_system_of(path).cloned() {
             Some(file_system) => Box::new(MeteredLock { lock, file_system }),
             None => lock,
@@ -227,8 +232,8 @@ impl Disk for MeteredDisk {
         self.disk.boot_id()
     }
 
-    fn incarnation(&self, path: &Path) -> String {
-        self.disk.incarnation(path)
+    fn file_instance_id(&self, path: &Path) -> String {
+        self.disk.file_instance_id(path)
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
@@ -252,14 +257,14 @@ impl File for MeteredFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let size = parts.iter().map(|part| part.len() as u64).sum();
         let write = || self.file.write_at(parts, position);
-        let written = self.file_system.retrying(self.class, size, write)?;
-        self.file_system.spend(written as u64);
+        let written = self.file_system.retry_with_ballast(self.class, size, write)?;
+        self.file_system.note_written(written as u64);
         Ok(written)
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         let resize = || self.file.set_size(size);
-        self.file_system.retrying(LogClass::Metadata, BLOCK_BYTES, resize)
+        self.file_system.retry_with_ballast(LogClass::Metadata, BLOCK_BYTES, resize)
     }
 
     fn size(&self) -> io::Result<u64> {
@@ -302,7 +307,7 @@ impl File for MeteredFile {
 impl DirectoryLock for MeteredLock {
     fn leave_note(&self, note: &str) -> io::Result<String> {
         let leave = || self.lock.leave_note(note);
-        self.file_system.retrying(LogClass::Metadata, BLOCK_BYTES, leave)
+        self.file_system.retry_with_ballast(LogClass::Metadata, BLOCK_BYTES, leave)
     }
 
     fn sync_filesystem(&self) -> io::Result<()> {

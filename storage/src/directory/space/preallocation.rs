@@ -5,7 +5,7 @@
 
 use std::{io, ops::RangeInclusive, path::Path, sync::Mutex};
 
-use super::signed;
+use super::signed_size;
 use crate::{
     disk::{Disk, DiskSpace},
     mutex::lock,
@@ -45,9 +45,9 @@ impl PreallocatedCount {
     ) -> io::Result<RangeInclusive<u64>> {
         let before = reported.usable;
         Ok(match &mut *lock(&self.0) {
-            _ if 2 * low_bytes <= signed(before) => before..=before,
+            _ if 2 * low_bytes <= signed_size(before) => before..=before,
             // An old count is good enough to show that the space is still low.
-            Some(count) if signed(before + *count) < low_bytes => before..=before + *count,
+            Some(count) if signed_size(before + *count) < low_bytes => before..=before + *count,
             count => {
                 let count = *count.insert(count_bytes(disk, roots));
                 let after = report_again()?.usable;

@@ -55,7 +55,7 @@ impl Log {
 
     /// Returns the oldest segment if a timestamp in the future postpones its retention. No newer segment can be deleted for its age before
     /// it. Each segment is returned only once.
-    pub fn postponed(&self, now: i64) -> Result<Option<PostponedSegment>, Error> {
+    pub fn take_postponed_segment(&self, now: i64) -> Result<Option<PostponedSegment>, Error> {
         self.postponement.take(self, now)
     }
 }
@@ -101,7 +101,11 @@ impl Log {
     ) -> Result<(), Error> {
         let _segments = self.lock_segments_outside_journal()?;
         let mut writer = self.writer()?;
-        Truncation::new(self, now).start_over(&mut writer, new_start, &original.before(new_start))
+        Truncation::new(self, now).reset_to(
+            &mut writer,
+            new_start,
+            &original.state_before(new_start),
+        )
     }
 
     /// A count that rises with each truncation since the log was opened. A caller that copies the log compares it before and after.

@@ -78,7 +78,7 @@ impl Log {
 
     /// Whether a replay of the journal could write to this log.
     pub(crate) fn is_in_journal(&self) -> bool {
-        self.folder.volume.is_replayed(self.journal_cursor.generation())
+        self.folder.volume.is_generation_live(self.journal_cursor.generation())
     }
 
     /// Makes the log independent of the journal until its next flush.

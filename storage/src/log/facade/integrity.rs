@@ -21,13 +21,13 @@ use crate::{
 impl Log {
     /// Returns the first of these offsets at which a segment begins. The active segment counts only if it was last written before
     /// `written_before`, in ms since the epoch.
-    pub fn next_segment(&self, offsets: Range<i64>, written_before: i64) -> Option<i64> {
+    pub fn next_segment_to_scrub(&self, offsets: Range<i64>, written_before: i64) -> Option<i64> {
         let view = self.view();
         let mut rest = view.segments().range(offsets.start..).map(|(_, segment)| segment);
         let segment = Arc::clone(rest.next().filter(|first| first.base_offset < offsets.end)?);
-        let is_closed = rest.next().is_some();
+        let is_sealed = rest.next().is_some();
         drop(view);
-        (is_closed || segment.modified().ok()? < written_before).then_some(segment.base_offset)
+        (is_sealed || segment.modified().ok()? < written_before).then_some(segment.base_offset)
     }
 
     /// Requests an early scrub of the segment with this base offset.
@@ -110,12 +110,12 @@ impl Log {
 
     /// Whether batches without a gap need [`Self::note_leader_purges`] too. That is so while the log ends below the offset up to which an
     /// earlier leader had compacted, because the current leader may have compacted less.
-    pub fn is_behind_its_source(&self) -> Result<bool, Error> {
+    pub fn is_below_source_cleaned_end(&self) -> Result<bool, Error> {
         Ok(self.end_offset() < self.marks.get()?.source_cleaned_end())
     }
 
     /// Records the leader's purges in the compaction marks. It must precede an append of batches that have a gap, and any append to a log
-    /// that is [behind its source](Self::is_behind_its_source). The `leader` must have reported its purges after it sent the batches.
+    /// for which [`Self::is_below_source_cleaned_end`] is true. The `leader` must have reported its purges after it sent the batches.
     /// Apache Kafka reports none. Waits for the disk.
     pub fn note_leader_purges(
         &self,
@@ -134,7 +134,7 @@ impl Log {
 
     /// Marks an empty log as a complete copy of the `leader`, and returns whether it is empty. The log may then take only batches that the
     /// leader sends from now on.
-    pub fn copy_if_empty(&self, leader: PurgeState) -> Result<bool, Error> {
+    pub fn mark_complete_copy_if_empty(&self, leader: PurgeState) -> Result<bool, Error> {
         let is_empty = self.start_offset() == self.end_offset();
         if is_empty {
             self.marks.update(&self.settings(), |marks| {
@@ -149,7 +149,7 @@ impl Log {
     /// of the `leader`'s purges, and no transaction is open that a purged marker had ended.
     ///
     /// `replica` is that leader, and has reported its purges before this call.
-    pub fn copy_in_place(
+    pub fn download_from_leader(
         &self,
         replica: &dyn RepairSource,
         leader: PurgeState,
@@ -157,14 +157,14 @@ impl Log {
         pace: PaceCallback<'_>,
     ) -> Result<(), RepairError> {
         if leader.cleaned_end < self.end_offset() {
-            return self.copy_at_once(replica, now, pace).map(drop);
+            return self.download_in_one_swap(replica, now, pace).map(drop);
         }
         LogDownload::begin(self, replica, now)?.replace_one_by_one(leader, pace)
     }
 
-    /// Works like [`Self::copy_in_place`], from any ISR member and in one step. The replica keeps its tombstones while it is read. Returns
-    /// the end offset of the copy.
-    pub fn copy_at_once(
+    /// Works like [`Self::download_from_leader`], from any ISR member and in one step. The replica keeps its tombstones while it is read.
+    /// Returns the end offset of the copy.
+    pub fn download_in_one_swap(
         &self,
         replica: &dyn RepairSource,
         now: i64,

@@ -78,7 +78,7 @@ impl Log {
 impl Log {
     /// Whether [`Self::begin_backlog`] should precede these batches, because a batch below `end_offset` may bring back a producer that has
     /// expired on the leader.
-    pub fn is_new_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
+    pub fn needs_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
         Backlog::is_needed(self, batches, end_offset, now)
     }
 
@@ -97,19 +97,19 @@ impl Log {
 
 /// Transactions.
 impl Log {
-    /// Returns the guard for a transactional append. `bumps` says that the producer's epoch is bumped with each transaction (transaction
-    /// version 2). The call then fails if the log has a later epoch of the producer, because the transaction is over.
+    /// Returns the guard for a transactional append. `bumps_epoch` says that the producer's epoch is bumped with each transaction
+    /// (transaction version 2). The call then fails if the log has a later epoch of the producer, because the transaction is over.
     pub fn verification_guard(
         &self,
         producer_id: i64,
         epoch: i16,
-        bumps: bool,
+        bumps_epoch: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         let mut writer = self.writer()?;
         let producers = writer.producers(now)?;
         match producers.get(producer_id) {
-            Some(known) if bumps && epoch < known.epoch => {
+            Some(known) if bumps_epoch && epoch < known.epoch => {
                 Err(Error::InvalidProducerEpoch { producer_id, found: epoch, current: known.epoch })
             }
             _ => Ok(producers.verification_guard(producer_id, epoch)),
@@ -121,12 +121,12 @@ impl Log {
     pub fn announce(
         &self,
         header: &BatchHeader,
-        bumps: bool,
+        bumps_epoch: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         let guard =
-            self.verification_guard(header.producer_id, header.producer_epoch, bumps, now)?;
-        if !bumps && guard != VerificationGuard::Open {
+            self.verification_guard(header.producer_id, header.producer_epoch, bumps_epoch, now)?;
+        if !bumps_epoch && guard != VerificationGuard::Open {
             self.writer()?.producers(now)?.announce(header, now);
         }
         Ok(guard)

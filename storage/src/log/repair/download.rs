@@ -17,7 +17,7 @@ use std::{
 use protocol::batch::Batch;
 
 use super::{
-    RepairError, RepairSource, close_segment, offset_after,
+    RepairError, RepairSource, offset_after, roll_past,
     segment_copy::{SegmentCopy, check_room},
 };
 use crate::{
@@ -59,7 +59,7 @@ impl<'a> LogDownload<'a> {
     ) -> Result<Self, RepairError> {
         let no_compaction = log.compaction.lock();
         let truncation_count = log.truncations();
-        close_segment(log, i64::MAX, now)?;
+        roll_past(log, i64::MAX, now)?;
         let mut sources = Vec::from_iter(log.view().segments().values().cloned());
         let end = sources.pop().ok_or(RepairError::Stale)?.base_offset;
         let start = log.local_start_offset();
@@ -71,7 +71,7 @@ impl<'a> LogDownload<'a> {
             truncation_count,
             fetched: VecDeque::new(),
             fetch_offset: start,
-            aborts: AbortedTxnCollector::after(ProducerTable::default()),
+            aborts: AbortedTxnCollector::new(ProducerTable::default()),
             now,
             _no_compaction: no_compaction,
         })
@@ -119,7 +119,7 @@ impl<'a> LogDownload<'a> {
             log.marks.note_compacted(end, purged_end, &log.settings())?;
             // The replica may have outdated records that this log had removed.
             log.marks.update(&log.settings(), |marks| marks.forget_source())?;
-            Ok(log.folder.volume.set_cleaned(log, start)?)
+            Ok(log.folder.volume.note_compacted_below(log, start)?)
         })?;
         self.end_transactions()?;
         Ok(end)
@@ -150,7 +150,7 @@ impl<'a> LogDownload<'a> {
         let first_base_offset = segments.first().map_or(end, |first| first.base_offset);
         let offsets = self.offsets.start.max(first_base_offset)..end;
         self.fetch_offset = self.fetch_offset.max(offsets.start);
-        let aborts = AbortedTxnCollector::after(mem::take(&mut self.aborts.producers));
+        let aborts = AbortedTxnCollector::new(mem::take(&mut self.aborts.producers));
         let sources = SourceSegments { log, segments, truncation_count };
         let mut copy = SegmentCopy::begin(sources, offsets.clone(), aborts, self.now, pace)?;
         let epochs = log.view().epochs().clone();
@@ -158,7 +158,7 @@ impl<'a> LogDownload<'a> {
         let mut is_checkpoint_wrong = false;
         while let Some(batch) = self.next_before(end)? {
             let header = batch.header();
-            if !epochs.allows(header) {
+            if !epochs.fits_history(header) {
                 return Err(RepairError::NoCopy);
             }
             copied_epochs.assign(header.leader_epoch, header.base_offset);
@@ -205,7 +205,7 @@ impl<'a> LogDownload<'a> {
         let _no_removal = RemovalGuard::lock(log);
         let mut writer = log.writer()?;
         if writer.truncation_count() != self.truncation_count
-            || !writer.producers(now)?.has_ended_in(copied, offset)
+            || !writer.producers(now)?.has_open_transaction_ended_in(copied, offset)
         {
             return Ok(());
         }

@@ -27,7 +27,7 @@ const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 pub(super) struct SegmentCopy<'a, 'b> {
     sources: SourceSegments<'a>,
     /// The sources whose copies have not begun.
-    ahead: &'a [Arc<Segment>],
+    remaining_sources: &'a [Arc<Segment>],
     /// The new segments. The last is that of `active`.
     segments: Vec<Arc<Segment>>,
     active: ActiveSegment,
@@ -52,14 +52,15 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
         pace: PaceCallback<'b>,
     ) -> Result<Self, RepairError> {
         let log = sources.log;
-        let (first, ahead) = sources.segments.split_first().ok_or(RepairError::Stale)?;
+        let (first, remaining_sources) =
+            sources.segments.split_first().ok_or(RepairError::Stale)?;
         check_room(log, sources.segments.iter().map(|source| source.size()).sum())?;
         swap::prepare(log, offsets.end)?;
         let active =
             ActiveSegment::create_cleaned(&log.folder, first.base_offset, &log.settings(), now)?;
         Ok(Self {
             sources,
-            ahead,
+            remaining_sources,
             segments: vec![Arc::clone(&active.segment)],
             active,
             next_offset: first.base_offset,
@@ -106,10 +107,10 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
 
     /// Begins a new segment for each source that begins at or before `offset`.
     fn advance_to(&mut self, offset: i64) -> Result<(), RepairError> {
-        while let [next, ahead @ ..] = self.ahead
+        while let [next, remaining_sources @ ..] = self.remaining_sources
             && next.base_offset <= offset
         {
-            self.ahead = ahead;
+            self.remaining_sources = remaining_sources;
             self.roll(next.base_offset)?;
         }
         Ok(())

@@ -20,13 +20,13 @@ use crate::{
 /// entry is left over.
 pub(super) struct IndexCheck {
     base_offset: i64,
-    is_closed: bool,
+    is_sealed: bool,
     /// The entries that no batch has matched yet, or `None` if the file is missing.
-    offsets: Option<VecDeque<OffsetEntry>>,
-    times: Option<VecDeque<TimeEntry>>,
-    /// Whether a batch was seen at the position of the first entry in `offsets`. Its offset may match only a later batch: Apache Kafka 3
-    /// gives an entry the offset of the last record in several batches, which is not a batch's last offset after a compaction.
-    has_position: bool,
+    offset_entries: Option<VecDeque<OffsetEntry>>,
+    time_entries: Option<VecDeque<TimeEntry>>,
+    /// Whether a batch was seen at the position of the first entry in `offset_entries`. Its offset may match only a later batch: Apache
+    /// Kafka 3 gives an entry the offset of the last record in several batches, which is not a batch's last offset after a compaction.
+    has_matched_position: bool,
     max_timestamp: i64,
     max_indexed_timestamp: i64,
     next_offset: i64,
@@ -35,13 +35,13 @@ pub(super) struct IndexCheck {
 }
 
 impl IndexCheck {
-    pub(super) fn new(segment: &Segment, is_closed: bool) -> Result<Self, Error> {
+    pub(super) fn new(segment: &Segment, is_sealed: bool) -> Result<Self, Error> {
         Ok(Self {
             base_offset: segment.base_offset,
-            is_closed,
-            offsets: entries(segment, &segment.offset_index.handle)?,
-            times: entries(segment, &segment.time_index.handle)?,
-            has_position: false,
+            is_sealed,
+            offset_entries: entries(segment, &segment.offset_index.handle)?,
+            time_entries: entries(segment, &segment.time_index.handle)?,
+            has_matched_position: false,
             max_timestamp: NO_TIMESTAMP,
             max_indexed_timestamp: NO_TIMESTAMP,
             next_offset: segment.base_offset,
@@ -61,18 +61,19 @@ impl IndexCheck {
         self.next_offset = header.next_offset();
         self.size = position + header.size as u64;
         self.max_timestamp = self.max_timestamp.max(header.max_timestamp);
-        if let Some(entries) = &mut self.offsets
+        if let Some(entries) = &mut self.offset_entries
             && let Some(entry) = entries.front()
         {
-            self.has_position |= u64::try_from(entry.position) == Ok(position);
+            self.has_matched_position |= u64::try_from(entry.position) == Ok(position);
             let is_sparse = header.record_count <= header.last_offset_delta;
-            let named = if is_sparse { first } else { last }..=last;
-            if self.has_position && named.contains(&entry.relative_offset.into()) {
-                self.has_position = false;
+            let allowed_offsets = if is_sparse { first } else { last }..=last;
+            if self.has_matched_position && allowed_offsets.contains(&entry.relative_offset.into())
+            {
+                self.has_matched_position = false;
                 entries.pop_front();
             }
         }
-        if let Some(entries) = &mut self.times
+        if let Some(entries) = &mut self.time_entries
             && let Some(entry) = entries.front()
             && (first..=last).contains(&entry.relative_offset.into())
             && [self.max_timestamp, header.max_timestamp] == [entry.timestamp; 2]
@@ -97,24 +98,28 @@ impl IndexCheck {
         let is_ahead = |offset: i32| {
             self.size < segment.size() && self.next_offset - self.base_offset <= offset.into()
         };
-        let is_right = |unmatched: Option<Option<i32>>| {
-            unmatched.map_or(!self.is_closed, |first| first.is_none_or(is_ahead))
+        let has_no_wrong_entry = |unmatched: Option<Option<i32>>| {
+            unmatched.map_or(!self.is_sealed, |first| first.is_none_or(is_ahead))
         };
-        if !is_right(self.offsets.as_ref().map(|entries| Some(entries.front()?.relative_offset))) {
+        if !has_no_wrong_entry(
+            self.offset_entries.as_ref().map(|entries| Some(entries.front()?.relative_offset)),
+        ) {
             return Some(&segment.offset_index.handle);
         }
         // The last entry of a sealed segment must have its largest timestamp, because retention relies on that.
-        let is_complete = !self.is_closed || self.max_indexed_timestamp == self.max_timestamp;
-        let is_right = is_complete
-            && is_right(self.times.as_ref().map(|entries| Some(entries.front()?.relative_offset)));
-        (!is_right).then_some(&segment.time_index.handle)
+        let is_complete = !self.is_sealed || self.max_indexed_timestamp == self.max_timestamp;
+        let is_valid = is_complete
+            && has_no_wrong_entry(
+                self.time_entries.as_ref().map(|entries| Some(entries.front()?.relative_offset)),
+            );
+        (!is_valid).then_some(&segment.time_index.handle)
     }
 }
 
 /// Whether the transaction index has the `derived` entries. If so, the entries without a checksum get one.
 ///
 /// The index may know of records that are gone: those before `first_base_offset`, and any if the log `is_compacted`.
-pub(super) fn has_all_aborted(
+pub(super) fn check_txn_index(
     segment: &Segment,
     derived: &[AbortedTxn],
     first_base_offset: i64,
@@ -127,9 +132,9 @@ pub(super) fn has_all_aborted(
     {
         Ok(found) => {
             let entry = index.entries[found];
-            let is_first = entry.first_offset == aborted.first_offset
+            let has_same_first_offset = entry.first_offset == aborted.first_offset
                 || entry.first_offset < first_base_offset;
-            let is_exact = is_first
+            let is_exact = has_same_first_offset
                 && index
                     .entries
                     .get(found + 1)
@@ -139,11 +144,11 @@ pub(super) fn has_all_aborted(
         }
         Err(_) => is_compacted && aborted.first_offset < segment.base_offset,
     };
-    let is_right = !index.fails_checksum && derived.iter().all(is_indexed);
-    if is_right && !index.has_checksums {
+    let is_valid = !index.fails_checksum && derived.iter().all(is_indexed);
+    if is_valid && !index.has_checksums {
         segment.write_checksums(0, &index.entries)?;
     }
-    Ok(is_right)
+    Ok(is_valid)
 }
 
 fn entries<E: IndexEntry>(

@@ -23,7 +23,7 @@ const CHUNK: usize = 16 << 10;
 impl LogSlice {
     /// The offset after the empty batches with which the slice begins, if there are any. They may go on beyond the slice's end.
     pub fn offset_after_empty_batches(&self) -> Result<Option<i64>, Error> {
-        if !self.begins_empty {
+        if !self.begins_with_empty_batch {
             return Ok(None);
         }
         let mut walk = self.walk(CHUNK)?;
@@ -31,7 +31,7 @@ impl LogSlice {
         for _ in 0..SKIPPED_MAX {
             let checked = walk.next().and_then(|batch| match batch {
                 Some((position, header)) if header.record_count == 0 => {
-                    walk.check(position, &header, &self.expected)?;
+                    walk.check(position, &header, &self.constraints)?;
                     Ok(Some(header.next_offset()))
                 }
                 _ => Ok(None),
@@ -47,15 +47,15 @@ impl LogSlice {
     }
 
     /// Whether the slice's segment is known to have an empty batch. The result is reliable once
-    /// the slice has been read, or is [sound](Self::sound).
+    /// the slice has been read, or is a [valid prefix](Self::valid_prefix).
     pub fn may_have_empty_batches(&self) -> bool {
         self.segment.has_empty_batch()
     }
 
-    /// Returns the [sound](Self::sound) slice without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has no others, the
-    /// last one stays.
+    /// Returns the slice's [valid prefix](Self::valid_prefix) without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has
+    /// no others, the last one stays.
     pub fn without_empty_batches(self) -> Result<LogSlice, Error> {
-        let mut slice = self.sound()?;
+        let mut slice = self.valid_prefix()?;
         let range = slice.range();
         let mut gaps: Vec<Range<u64>> = Vec::new();
         let mut end = range.start;
