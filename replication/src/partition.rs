@@ -97,8 +97,9 @@ impl std::fmt::Display for PartitionName {
 }
 
 /// A topic's configuration, as a partition uses it.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
-pub struct PartitionConfig {
+pub struct PartitionSettings {
     pub log: LogConfig,
     pub rules: AdmissionRules,
     pub min_insync_replicas: usize,
@@ -304,10 +305,12 @@ impl Partition {
         }
     }
 
-    pub fn configure(&self, config: &PartitionConfig) {
+    /// Applies the topic's configuration. A suspended partition ignores the call.
+    #[doc(hidden)]
+    pub fn set_settings(&self, settings: &PartitionSettings) {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let Ok(role) = self.lock() else { return };
-        self.apply_config(&role, config);
+        self.apply_settings(&role, settings);
         drop(role);
         self.flush_if_required();
     }
@@ -370,14 +373,14 @@ impl Partition {
         }
     }
 
-    fn apply_config(&self, role: &RoleGuard<'_>, config: &PartitionConfig) {
-        self.rules.store(Arc::new(config.rules.clone()));
-        self.log().set_config(config.log.clone());
-        if config.log.tiering.is_none() {
+    fn apply_settings(&self, role: &RoleGuard<'_>, settings: &PartitionSettings) {
+        self.rules.store(Arc::new(settings.rules.clone()));
+        self.log().set_config(settings.log.clone());
+        if settings.log.tiering.is_none() {
             self.tiered_end.confirm();
         }
-        self.flush_policy.set(config.log.flush_messages);
-        self.leadership.set_min_isr(config.min_insync_replicas);
+        self.flush_policy.set(settings.log.flush_messages);
+        self.leadership.set_min_isr(settings.min_insync_replicas);
         self.advance_watermarks(role);
     }
 }
@@ -407,13 +410,13 @@ impl Partition {
     pub(crate) fn unsuspend(
         &self,
         leadership: Leadership,
-        config: &PartitionConfig,
+        settings: &PartitionSettings,
         hangs: impl Fn() -> bool,
         now: i64,
     ) {
         let Some(mut role) = self.role.lock_unless(&hangs) else { return };
         self.apply_leadership(&mut role, leadership, now);
-        self.apply_config(&role, config);
+        self.apply_settings(&role, settings);
         self.suspension.end_unless(hangs);
         drop(role);
         self.flush_if_required();
@@ -568,7 +571,7 @@ pub(crate) mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
-        partition.configure(&PartitionConfig {
+        partition.set_settings(&PartitionSettings {
             log: LogConfig { flush_messages: 1, ..LogConfig::default() },
             rules: AdmissionRules::clone(&partition.rules()),
             min_insync_replicas: 1,

@@ -68,12 +68,13 @@ pub use self::{
 };
 pub use crate::released::partitions::*;
 use crate::{
-    partition::{LogLocation, Partition, PartitionConfig},
+    partition::{LogLocation, Partition, PartitionSettings},
     replica::fetchers::Fetchers,
 };
 
-/// A function that resolves a topic's config from its overrides and the broker's current defaults.
-pub type ConfigOf = dyn Fn(&BTreeMap<String, String>) -> PartitionConfig + Send + Sync;
+/// A callback that resolves a topic's settings from its overrides and the broker's current defaults.
+#[doc(hidden)]
+pub type SettingsCallback = dyn Fn(&BTreeMap<String, String>) -> PartitionSettings + Send + Sync;
 
 /// The replicas on this broker, and their log directories. Apache Kafka divides this work between `ReplicaManager` and `LogManager`.
 pub struct Partitions {
@@ -107,12 +108,13 @@ impl Partitions {
     ///
     /// `unusable` has the configured directories that could not be opened. `openers` is the number of threads that open logs, for each
     /// directory (`num.recovery.threads.per.data.dir`).
-    pub fn new(
+    #[doc(hidden)]
+    pub fn load(
         node_id: i32,
         directories: Vec<Arc<Directory>>,
         unusable: Vec<PathBuf>,
         openers: usize,
-        config_of: Box<ConfigOf>,
+        settings_of: Box<SettingsCallback>,
         fetchers: Fetchers,
         now: i64,
     ) -> Result<Self, storage::error::Error> {
@@ -128,7 +130,7 @@ impl Partitions {
             directory.when_offline(move || changes.notify_one());
         }
         let directories = LogDirectories::new(node_id, directories, unusable);
-        let configs = ConfigResolver::new(node_id, config_of);
+        let configs = ConfigResolver::new(node_id, settings_of);
         let note = RegistrationNote::new(node_id, directories.clone());
         Ok(Self {
             node_id,
@@ -1055,7 +1057,7 @@ mod tests {
             let value = overrides.get("min.insync.replicas");
             value.map_or(1, |value| value.parse().expect("a number"))
         };
-        let config = move |overrides: &BTreeMap<String, String>| PartitionConfig {
+        let settings_of = move |overrides: &BTreeMap<String, String>| PartitionSettings {
             log: LogConfig::default(),
             rules: AdmissionRules {
                 max_message_bytes: 1 << 20,
@@ -1088,7 +1090,7 @@ mod tests {
         let limits = Limits { per_broker: 1, throttled_rate: None };
         let fetchers = Fetchers::new(settings, limits);
         let directories = vec![directory(dir)];
-        let config = Box::new(config);
-        Partitions::new(NODE, directories, Vec::new(), 1, config, fetchers, 0).unwrap()
+        let settings_of = Box::new(settings_of);
+        Partitions::load(NODE, directories, Vec::new(), 1, settings_of, fetchers, 0).unwrap()
     }
 }

@@ -1,17 +1,18 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
-use std::{sync::Arc, time::Instant};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Instant};
 
 pub use ::cluster;
 use ::cluster::ClusterImage;
 use ::controller::decisions::isr::Member;
 pub use network::{peer, stream};
-use storage::producers::VerificationGuard;
+use storage::{directory::Directory, producers::VerificationGuard};
 
 use crate::{
     partition::{Error, Leadership, Partition, leading::IsrProposal},
     partitions::Partitions,
     replica::{
+        fetchers::Fetchers,
         follower::{
             EpochEnd, FetchPosition, FollowerSession, PartitionKey, PartitionRequest,
             SessionRequest,
@@ -273,6 +274,11 @@ impl Partition {
     ) -> Result<FetchPosition, Error> {
         self.truncate_to(asked, self.truncation_offset(leader), now)
     }
+
+    #[deprecated = "use `set_settings`"]
+    pub fn configure(&self, config: &partition::Config) {
+        self.set_settings(&config.clone().into());
+    }
 }
 
 impl Partitions {
@@ -291,6 +297,21 @@ impl Partitions {
         for directory in self.directories() {
             self.remove_expired_in(directory, now);
         }
+    }
+
+    #[deprecated = "use `load`"]
+    #[expect(deprecated, reason = "the released signature names `ConfigOf`")]
+    pub fn new(
+        node_id: i32,
+        directories: Vec<Arc<Directory>>,
+        unusable: Vec<PathBuf>,
+        openers: usize,
+        config_of: Box<partitions::ConfigOf>,
+        fetchers: Fetchers,
+        now: i64,
+    ) -> Result<Self, storage::error::Error> {
+        let settings_of = move |overrides: &BTreeMap<String, String>| config_of(overrides).into();
+        Self::load(node_id, directories, unusable, openers, Box::new(settings_of), fetchers, now)
     }
 }
 
@@ -328,9 +349,28 @@ pub(crate) mod admission {
 pub(crate) mod partition {
     pub use crate::partition::{
         AppendedBatch as Appended, FetchIsolation as Isolation, LogLocation as Home,
-        LogReadInfo as Read, PartitionConfig as Config, PartitionName as Name,
-        ReadSource as Source, WatermarkRegistration as Listening,
+        LogReadInfo as Read, PartitionName as Name, ReadSource as Source,
+        WatermarkRegistration as Listening,
     };
+    use crate::{admission::AdmissionRules, partition::PartitionSettings};
+
+    /// A topic's configuration, as a partition uses it.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Config {
+        pub log: storage::config::Config,
+        pub rules: AdmissionRules,
+        pub min_insync_replicas: usize,
+    }
+
+    impl From<Config> for PartitionSettings {
+        fn from(config: Config) -> Self {
+            Self {
+                log: config.log.into(),
+                rules: config.rules,
+                min_insync_replicas: config.min_insync_replicas,
+            }
+        }
+    }
 }
 
 pub(crate) mod partition_marker {
@@ -338,7 +378,14 @@ pub(crate) mod partition_marker {
 }
 
 pub(crate) mod partitions {
+    use std::collections::BTreeMap;
+
+    use super::partition::Config;
     pub use crate::partitions::MissingPartition as Missing;
+
+    /// A function that resolves a topic's config from its overrides and the broker's current defaults.
+    #[deprecated = "use `SettingsCallback`"]
+    pub type ConfigOf = dyn Fn(&BTreeMap<String, String>) -> Config + Send + Sync;
 }
 
 pub(crate) mod replica_fetchers {

@@ -53,12 +53,12 @@ mod tests {
     use storage::error::ErrorClass;
 
     use crate::partition::{
-        Error, Leadership, Partition, PartitionConfig,
+        Error, Leadership, Partition, PartitionSettings,
         tests::{MARKER, NODE, leadership, partition},
     };
 
-    fn config(partition: &Partition) -> PartitionConfig {
-        PartitionConfig {
+    fn settings(partition: &Partition) -> PartitionSettings {
+        PartitionSettings {
             log: storage::config::Config::default(),
             rules: (*partition.rules()).clone(),
             min_insync_replicas: 1,
@@ -87,7 +87,7 @@ mod tests {
         });
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
 
-        partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
+        partition.unsuspend(leadership(NODE + 1, 4), &settings(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();
         assert!(matches!(refused, Error::NotLeader { epoch: 4, .. }));
     }

@@ -5,8 +5,8 @@ use std::{collections::HashMap, sync::Arc};
 use cluster::{ClusterImage, Configs, Resource, ResourceKind, Topic, is_tiered};
 use protocol::topic_name;
 
-use super::ConfigOf;
-use crate::partition::PartitionConfig;
+use super::SettingsCallback;
+use crate::partition::PartitionSettings;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -14,12 +14,12 @@ const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 #[derive(Clone)]
 pub(super) struct ConfigResolver {
     node_id: i32,
-    config_of: Arc<ConfigOf>,
+    settings_of: Arc<SettingsCallback>,
 }
 
 impl ConfigResolver {
-    pub(super) fn new(node_id: i32, config_of: Box<ConfigOf>) -> Self {
-        Self { node_id, config_of: Arc::from(config_of) }
+    pub(super) fn new(node_id: i32, settings_of: Box<SettingsCallback>) -> Self {
+        Self { node_id, settings_of: Arc::from(settings_of) }
     }
 
     /// Returns a function from a topic's name to its config. Resolving a config is slow and many topics have the same overrides, so the
@@ -27,7 +27,7 @@ impl ConfigResolver {
     pub(super) fn for_image<'a>(
         &'a self,
         image: &'a ClusterImage,
-    ) -> impl FnMut(&str) -> PartitionConfig + 'a {
+    ) -> impl FnMut(&str) -> PartitionSettings + 'a {
         static NO_OVERRIDES: Configs = Configs::new();
         let mut resolved = HashMap::new();
         move |topic| {
@@ -44,7 +44,7 @@ impl ConfigResolver {
     }
 
     pub(super) fn log_config(&self, overrides: &Configs) -> storage::config::Config {
-        (self.config_of)(overrides).log
+        (self.settings_of)(overrides).log
     }
 
     /// Returns the `file.delete.delay.ms` of a topic without overrides.
@@ -72,15 +72,15 @@ impl ConfigResolver {
         is_tiered(image, topic) && overrides.is_some_and(|it| self.log_config(it).tiering.is_none())
     }
 
-    fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> PartitionConfig {
-        let mut config = (self.config_of)(overrides);
+    fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> PartitionSettings {
+        let mut settings = (self.settings_of)(overrides);
         // An ISR and its minimum must come from one image, because the controller names eligible leader replicas by both. The broker's
         // own configuration may be an image behind.
         if !overrides.contains_key(MIN_INSYNC_REPLICAS)
             && let Some(count) = self.default_min_isr(image)
         {
-            config.min_insync_replicas = count;
+            settings.min_insync_replicas = count;
         }
-        config
+        settings
     }
 }

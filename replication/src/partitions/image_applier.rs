@@ -380,11 +380,11 @@ impl<'a> ImageApplication<'a> {
         let Partitions { node_id, directories, configs, .. } = parts;
         let mut openings = Vec::new();
         let mut log_counts = directories.log_counts();
-        let mut config_of = configs.for_image(image);
+        let mut settings_of = configs.for_image(image);
         let has_remote_storage = LazyCell::new(|| configs.has_remote_storage());
         for topic in changed {
             let local = self.replicas.topic_by_id(topic.id);
-            let config = config_of(&topic.name);
+            let settings = settings_of(&topic.name);
             for (&index, info) in
                 topic.partitions.iter().filter(|(_, it)| it.replicas.contains(node_id))
             {
@@ -407,7 +407,7 @@ impl<'a> ImageApplication<'a> {
                     }
                     None => directories.choose(image, info, &mut log_counts),
                 };
-                parts.roles.registration_note().prepare_for(topic.id, &config);
+                parts.roles.registration_note().prepare_for(topic.id, &settings);
                 openings.push(LogOpening {
                     name: PartitionName {
                         topic: Arc::clone(&topic.name),
@@ -421,8 +421,8 @@ impl<'a> ImageApplication<'a> {
                         && info.isr.contains(node_id),
                     found_in,
                     new_directory,
-                    config: config.clone(),
-                    leadership: leadership(info, &config),
+                    settings: settings.clone(),
+                    leadership: leadership(info, &settings),
                     ended_transactions: image.ended_transactions(topic.id, index),
                     has_remote_storage: *has_remote_storage,
                 });

@@ -12,7 +12,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{deleted_logs::PendingRemoval, replica_table::ReplicaState};
-use crate::partition::{Leadership, LogLocation, Partition, PartitionConfig, PartitionName};
+use crate::partition::{Leadership, LogLocation, Partition, PartitionName, PartitionSettings};
 
 const LOG: &str = "sordini_replication::partitions::opening";
 
@@ -23,7 +23,7 @@ pub(super) struct LogOpening {
     pub(super) found_in: Vec<Arc<Directory>>,
     /// The directory for a new log. It is `None` if no directory works, or if the log may be in one that has failed.
     pub(super) new_directory: Option<Arc<Directory>>,
-    pub(super) config: PartitionConfig,
+    pub(super) settings: PartitionSettings,
     pub(super) leadership: Leadership,
     /// This broker has seen the partition's creation, so the partition has no earlier records.
     pub(super) is_new: bool,
@@ -54,7 +54,7 @@ impl LogOpening {
     ) -> OpenedReplica {
         let mut duplicates = Vec::new();
         let opened = self.open(set_topic_id, &mut duplicates, now);
-        let Self { name, config, leadership, found_in, is_new, ended_transactions, .. } = self;
+        let Self { name, settings, leadership, found_in, is_new, ended_transactions, .. } = self;
         let is_ahead = |home: &LogLocation| Some(leadership.leader_epoch) < home.log.latest_epoch();
         let state = match opened {
             // The log has a later leader epoch than the metadata. If it served, leader epochs would be used twice, and replicas could no
@@ -70,7 +70,7 @@ impl LogOpening {
             }
             Ok(Some(home)) => {
                 let partition =
-                    Partition::new(name.clone(), node_id, home, config.rules, leadership, now);
+                    Partition::new(name.clone(), node_id, home, settings.rules, leadership, now);
                 if !is_new {
                     partition.hold_if_tiered(found_in.is_empty());
                 }
@@ -125,7 +125,7 @@ impl LogOpening {
             }
             (None, None) => return Ok(None),
         };
-        let log = directory.open_log(&name, self.config.log.clone(), now)?;
+        let log = directory.open_log(&name, self.settings.log.clone(), now)?;
         if stored_id.is_none() {
             set_topic_id(directory, &name, self.name.topic_id)?;
         }
@@ -152,7 +152,7 @@ impl LogOpening {
     ) -> Option<PendingRemoval> {
         let name = self.name.to_string();
         let dir = other.path().display();
-        let renamed = other.open_log(&name, self.config.log.clone(), now).and_then(|second| {
+        let renamed = other.open_log(&name, self.settings.log.clone(), now).and_then(|second| {
             let state = if second.end_offset() <= log.end_offset() {
                 FolderState::Deleted
             } else {
@@ -163,7 +163,12 @@ impl LogOpening {
         match renamed {
             Ok((FolderState::Deleted, renamed)) => {
                 info!(target: LOG, name, %dir, "deleted a log that an unfinished move between directories has left");
-                Some(PendingRemoval::new(other, renamed, now, self.config.log.file_delete_delay_ms))
+                Some(PendingRemoval::new(
+                    other,
+                    renamed,
+                    now,
+                    self.settings.log.file_delete_delay_ms,
+                ))
             }
             Ok((_, renamed)) => {
                 warn!(target: LOG, name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");

@@ -16,7 +16,7 @@ use super::{
     log_directories::LogDirectories,
     replica_table::{ReplicaTable, TopicPartitions},
 };
-use crate::partition::PartitionConfig;
+use crate::partition::PartitionSettings;
 
 const LOG: &str = "sordini_replication::partitions::recovery";
 
@@ -68,11 +68,11 @@ impl RegistrationNote {
 
     /// Prepares the note for a topic's new config, and must be called before a log gets that config. The note never names a topic whose
     /// records are acknowledged before they are synced.
-    pub(super) fn prepare_for(&self, topic_id: Uuid, config: &PartitionConfig) {
+    pub(super) fn prepare_for(&self, topic_id: Uuid, settings: &PartitionSettings) {
         let mut state = self.state.lock();
         let Some(note) = &state.written else { return };
         let is_named = note.synced_topics.contains(&topic_id);
-        if is_named == (config.log.flush_messages == 1) {
+        if is_named == (settings.log.flush_messages == 1) {
             return;
         }
         if is_named {

@@ -13,7 +13,7 @@ use super::{
     replica_table::{ReplicaState, ReplicaTable},
 };
 use crate::{
-    partition::{Leadership, Partition, PartitionConfig},
+    partition::{Leadership, Partition, PartitionSettings},
     replica::fetchers::Fetchers,
 };
 
@@ -81,7 +81,7 @@ impl ReplicaRoles {
     ) {
         {
             let image = self.image.lock();
-            let mut config_of = self.configs.for_image(&image);
+            let mut settings_of = self.configs.for_image(&image);
             let mut partitions = table.partitions();
             partitions.retain(|partition| partition.is_suspended() && !is_hung(partition));
             for partition in &partitions {
@@ -89,11 +89,11 @@ impl ReplicaRoles {
                 let topic = image.topic_by_id(name.topic_id);
                 // A partition that the image lacks is about to be deleted.
                 if let Some(info) = topic.and_then(|topic| topic.partitions.get(&name.index)) {
-                    let config = config_of(&name.topic);
-                    self.note.prepare_for(name.topic_id, &config);
+                    let settings = settings_of(&name.topic);
+                    self.note.prepare_for(name.topic_id, &settings);
                     partition.unsuspend(
-                        leadership(info, &config),
-                        &config,
+                        leadership(info, &settings),
+                        &settings,
                         || is_hung(partition),
                         now,
                     );
@@ -127,7 +127,7 @@ impl ReplicaRoles {
         now: i64,
     ) {
         let replicas = table.load_full();
-        let mut config_of = self.configs.for_image(image);
+        let mut settings_of = self.configs.for_image(image);
         for topic in image.topics_changed_since(before) {
             let Some(local) = replicas.topic_by_id(topic.id) else {
                 continue;
@@ -142,7 +142,7 @@ impl ReplicaRoles {
             // This is `None` if all partitions need the new config.
             let old =
                 before.topic_by_id(topic.id).filter(|_| overrides(before) == overrides(image));
-            let config = config_of(&topic.name);
+            let settings = settings_of(&topic.name);
             let mut changed = Vec::new();
             for (&index, info) in &topic.partitions {
                 let old_info = old.and_then(|old| old.partitions.get(&index));
@@ -152,13 +152,13 @@ impl ReplicaRoles {
                 let Some(partition) = local.state(index).and_then(ReplicaState::partition) else {
                     continue;
                 };
-                partition.set_leadership(leadership(info, &config), now);
+                partition.set_leadership(leadership(info, &settings), now);
                 if !info.last_known_eligible_leader_replicas.is_empty() {
                     partition.record_power_loss(&info.last_known_eligible_leader_replicas);
                 }
                 if old.is_none() {
-                    self.note.prepare_for(topic.id, &config);
-                    partition.configure(&config);
+                    self.note.prepare_for(topic.id, &settings);
+                    partition.set_settings(&settings);
                 }
                 limit_min_isr(partition, info);
                 changed.push(partition);
@@ -171,13 +171,13 @@ impl ReplicaRoles {
     }
 
     fn configure_all(&self, table: &ReplicaTable, image: &ClusterImage) {
-        let mut config_of = self.configs.for_image(image);
+        let mut settings_of = self.configs.for_image(image);
         for local in table.load().topics() {
-            let config = config_of(local.name());
-            self.note.prepare_for(local.id(), &config);
+            let settings = settings_of(local.name());
+            self.note.prepare_for(local.id(), &settings);
             let topic = image.topic_by_id(local.id());
             for partition in local.iter() {
-                partition.configure(&config);
+                partition.set_settings(&settings);
                 if let Some(info) = topic.and_then(|it| it.partitions.get(&partition.name().index))
                 {
                     limit_min_isr(partition, info);
@@ -187,14 +187,14 @@ impl ReplicaRoles {
     }
 }
 
-pub(super) fn leadership(info: &PartitionInfo, config: &PartitionConfig) -> Leadership {
+pub(super) fn leadership(info: &PartitionInfo, settings: &PartitionSettings) -> Leadership {
     Leadership {
         leader: info.leader,
         leader_epoch: info.leader_epoch,
         partition_epoch: info.partition_epoch,
         replicas: info.replicas.clone(),
         isr: info.isr.clone(),
-        min_insync_replicas: config.min_insync_replicas.min(min_isr_max(info)),
+        min_insync_replicas: settings.min_insync_replicas.min(min_isr_max(info)),
     }
 }
 
