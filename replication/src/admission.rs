@@ -290,30 +290,30 @@ mod tests {
             max_decompressed_bytes: 1 << 30,
             ..rules()
         };
-        let quickly = |quick: &mut DecompressionBudget, batch: &Bytes| {
-            let result = quick.admit(batch.clone(), &rules, NOW);
+        let admit_within_budget = |budget: &mut DecompressionBudget, batch: &Bytes| {
+            let result = budget.admit(batch.clone(), &rules, NOW);
             result.map(|result| result.is_ok())
         };
         let small = zeros(1, 3 << 20);
         let large = zeros(4, 3 << 20);
-        assert_eq!(quickly(&mut DecompressionBudget::default(), &large), None);
+        assert_eq!(admit_within_budget(&mut DecompressionBudget::default(), &large), None);
         assert!(admit(large, &rules, NOW).is_ok());
         // All batches of a request count together.
-        let quick = &mut DecompressionBudget::default();
-        let result = [(); 4].map(|()| quickly(quick, &small));
+        let budget = &mut DecompressionBudget::default();
+        let result = [(); 4].map(|()| admit_within_budget(budget, &small));
         assert_eq!(result, [Some(true), Some(true), None, None]);
-        assert_eq!(quickly(quick, &batch(NOW, b"not compressed")), Some(true));
+        assert_eq!(admit_within_budget(budget, &batch(NOW, b"not compressed")), Some(true));
     }
 
     #[test]
     fn a_refused_batch_uses_up_the_budget() {
         let rules = AdmissionRules { max_message_bytes: 1 << 20, ..rules() };
-        let quick = &mut DecompressionBudget::default();
-        let refused = quick.admit(zeros(1, 2 << 20), &rules, NOW);
+        let budget = &mut DecompressionBudget::default();
+        let refused = budget.admit(zeros(1, 2 << 20), &rules, NOW);
         let refused = refused.expect("one record").expect_err("it is too large");
         let too_large = BatchError::RecordTooLarge { size: (2 << 20) + 9, limit: 1 << 20 };
         assert_eq!(refused, BatchRefusal::Records(validate::BatchRefusal::Malformed(too_large)));
-        assert!(quick.admit(zeros(1, 10), &rules, NOW).is_none());
+        assert!(budget.admit(zeros(1, 10), &rules, NOW).is_none());
     }
 
     #[test]

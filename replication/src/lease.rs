@@ -45,7 +45,7 @@ impl Lease {
     }
 
     /// Returns the time at which the lease expires.
-    pub fn end(&self) -> i64 {
+    pub fn expires_at(&self) -> i64 {
         let session_end = self.heard_at.saturating_add(self.session_ms);
         let probed_at = self.witnesses.values().copied().min();
         probed_at.map_or(session_end, |at| {
@@ -53,9 +53,9 @@ impl Lease {
         })
     }
 
-    /// Records that the controller has responded to a heartbeat that was sent at `sent`, and has not fenced this broker.
-    pub fn grant(&mut self, grant: LeaseGrant, sent: i64, now: i64) {
-        let heard_at = sent.saturating_sub(grant.age_ms.max(0));
+    /// Records that the controller has responded to a heartbeat that was sent at `sent_at`, and has not fenced this broker.
+    pub fn grant(&mut self, grant: LeaseGrant, sent_at: i64, now: i64) {
+        let heard_at = sent_at.saturating_sub(grant.age_ms.max(0));
         if self.revalidate(now) {
             self.heard_at = self.heard_at.max(heard_at);
         } else {
@@ -78,7 +78,7 @@ impl Lease {
     }
 
     /// Records that the partitions have their leaders from the metadata up to `offset`.
-    pub fn apply(&mut self, offset: i64) {
+    pub fn record_applied_offset(&mut self, offset: i64) {
         if let Some(renewal) = self.renewal.take_if(|renewal| renewal.offset <= offset) {
             self.heard_at = renewal.heard_at;
         }
@@ -98,21 +98,21 @@ impl Lease {
         self.witnesses = ids.iter().map(probed_at).collect();
     }
 
-    /// Records that a witness has responded to a probe that was sent at `sent`.
-    pub fn probed(&mut self, id: i32, sent: i64, now: i64) {
+    /// Records that a witness has responded to a probe that was sent at `sent_at`.
+    pub fn record_probe_response(&mut self, id: i32, sent_at: i64, now: i64) {
         if self.revalidate(now)
             && let Some(at) = self.witnesses.get_mut(&id)
         {
-            *at = sent.max(*at);
+            *at = sent_at.max(*at);
         }
     }
 
     /// Returns whether the lease is valid. An expired lease forgets its heartbeats, so that no change of the witnesses revives it.
     fn revalidate(&mut self, now: i64) -> bool {
-        if self.end() <= now {
+        if self.expires_at() <= now {
             self.heard_at = i64::MIN;
         }
-        now < self.end()
+        now < self.expires_at()
     }
 }
 
@@ -139,43 +139,43 @@ mod tests {
         let mut lease = Lease::new(9000);
         lease.set_witnesses(witnesses, 0);
         lease.grant(LeaseGrant::default(), 0, 0);
-        lease.apply(0);
+        lease.record_applied_offset(0);
         lease
     }
 
     #[test]
     fn without_witnesses_it_lasts_a_session() {
-        assert_eq!(granted(&[]).end(), 9000);
+        assert_eq!(granted(&[]).expires_at(), 9000);
     }
 
     #[test]
     fn probes_extend_it_to_the_end_of_the_session_at_most() {
         let mut lease = granted(&[2]);
-        assert_eq!(lease.end(), 800);
-        lease.probed(2, 300, 301);
-        assert_eq!(lease.end(), 1100);
-        (1..40).for_each(|at| lease.probed(2, at * 300, at * 300));
-        assert!(lease.end() <= 9000);
+        assert_eq!(lease.expires_at(), 800);
+        lease.record_probe_response(2, 300, 301);
+        assert_eq!(lease.expires_at(), 1100);
+        (1..40).for_each(|at| lease.record_probe_response(2, at * 300, at * 300));
+        assert!(lease.expires_at() <= 9000);
     }
 
     #[test]
     fn it_needs_both_witnesses_or_the_controller() {
         let mut lease = granted(&[2, 5]);
-        lease.probed(2, 300, 301);
-        assert_eq!(lease.end(), 800);
+        lease.record_probe_response(2, 300, 301);
+        assert_eq!(lease.expires_at(), 800);
         lease.grant(LeaseGrant { offset: 7, age_ms: 100 }, 600, 601);
-        assert_eq!(lease.end(), 1300);
+        assert_eq!(lease.expires_at(), 1300);
     }
 
     #[test]
     fn after_it_has_expired_only_the_metadata_of_a_later_heartbeat_renews_it() {
         let mut lease = granted(&[2, 3]);
-        lease.probed(2, 5000, 5001);
+        lease.record_probe_response(2, 5000, 5001);
         lease.set_witnesses(&[], 5001);
         lease.grant(LeaseGrant { offset: 7, age_ms: 0 }, 5002, 5003);
-        lease.apply(6);
-        assert!(lease.end() < 5000);
-        lease.apply(7);
-        assert_eq!(lease.end(), 5002 + 9000);
+        lease.record_applied_offset(6);
+        assert!(lease.expires_at() < 5000);
+        lease.record_applied_offset(7);
+        assert_eq!(lease.expires_at(), 5002 + 9000);
     }
 }

@@ -1,7 +1,7 @@
 //! One partition on this broker. Every append and every read of a client goes through it.
 //!
 //! An append checks the leadership and the ISR, writes, and advances the high watermark. Consumers read up to the high watermark, and
-//! [`Partition::committed`] waits for it. Followers read up to the log end offset, and their fetches advance the high watermark
+//! [`Partition::wait_for_commit`] waits for it. Followers read up to the log end offset, and their fetches advance the high watermark
 //! ([`Partition::record_follower_fetch`]). Without followers the high watermark is the log end offset, unless it waits for a flush.
 //!
 //! The offsets keep this order: `log_start_offset <= high_watermark <= log_end_offset`, and `flushed_offset <= log_end_offset`.
@@ -117,7 +117,7 @@ pub struct LogLocation {
 pub struct Partition {
     name: PartitionName,
     /// A move to another log directory replaces this.
-    home: ArcSwap<LogLocation>,
+    location: ArcSwap<LogLocation>,
     leadership: LeadershipView,
     role: RoleLock,
     watermarks: Watermarks,
@@ -138,7 +138,7 @@ impl Partition {
     pub fn new(
         name: PartitionName,
         node_id: i32,
-        home: LogLocation,
+        location: LogLocation,
         rules: AdmissionRules,
         leadership: Leadership,
         now: i64,
@@ -147,10 +147,10 @@ impl Partition {
             name,
             leadership: LeadershipView::new(node_id, leadership),
             role: RoleLock::new(),
-            watermarks: Watermarks::new(&home.log),
+            watermarks: Watermarks::new(&location.log),
             rules: ArcSwap::from_pointee(rules),
-            durable_start: DurableStart::new(home.log.start_offset()),
-            flush_policy: FlushPolicy::new(home.log.config().flush_messages),
+            durable_start: DurableStart::new(location.log.start_offset()),
+            flush_policy: FlushPolicy::new(location.log.config().flush_messages),
             early_acks: EarlyAcks::default(),
             tiered_end: TieredEnd::default(),
             repairs: RepairState::default(),
@@ -158,7 +158,7 @@ impl Partition {
             suspension: Suspension::default(),
             is_replication_over: AtomicBool::new(false),
             refused_batches: RankedMutex::default(),
-            home: ArcSwap::from_pointee(home),
+            location: ArcSwap::from_pointee(location),
         };
         let mut role = partition.role.lock();
         partition.apply_role(&mut role, &partition.leadership(), true, now);
@@ -173,12 +173,12 @@ impl Partition {
     }
 
     /// Returns the log and its directory, for work that needs no leadership: sizes, lookups, maintenance.
-    pub fn home(&self) -> Guard<Arc<LogLocation>> {
-        self.home.load()
+    pub fn location(&self) -> Guard<Arc<LogLocation>> {
+        self.location.load()
     }
 
     pub fn log(&self) -> Arc<Log> {
-        Arc::clone(&self.home.load().log)
+        Arc::clone(&self.location.load().log)
     }
 
     pub fn leadership(&self) -> Guard<Arc<Leadership>> {
@@ -202,12 +202,12 @@ impl Partition {
     /// leads now.
     pub fn restore_high_watermark(&self) {
         let _role = self.role.lock();
-        let home = self.home();
-        if home.directory.shutdown() != ShutdownKind::Clean {
-            self.early_acks.set_recovered_end(home.log.end_offset());
+        let location = self.location();
+        if location.directory.shutdown() != ShutdownKind::Clean {
+            self.early_acks.set_recovered_end(location.log.end_offset());
         }
-        if let Some(offset) = home.directory.committed_offset(&self.name.to_string()) {
-            self.watermarks.restore_high(offset.min(home.log.end_offset()));
+        if let Some(offset) = location.directory.committed_offset(&self.name.to_string()) {
+            self.watermarks.restore_high(offset.min(location.log.end_offset()));
         }
     }
 
@@ -255,7 +255,7 @@ impl Partition {
         self.check_not_suspended()?;
         let is_leader = leadership.leader == self.leadership.node_id();
         let may_serve = if is_leader {
-            !self.tiered_end.is_held()
+            !self.tiered_end.is_held_for_remote_check()
         } else {
             source == ReadSource::AnyReplica && !leadership.is_closed()
         };
@@ -271,17 +271,17 @@ impl Partition {
     fn advance_watermarks(&self, role: &RoleGuard<'_>) {
         role.assert_invariants(&self.name, &self.leadership);
         match role.get() {
-            Role::Alone => {
-                let log = &self.home.load().log;
+            Role::OnlyReplica => {
+                let log = &self.location.load().log;
                 let committable = self.flush_policy.committable_end(log, log.end_offset());
                 self.watermarks.advance_high(committable);
             }
-            Role::Leader(leader) => {
-                let log = &self.home.load().log;
+            Role::Leader(tracker) => {
+                let log = &self.location.load().log;
                 let log_end = log.end_offset();
                 self.watermarks.advance_log_end(log_end);
                 let committable = self.flush_policy.committable_end(log, log_end);
-                if let Some(committed) = leader.committed(committable)
+                if let Some(committed) = tracker.replicated_end_offset(committable)
                     && !self.leadership().is_under_min_isr()
                 {
                     self.watermarks.advance_high(committed);
@@ -394,7 +394,7 @@ impl Partition {
     }
 
     /// Waits until the partition is suspended. Returns the error for a waiting request.
-    pub async fn suspended(&self) -> Error {
+    pub async fn wait_for_suspension(&self) -> Error {
         self.suspension.wait().await;
         self.hung_error()
     }
@@ -405,19 +405,19 @@ impl Partition {
         self.wake();
     }
 
-    /// Applies the newest leadership and configuration and serves again, unless a log directory that the partition needs `hangs`. `hangs`
-    /// is also called under the partition's lock. May wait for the disk.
+    /// Applies the newest leadership and configuration and serves again, unless a log directory that the partition needs hangs.
+    /// `is_hung` tells that, and is also called under the partition's lock. May wait for the disk.
     pub(crate) fn unsuspend(
         &self,
         leadership: Leadership,
         settings: &PartitionSettings,
-        hangs: impl Fn() -> bool,
+        is_hung: impl Fn() -> bool,
         now: i64,
     ) {
-        let Some(mut role) = self.role.lock_unless(&hangs) else { return };
+        let Some(mut role) = self.role.lock_unless(&is_hung) else { return };
         self.apply_leadership(&mut role, leadership, now);
         self.apply_settings(&role, settings);
-        self.suspension.end_unless(hangs);
+        self.suspension.end_unless(is_hung);
         drop(role);
         self.flush_if_required();
     }
@@ -428,19 +428,19 @@ impl Partition {
 
     #[cold]
     fn hung_error(&self) -> Error {
-        StorageError::hung(self.home().directory.path()).into()
+        StorageError::hung(self.location().directory.path()).into()
     }
 }
 
 /// The maintenance of the log, in any role.
 impl Partition {
     /// Deletes the segments that retention allows to delete, and returns their number. Waits for the disk.
-    pub fn retain(&self, now: i64) -> Result<usize, StorageError> {
-        self.retain_copied(0, now)
+    pub fn apply_retention(&self, now: i64) -> Result<usize, StorageError> {
+        self.apply_tiered_retention(0, now)
     }
 
     /// Applies retention as [`Self::retain`] does, to a partition whose records below `copied_end` are in remote storage.
-    pub fn retain_copied(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
+    pub fn apply_tiered_retention(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
         let deleted_count = self.log().retain_copied(self.high_watermark(), copied_end, now)?;
         if 0 < deleted_count {
             self.watermarks.notify_readers(Event::Other);
@@ -460,19 +460,19 @@ impl Partition {
             return Ok(None);
         }
         let is_leader = leadership.leader == self.leadership.node_id();
-        let home = change(&self.home.load(), is_leader.then_some(leadership.leader_epoch))?;
-        Ok(Some(self.home.swap(Arc::new(home))))
+        let location = change(&self.location.load(), is_leader.then_some(leadership.leader_epoch))?;
+        Ok(Some(self.location.swap(Arc::new(location))))
     }
 
     fn start_to_checkpoint(&self) -> Result<PendingStart, Error> {
         // Under the lock, the log directory knows the log's current start offset.
         let _role = self.lock()?;
-        Ok(PendingStart::new(self.home.load_full()))
+        Ok(PendingStart::new(self.location.load_full()))
     }
 
-    fn note_checkpointed(&self, start: &PendingStart) -> Result<(), Error> {
+    fn confirm_checkpointed_start(&self, start: &PendingStart) -> Result<(), Error> {
         let _role = self.lock()?;
-        self.durable_start.confirm(start, &self.home.load());
+        self.durable_start.confirm(start, &self.location.load());
         Ok(())
     }
 }
@@ -492,7 +492,7 @@ impl Partition {
     }
 
     /// Records that another replica has read this one for its own repair.
-    pub fn note_repair_read(&self, now: i64) {
+    pub fn record_repair_read(&self, now: i64) {
         self.repairs.record_read(now);
     }
 
@@ -580,7 +580,7 @@ pub(crate) mod tests {
 
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         assert_eq!(partition.high_watermark(), 1);
-        let committed = partition.committed(&appended, false, std::time::Instant::now());
+        let committed = partition.wait_for_commit(&appended, false, std::time::Instant::now());
         committed.await.unwrap();
         assert_eq!((partition.log().flushed_offset(), partition.high_watermark()), (2, 2));
     }
@@ -601,7 +601,7 @@ pub(crate) mod tests {
             fault(&partition);
             let err = partition.append_marker(&MARKER, 0).unwrap_err();
             assert!(format!("{err:?}").contains(message), "{err:?}");
-            assert!(partition.home().directory.is_offline());
+            assert!(partition.location().directory.is_offline());
             assert_eq!(partition.log().end_offset(), 0);
         }
     }
@@ -636,7 +636,7 @@ pub(crate) mod tests {
     pub(crate) fn partition(dir: &std::path::Path) -> Partition {
         let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: NODE };
         let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
-        let home = LogLocation {
+        let location = LogLocation {
             log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
             directory: Arc::new(directory),
         };
@@ -651,6 +651,6 @@ pub(crate) mod tests {
             schema_validation: Default::default(),
         };
         let name = PartitionName { topic: Arc::from("t"), topic_id: Uuid::from_u128(1), index: 0 };
-        Partition::new(name, NODE, home, rules, leadership(NODE, 3), 0)
+        Partition::new(name, NODE, location, rules, leadership(NODE, 3), 0)
     }
 }

@@ -106,14 +106,14 @@ impl fmt::Debug for Partitions {
 impl Partitions {
     /// Lists the logs in the directories. No log is opened before an image assigns its replica to this broker.
     ///
-    /// `unusable` has the configured directories that could not be opened. `openers` is the number of threads that open logs, for each
-    /// directory (`num.recovery.threads.per.data.dir`).
+    /// `unusable` has the configured directories that could not be opened. `threads_per_directory` is the number of threads that open logs,
+    /// for each directory (`num.recovery.threads.per.data.dir`).
     #[doc(hidden)]
     pub fn load(
         node_id: i32,
         directories: Vec<Arc<Directory>>,
         unusable: Vec<PathBuf>,
-        openers: usize,
+        threads_per_directory: usize,
         settings_of: Box<SettingsCallback>,
         fetchers: Fetchers,
         now: i64,
@@ -135,7 +135,7 @@ impl Partitions {
         Ok(Self {
             node_id,
             table: ReplicaTable::default(),
-            applier: ImageApplier::new(unclaimed, openers),
+            applier: ImageApplier::new(unclaimed, threads_per_directory),
             roles: ReplicaRoles::new(configs.clone(), note),
             checkpoints: directories.all().iter().map(HighWatermarkCheckpoint::new).collect(),
             assignments: PendingAssignments::new(node_id, directories.clone()),
@@ -195,8 +195,8 @@ impl Partitions {
 
     /// Gives the open partitions their leaders and configs, unless they have those of a newer image. It may be called while an
     /// earlier image is still being applied, whose logs may take long to open.
-    pub fn switch(&self, image: &ClusterImage, now: i64) {
-        self.roles.switch(&self.table, &self.fetchers, image, now);
+    pub fn apply_roles(&self, image: &ClusterImage, now: i64) {
+        self.roles.apply_roles(&self.table, &self.fetchers, image, now);
     }
 
     /// Gives all partitions their configs again, after the broker's defaults for topics have changed.
@@ -205,7 +205,7 @@ impl Partitions {
     }
 
     /// Waits until the image with this offset has been applied, so that the partitions that it creates can be used.
-    pub async fn applied(&self, offset: i64) {
+    pub async fn wait_for_metadata_offset(&self, offset: i64) {
         self.applier.wait_for(|image| offset <= image.offset).await;
     }
 
@@ -224,13 +224,13 @@ impl Partitions {
     }
 
     /// Returns the configured directories that could not be opened at startup.
-    pub fn unusable(&self) -> &[PathBuf] {
+    pub fn unusable_directories(&self) -> &[PathBuf] {
         self.directories.unusable()
     }
 
     /// Waits until a directory has failed, or a replica has a new directory. The caller then calls [`Self::take_offline`] and
     /// [`Self::misplaced`].
-    pub async fn attention(&self) {
+    pub async fn wait_for_directory_change(&self) {
         self.directory_changes.notified().await;
     }
 
@@ -241,7 +241,7 @@ impl Partitions {
             let mut failed = Vec::new();
             for topic in self.table.load_full().topics() {
                 let mut states = Vec::new();
-                for partition in topic.iter().filter(|it| it.home().directory.is_offline()) {
+                for partition in topic.iter().filter(|it| it.location().directory.is_offline()) {
                     warn!(partition = %partition.name(), "the partition is offline");
                     states.push((partition.name().index, ReplicaState::Offline));
                     failed.push(Arc::clone(partition));
@@ -258,7 +258,7 @@ impl Partitions {
     }
 
     /// Returns the replicas for which `image` has the wrong log directory, or none. Each is returned until an image has it right.
-    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
+    pub fn unreported_assignments(&self, image: &ClusterImage) -> Vec<Assignment> {
         self.assignments.missing_from(image, &self.table)
     }
 
@@ -288,8 +288,13 @@ impl Partitions {
         let partitions = Arc::clone(self);
         // No task waits for the move. Its outcome is logged, and DescribeLogDirs shows it.
         drop(task::spawn_blocking(move || {
-            partitions.relocations.run(&relocation, clock, |old_home, old_folder| {
-                partitions.finish_relocation(relocation.partition(), old_home, old_folder, clock);
+            partitions.relocations.run(&relocation, clock, |old_location, old_folder| {
+                partitions.finish_relocation(
+                    relocation.partition(),
+                    old_location,
+                    old_folder,
+                    clock,
+                );
             });
         }));
     }
@@ -308,7 +313,7 @@ impl Partitions {
     fn finish_relocation(
         &self,
         partition: &Partition,
-        old_home: &LogLocation,
+        old_location: &LogLocation,
         old_folder: Option<String>,
         clock: fn() -> i64,
     ) {
@@ -316,7 +321,7 @@ impl Partitions {
         self.checkpoints.iter().for_each(HighWatermarkCheckpoint::invalidate);
         self.applier.between_images(|| {
             if let Some(folder) = old_folder {
-                self.deleted.schedule([PendingRemoval::of_open_log(old_home, folder, clock())]);
+                self.deleted.schedule([PendingRemoval::of_open_log(old_location, folder, clock())]);
             }
             self.assignments.add_topics([partition.name().topic_id]);
         });
@@ -356,7 +361,7 @@ impl Partitions {
     /// Gives all partitions that are not suspended to new fetchers. An old fetcher may be stuck in an append, and have partitions of
     /// healthy directories too. May wait for the disk.
     pub fn replace_fetchers(&self) {
-        self.fetchers.abandon();
+        self.fetchers.discard_all();
         let partitions = self.all();
         // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
         for partition in partitions.iter().filter(|partition| !partition.is_suspended()) {
@@ -373,7 +378,7 @@ impl Partitions {
 
     /// Whether the partition's directory hangs, or a move holds the partition's lock while its target directory hangs.
     fn is_hung(&self, partition: &Partition) -> bool {
-        partition.home().directory.is_hung() || self.relocations.is_switching_to_hung(partition)
+        partition.location().directory.is_hung() || self.relocations.is_switching_to_hung(partition)
     }
 }
 
@@ -381,7 +386,7 @@ impl Partitions {
 #[doc(hidden)]
 impl Partitions {
     /// Sets how long deleted topics are kept, also those that were deleted earlier. With `None`, each has its `file.delete.delay.ms`.
-    pub fn keep_deleted_for(&self, retention_ms: Option<i64>) {
+    pub fn set_deleted_topic_retention(&self, retention_ms: Option<i64>) {
         self.deleted.set_retention(retention_ms);
     }
 
@@ -420,17 +425,17 @@ impl Partitions {
     ///
     /// # Errors
     /// If the hold cannot be written, or if this broker may have begun to delete the topic's remote segments.
-    pub fn hold_deleted(&self, topic_id: Uuid, now: i64) -> std::io::Result<()> {
+    pub fn hold_deleted_topic(&self, topic_id: Uuid, now: i64) -> std::io::Result<()> {
         self.restorer.hold(&self.deleted, topic_id, now)
     }
 
     /// Returns the logs whose replicas were found to have moved to other brokers since the last call.
-    pub fn take_moved(&self) -> Vec<MovedLog> {
+    pub fn take_moved_logs(&self) -> Vec<MovedLog> {
         self.moved.take()
     }
 
     /// Deletes a moved log whose records the leader has confirmed. Its files stay for `file.delete.delay.ms`. Blocks.
-    pub fn delete_moved(&self, moved: &MovedLog, now: i64) {
+    pub fn delete_moved_log(&self, moved: &MovedLog, now: i64) {
         if let Some(removal) = moved.delete(&self.configs, now) {
             self.deleted.schedule([removal]);
         }
@@ -463,7 +468,7 @@ impl Partitions {
 
     /// Writes the id of this process to the log directories. This must precede the registration, so that a crash during it does not make
     /// the directories look like old copies. Blocks.
-    pub fn note_incarnation(&self, id: Uuid) {
+    pub fn write_incarnation_id(&self, id: Uuid) {
         self.roles.registration_note().add_incarnation(id);
     }
 }
@@ -525,7 +530,7 @@ mod tests {
         let image = followed_topic();
         partitions.apply(&Arc::new(image.clone()), 0);
         let older = with_config(&image, "min.insync.replicas", "1");
-        partitions.switch(&with_config(&older, "min.insync.replicas", "2"), 0);
+        partitions.apply_roles(&with_config(&older, "min.insync.replicas", "2"), 0);
         partitions.apply(&Arc::new(older), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
         assert_eq!(partition.leadership().min_insync_replicas, 2);
@@ -629,14 +634,14 @@ mod tests {
         assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\nt 0 0\n");
     }
 
-    /// The image that is applied next may be newer than the one that was switched to.
+    /// The image that is applied next may be newer than the one whose roles were applied.
     #[tokio::test]
-    async fn a_config_that_was_only_switched_to_is_taken_back() {
+    async fn a_config_that_came_only_with_early_roles_is_taken_back() {
         let dir = tempfile::tempdir().unwrap();
         let partitions = partitions(dir.path());
         let mut image = followed_topic();
         partitions.apply(&Arc::new(image.clone()), 0);
-        partitions.switch(&with_config(&image, "min.insync.replicas", "2"), 0);
+        partitions.apply_roles(&with_config(&image, "min.insync.replicas", "2"), 0);
         image.offset += 2;
         partitions.apply(&Arc::new(image), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
@@ -649,7 +654,7 @@ mod tests {
         let partitions = partitions(dir.path());
         let image = followed_topic();
         let elected = with_leader(&image, 0, NODE);
-        partitions.switch(&elected, 0);
+        partitions.apply_roles(&elected, 0);
         partitions.apply(&Arc::new(image), 0);
         partitions.apply(&Arc::new(elected), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
@@ -659,7 +664,7 @@ mod tests {
 
     /// Without a leader in the response, a producer backs off, and holds back its other partitions of this broker too.
     #[tokio::test]
-    async fn waiting_requests_are_told_the_new_leader_of_a_reassigned_partition() {
+    async fn waiting_requests_learn_the_new_leader_of_a_reassigned_partition() {
         let dir = tempfile::tempdir().unwrap();
         let partitions = partitions(dir.path());
         let mut image = with_leader(&followed_topic(), 0, NODE);
@@ -679,7 +684,7 @@ mod tests {
         partitions.apply(&Arc::new(image), 0);
 
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
-        let produced = partition.committed(&appended, true, deadline).await;
+        let produced = partition.wait_for_commit(&appended, true, deadline).await;
         let fetched = partition.check_epoch(appended.leader_epoch);
         for err in [produced.unwrap_err(), fetched.unwrap_err()] {
             let crate::partition::Error::NotLeader { leader, epoch } = err else {
@@ -720,7 +725,7 @@ mod tests {
         });
         image.replay(image.offset + 1, &record).expect("it fits");
         let partition = partitions.partition("t", 0).expect("it is here");
-        partitions.switch(&image, 0);
+        partitions.apply_roles(&image, 0);
         assert_eq!(partition.leadership().min_insync_replicas, 2);
         partitions.reconfigure();
         assert_eq!(partition.leadership().min_insync_replicas, 2);
@@ -734,10 +739,10 @@ mod tests {
         image.features.insert(METADATA_VERSION.to_owned(), 17);
         let image = Arc::new(image);
         partitions.apply(&image, 0);
-        let assignments = partitions.misplaced(&image);
+        let assignments = partitions.unreported_assignments(&image);
         assert_eq!(assignments.len(), 1);
         assert_eq!(assignments[0].directory, partitions.directories()[0].id());
-        assert_eq!(partitions.misplaced(&image), assignments);
+        assert_eq!(partitions.unreported_assignments(&image), assignments);
     }
 
     /// Apache Kafka's controllers can turn tiering on and off while this broker runs.
@@ -756,7 +761,7 @@ mod tests {
         partitions.apply(&Arc::new(tiered.clone()), 0);
         assert!(partitions.fetchers().followed().is_empty());
         assert_eq!(partitions.partition("t", 0).err(), Some(MissingPartition::Offline));
-        let reported = partitions.misplaced(&tiered)[0].directory;
+        let reported = partitions.unreported_assignments(&tiered)[0].directory;
         assert_eq!(reported, cluster::LOST_DIRECTORY);
 
         let local = with_config(&tiered, "remote.storage.enable", "false");
@@ -821,13 +826,13 @@ mod tests {
                     partitions = self::partitions(dir.path());
                 }
                 partitions.apply(&image, 0);
-                let moved = partitions.take_moved();
+                let moved = partitions.take_moved_logs();
                 let directory = &partitions.directories()[0];
                 assert_eq!(Vec::from_iter(moved.iter().map(|it| it.end)), expected);
                 partitions.remove_expired_in(directory, i64::MAX);
                 assert!(matches!(directory.strays()[..], [(_, 1..)]));
 
-                moved.iter().for_each(|it| partitions.delete_moved(it, 0));
+                moved.iter().for_each(|it| partitions.delete_moved_log(it, 0));
                 partitions.remove_expired_in(directory, i64::MAX);
                 assert_eq!(directory.logs().unwrap().len(), 1 - moved.len());
                 assert_eq!(directory.strays().len(), 1 - moved.len());
@@ -953,7 +958,7 @@ mod tests {
     }
 
     fn plan(partitions: &Partitions, now: i64) -> Plan {
-        partitions.hold_deleted(TOPIC_ID, now).unwrap();
+        partitions.hold_deleted_topic(TOPIC_ID, now).unwrap();
         let reports = partitions.deleted_topics(Some("t"), 5);
         let deletion = reports[0].deletion.clone();
         let choice = choose(&deletion, &reports, &[NODE]).remove(0);

@@ -19,7 +19,7 @@ pub struct RefusedBatch {
     pub last_sequence: i32,
     pub code: ErrorCode,
     /// The producer may send the batch's sequences again.
-    pub may_return: bool,
+    pub may_be_resent: bool,
     /// The number of times that the producer had retried its batches in flight when this one was refused.
     pub retries: u8,
     /// The time of the refusal, in milliseconds.
@@ -64,7 +64,7 @@ mod tests {
             producer_epoch: 0,
             last_sequence: 0,
             code: ErrorCode::NotEnoughReplicas,
-            may_return: true,
+            may_be_resent: true,
             retries: 0,
             refused_at: 0,
         };

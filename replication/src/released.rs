@@ -1,23 +1,33 @@
 //! Released names that the product no longer uses. Only programs outside this workspace do.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 pub use ::cluster;
 use ::cluster::ClusterImage;
-use ::controller::decisions::isr::Member;
+use ::controller::decisions::{directories::Assignment, isr::Member};
+use arc_swap::Guard;
 pub use network::{peer, stream};
-use storage::{directory::Directory, producers::VerificationGuard};
+use storage::{directory::Directory, error::Error as StorageError, producers::VerificationGuard};
 
 use crate::{
-    partition::{Error, Leadership, Partition, leading::IsrProposal},
+    partition::{
+        AppendedBatch, Error, FetchIsolation, Leadership, LogLocation, Partition,
+        leading::IsrProposal, readers::ChangedPartitions,
+    },
     partitions::Partitions,
     replica::{
-        fetchers::Fetchers,
+        answer::FetchError,
+        fetchers::{Fetchers, Limits},
         follower::{
             EpochEnd, FetchPosition, FollowerSession, PartitionKey, PartitionRequest,
             SessionRequest,
         },
-        leader::{FollowerPosition, FollowerTracker},
+        leader::{FollowerChanges, FollowerPosition, FollowerTracker, NotAReplica},
     },
 };
 
@@ -279,6 +289,61 @@ impl Partition {
     pub fn configure(&self, config: &partition::Config) {
         self.set_settings(&config.clone().into());
     }
+
+    #[deprecated = "use `location`"]
+    pub fn home(&self) -> Guard<Arc<LogLocation>> {
+        self.location()
+    }
+
+    #[deprecated = "use `wait_for_commit`"]
+    pub async fn committed(
+        self: &Arc<Self>,
+        appended: &AppendedBatch,
+        needs_replication: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        self.wait_for_commit(appended, needs_replication, deadline).await
+    }
+
+    #[deprecated = "use `mark_broker_inactive`"]
+    pub fn lose(&self, broker_id: i32) {
+        self.mark_broker_inactive(broker_id);
+    }
+
+    #[deprecated = "use `apply_retention`"]
+    pub fn retain(&self, now: i64) -> Result<usize, StorageError> {
+        self.apply_retention(now)
+    }
+
+    #[deprecated = "use `apply_tiered_retention`"]
+    pub fn retain_copied(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
+        self.apply_tiered_retention(copied_end, now)
+    }
+
+    #[deprecated = "use `is_high_watermark_current`"]
+    pub fn knows_end(&self) -> bool {
+        self.is_high_watermark_current()
+    }
+
+    #[deprecated = "use `readable_end_offset`"]
+    pub fn end_for(&self, isolation: FetchIsolation, now: i64) -> Result<i64, Error> {
+        self.readable_end_offset(isolation, now)
+    }
+
+    #[deprecated = "use `preferred_read_replica`"]
+    pub fn follower_to_read(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
+        self.preferred_read_replica(brokers, offset, now)
+    }
+
+    #[deprecated = "use `truncate_fully_and_start_at`"]
+    pub fn start_over(
+        &self,
+        request: &PartitionRequest,
+        start: i64,
+        now: i64,
+    ) -> Result<FetchPosition, Error> {
+        self.truncate_fully_and_start_at(request, start, now)
+    }
 }
 
 impl Partitions {
@@ -309,9 +374,34 @@ impl Partitions {
         config_of: Box<partitions::ConfigOf>,
         fetchers: Fetchers,
         now: i64,
-    ) -> Result<Self, storage::error::Error> {
+    ) -> Result<Self, StorageError> {
         let settings_of = move |overrides: &BTreeMap<String, String>| config_of(overrides).into();
         Self::load(node_id, directories, unusable, openers, Box::new(settings_of), fetchers, now)
+    }
+
+    #[deprecated = "use `wait_for_directory_change`"]
+    pub async fn attention(&self) {
+        self.wait_for_directory_change().await;
+    }
+
+    #[deprecated = "use `unreported_assignments`"]
+    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
+        self.unreported_assignments(image)
+    }
+
+    #[deprecated = "use `apply_roles`"]
+    pub fn switch(&self, image: &ClusterImage, now: i64) {
+        self.apply_roles(image, now);
+    }
+
+    #[deprecated = "use `wait_for_metadata_offset`"]
+    pub async fn applied(&self, offset: i64) {
+        self.wait_for_metadata_offset(offset).await;
+    }
+
+    #[deprecated = "use `unusable_directories`"]
+    pub fn unusable(&self) -> &[PathBuf] {
+        self.unusable_directories()
     }
 }
 
@@ -330,12 +420,122 @@ impl FollowerSession {
     pub fn asked(&self, key: PartitionKey) -> Option<PartitionRequest> {
         self.last_request(key)
     }
+
+    #[deprecated = "use `reset`"]
+    pub fn lost(&mut self) {
+        self.reset();
+    }
+
+    #[deprecated = "use `update_position`"]
+    pub fn moved(&mut self, key: PartitionKey, position: FetchPosition) {
+        self.update_position(key, position);
+    }
+
+    #[deprecated = "use `is_current_request`"]
+    pub fn wants(&self, key: PartitionKey, request: PartitionRequest) -> bool {
+        self.is_current_request(key, request)
+    }
 }
 
 impl FollowerTracker {
     #[deprecated = "use `proposed_isr`"]
     pub fn wish(&self) -> Option<Vec<Member>> {
         self.proposed_isr()
+    }
+
+    #[deprecated = "use `maximal_isr_size`"]
+    pub fn in_sync_max(&self) -> usize {
+        self.maximal_isr_size()
+    }
+
+    #[deprecated = "use `replicated_end_offset`"]
+    pub fn committed(&self, log_end: i64) -> Option<i64> {
+        self.replicated_end_offset(log_end)
+    }
+
+    #[deprecated = "use `record_fetch`"]
+    pub fn fetched(
+        &mut self,
+        position: &FollowerPosition,
+        log_end: i64,
+        high_watermark: i64,
+        now: i64,
+    ) -> Result<FollowerChanges, NotAReplica> {
+        self.record_fetch(position, log_end, high_watermark, now)
+    }
+
+    #[deprecated = "use `record_append`"]
+    pub fn appended(&mut self, end_before: i64, now: i64) {
+        self.record_append(end_before, now);
+    }
+
+    #[deprecated = "use `reject_proposal`"]
+    pub fn refused(&mut self) {
+        self.reject_proposal();
+    }
+
+    #[deprecated = "use `update_replicas_and_isr`"]
+    pub fn assign(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
+        self.update_replicas_and_isr(replicas, isr, now);
+    }
+
+    #[deprecated = "use `mark_broker_inactive`"]
+    pub fn lose(&mut self, broker_id: i32) {
+        self.mark_broker_inactive(broker_id);
+    }
+}
+
+impl Leadership {
+    #[deprecated = "use `effective_min_isr`"]
+    pub fn required(&self) -> usize {
+        self.effective_min_isr()
+    }
+}
+
+impl ChangedPartitions {
+    #[deprecated = "use `clear_if_only`"]
+    pub fn take_of(&self, number: u64) -> bool {
+        self.clear_if_only(number)
+    }
+
+    #[deprecated = "use `wait_for_wake_up`"]
+    pub async fn arrived(&self) {
+        self.wait_for_wake_up().await;
+    }
+}
+
+impl FetchError {
+    #[deprecated = "use `pause_partition`"]
+    pub fn settle(
+        &self,
+        session: &mut FollowerSession,
+        key: PartitionKey,
+        backoff_max_ms: i64,
+        now: i64,
+    ) -> u32 {
+        self.pause_partition(session, key, backoff_max_ms, now)
+    }
+}
+
+impl Fetchers {
+    #[deprecated = "use `set_limits`"]
+    pub fn limit(&self, limits: Limits) {
+        self.set_limits(limits);
+    }
+
+    #[deprecated = "use `disconnected_leaders`"]
+    pub fn lost_within(&self, period: Duration) -> Vec<i32> {
+        self.disconnected_leaders(period)
+    }
+
+    #[deprecated = "use `dead_count`"]
+    pub fn dead(&self) -> usize {
+        self.dead_count()
+    }
+
+    #[deprecated = "use `has_ever_followed`"]
+    pub fn are_needed(&self) -> bool {
+        self.has_ever_followed()
     }
 }
 
@@ -400,6 +600,12 @@ pub(crate) mod replica_follower {
         FetchPosition as Position, FollowerSession as Source, OutOfRangeAction as Recovery,
         PartitionKey as Key, PartitionRequest as Wanted, SessionRequest as Ask,
     };
+    use crate::replica::follower::{OutOfRangeAction, out_of_range_action};
+
+    #[deprecated = "use `out_of_range_action`"]
+    pub fn recover(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
+        out_of_range_action(end, leader)
+    }
 }
 
 pub(crate) mod replica_sender {

@@ -29,7 +29,7 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
             keys_required: false,
             schema_validation: Default::default(),
         };
-        let before = begin();
+        let before = reset_peak();
         let admitted = admission::admit(bomb.clone(), &rules, NOW);
         let grown = peak().saturating_sub(before);
         assert!(grown < 16 << 20, "{codec}: {grown} bytes");
@@ -39,14 +39,14 @@ fn what_decompresses_to_a_lot_is_never_in_memory_at_once() {
                 let header = admitted.batch.header();
                 assert_eq!((header.compression(), header.record_count), (codec, 1));
             }
-            // As exact as if it had all been kept.
+            // The size is exact, although the recompressed batch was not kept.
             Err(BatchRefusal::TooLarge { size, max }) => {
                 assert_eq!(max, max_message_bytes, "{codec}");
-                let out_of = match codec {
+                let expected_sizes = match codec {
                     Compression::None => SIZE..SIZE + 100,
                     _ => SIZE / 64..SIZE / 16,
                 };
-                assert!(out_of.contains(&size), "{codec}: {size}");
+                assert!(expected_sizes.contains(&size), "{codec}: {size}");
             }
             Err(other) => panic!("{codec}: {other:?}"),
         }
@@ -60,14 +60,14 @@ fn bomb() -> Bytes {
 }
 
 /// Resets the peak of the resident memory, and returns the current size.
-fn begin() -> usize {
-    std::fs::write("/proc/self/clear_refs", "5").expect("Linux forgets");
+fn reset_peak() -> usize {
+    std::fs::write("/proc/self/clear_refs", "5").expect("Linux resets the peak");
     peak()
 }
 
 /// Returns the peak of the resident memory.
 fn peak() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux tells");
+    let status = std::fs::read_to_string("/proc/self/status").expect("Linux reports the status");
     let kib = status
         .lines()
         .find_map(|line| line.strip_prefix("VmHWM:"))

@@ -60,15 +60,15 @@ async fn records_watermark_and_log_start_are_taken_over() {
 
     cluster.leader.append(3, 2);
     cluster.leader.commit(7);
-    cluster.reaches(7).await;
+    cluster.wait_for_high_watermark(7).await;
     assert_eq!(cluster.follower.log().end_offset(), 8);
 
     cluster.leader.log.delete_records(5).expect("it is there");
     cluster.leader.append(3, 1);
     cluster.leader.commit(9);
-    cluster.reaches(9).await;
+    cluster.wait_for_high_watermark(9).await;
     // The start follows the high watermark.
-    until(|| cluster.follower.log().start_offset() == 5).await;
+    wait_until(|| cluster.follower.log().start_offset() == 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,8 +91,8 @@ async fn records_that_the_new_leader_lacks_are_truncated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     let cluster = Cluster::new("1@0 3@4 20", "1@0 9").await;
-    let home = cluster.follower.home();
-    home.directory.write_committed(|| [("t-0".to_owned(), 7)].into()).expect("it is written");
+    let location = cluster.follower.location();
+    location.directory.write_committed(|| [("t-0".to_owned(), 7)].into()).expect("it is written");
     cluster.follower.restore_high_watermark();
     assert_eq!(cluster.follower.high_watermark(), 7);
     // After an unclean election the new leader does not have them all, and is the only member of the ISR.
@@ -100,9 +100,9 @@ async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     cluster.leader.epoch.store(3, SeqCst);
     cluster.follower.set_leadership(unclean, 0);
     cluster.fetchers.follow([&cluster.follower]);
-    cluster.reaches(20).await;
-    assert_eq!(bytes(&home.log), bytes(&cluster.leader.log));
-    assert_eq!(home.directory.committed_offset("t-0"), Some(4));
+    cluster.wait_for_high_watermark(20).await;
+    assert_eq!(bytes(&location.log), bytes(&cluster.leader.log));
+    assert_eq!(location.directory.committed_offset("t-0"), Some(4));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,21 +117,21 @@ async fn a_log_that_ended_before_the_leaders_begins_is_begun_anew() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fetch_is_repeated_after_damaged_responses_and_transient_errors() {
     let cluster = Cluster::new("1@0 6", "").await;
-    cluster.leader.damage.store(3, SeqCst);
+    cluster.leader.damaged_responses_left.store(3, SeqCst);
     cluster.follow(1, 6).await;
     assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
-    for passing in [
+    for transient in [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownLeaderEpoch,
         ErrorCode::UnknownTopicId,
         ErrorCode::KafkaStorageError,
     ] {
-        cluster.leader.refusal.store(passing.code(), SeqCst);
+        cluster.leader.refusal.store(transient.code(), SeqCst);
         cluster.leader.append(1, 1);
         let end = cluster.leader.log.end_offset();
         cluster.leader.commit(end);
-        cluster.reaches(end).await;
-        assert_eq!(cluster.leader.refusal.load(SeqCst), 0, "{passing:?}");
+        cluster.wait_for_high_watermark(end).await;
+        assert_eq!(cluster.leader.refusal.load(SeqCst), 0, "{transient:?}");
     }
 }
 
@@ -143,12 +143,12 @@ async fn a_new_leader_takes_nothing_from_the_previous_one() {
     let end = cluster.follower.log().end_offset();
     cluster.leader.append(1, 3);
     cluster.leader.commit(9);
-    // It comes back to the same broker, which has seen another epoch.
+    // The leadership returns to the same broker, in a later epoch.
     cluster.leader.log.assign_epoch(3).expect("it is noted");
     cluster.leader.epoch.store(3, SeqCst);
     assert_eq!(cluster.follower.log().end_offset(), end);
     cluster.lead(LEADER, 3);
-    cluster.reaches(9).await;
+    cluster.wait_for_high_watermark(9).await;
     assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
 }
 
@@ -166,13 +166,13 @@ async fn a_broker_that_leads_everything_has_no_fetchers() {
 async fn another_fetcher_goes_on_where_the_one_before_was() {
     let cluster = Cluster::new("1@0 6", "").await;
     cluster.follow(1, 6).await;
-    // With another number of fetchers another one has the partition, sooner or later.
+    // Some of these numbers of fetchers move the partition to another fetcher.
     for per_broker in 2..20 {
-        cluster.fetchers.limit(limits(per_broker, None));
+        cluster.fetchers.set_limits(limits(per_broker, None));
         cluster.leader.append(1, 1);
         let end = cluster.leader.log.end_offset();
         cluster.leader.commit(end);
-        cluster.reaches(end).await;
+        cluster.wait_for_high_watermark(end).await;
     }
     let followed = cluster.fetchers.followed();
     assert_eq!(followed.len(), 1);
@@ -188,15 +188,15 @@ async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
     let outside = Leadership { isr: vec![LEADER], partition_epoch: 0, ..leadership(LEADER, 1) };
     cluster.follower.set_leadership(outside, 0);
     cluster.fetchers.follow([&cluster.follower]);
-    cluster.reaches(40).await;
+    cluster.wait_for_high_watermark(40).await;
     assert!(fetched_by(&format!("broker-{FOLLOWER}-fetcher-0-backlog")));
 
     cluster.lead(LEADER, 1);
     cluster.leader.append(1, 1);
-    until(|| fetched_by(&format!("broker-{FOLLOWER}-fetcher-0"))).await;
+    wait_until(|| fetched_by(&format!("broker-{FOLLOWER}-fetcher-0"))).await;
     cluster.leader.append(1, 1);
     cluster.leader.commit(42);
-    cluster.reaches(42).await;
+    cluster.wait_for_high_watermark(42).await;
     assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
 }
 
@@ -204,8 +204,8 @@ async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
 async fn a_throttled_partition_comes_slowly() {
     let cluster = Cluster::new("1@0 40", "").await;
     let size = cluster.leader.log.size();
-    // All of it would take a tenth of a second.
-    cluster.fetchers.limit(limits(1, Some(10 * size)));
+    // At this rate, the whole log takes a tenth of a second.
+    cluster.fetchers.set_limits(limits(1, Some(10 * size)));
     let began = tokio::time::Instant::now();
     cluster.follow(1, 40).await;
     let (took, least) = (began.elapsed(), Duration::from_millis(50));
@@ -219,10 +219,10 @@ async fn a_fenced_partition_waits_for_the_next_epoch() {
     cluster.follow(1, 6).await;
     cluster.leader.epoch.store(2, SeqCst);
     cluster.leader.append(1, 1);
-    until(|| cluster.fetchers.followed()[0].has_failed).await;
+    wait_until(|| cluster.fetchers.followed()[0].has_failed).await;
     cluster.leader.commit(7);
     cluster.lead(LEADER, 2);
-    cluster.reaches(7).await;
+    cluster.wait_for_high_watermark(7).await;
     assert!(!cluster.fetchers.followed()[0].has_failed);
 }
 
@@ -232,9 +232,9 @@ async fn a_fetch_is_given_up_when_its_broker_leads_nothing_any_more() {
     let cluster = Cluster::new("1@0 6", "").await;
     cluster.leader.is_silent.store(true, SeqCst);
     cluster.lead(LEADER, 1);
-    until(|| cluster.leader.ignored_requests.load(SeqCst) == 1).await;
+    wait_until(|| cluster.leader.ignored_requests.load(SeqCst) == 1).await;
     cluster.lead(NO_LEADER, 2);
-    until(|| cluster.leader.ignored_requests.load(SeqCst) == 0).await;
+    wait_until(|| cluster.leader.ignored_requests.load(SeqCst) == 0).await;
     cluster.leader.is_silent.store(false, SeqCst);
     cluster.follow(3, 6).await;
 }
@@ -250,28 +250,28 @@ impl Cluster {
     /// Logs are written as `epoch@first offset ... end`.
     async fn new(leader: &str, follower: &str) -> Cluster {
         let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let home = open(dirs.0.path(), LEADER);
-        fill(&home.log, leader, LEADER);
+        let location = open(dirs.0.path(), LEADER);
+        fill(&location.log, leader, LEADER);
         let leader = Arc::new(FakeLeader {
-            committed: AtomicI64::new(home.log.end_offset()),
+            committed: AtomicI64::new(location.log.end_offset()),
             epoch: AtomicI64::new(-1),
-            log: home.log,
-            damage: AtomicI64::new(0),
+            log: location.log,
+            damaged_responses_left: AtomicI64::new(0),
             refusal: AtomicI16::new(0),
             is_silent: AtomicBool::new(false),
             ignored_requests: AtomicI64::new(0),
             last_client: Mutex::default(),
             changed: Notify::new(),
-            _directory: home.directory,
+            _directory: location.directory,
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("its address").to_string();
         tokio::spawn(Arc::clone(&leader).listen(listener));
 
-        let home = open(dirs.1.path(), FOLLOWER);
-        fill(&home.log, follower, FOLLOWER);
+        let location = open(dirs.1.path(), FOLLOWER);
+        fill(&location.log, follower, FOLLOWER);
         let name = PartitionName { topic: Arc::from("t"), topic_id: TOPIC, index: 0 };
-        let follower = Partition::new(name, FOLLOWER, home, rules(), leadership(-1, 0), 0);
+        let follower = Partition::new(name, FOLLOWER, location, rules(), leadership(-1, 0), 0);
         let settings = FetcherSettings {
             node_id: FOLLOWER,
             broker_epoch: Arc::new(AtomicI64::new(5)),
@@ -300,11 +300,11 @@ impl Cluster {
     async fn follow(&self, epoch: i32, until: i64) {
         self.leader.epoch.store(i64::from(epoch), SeqCst);
         self.lead(LEADER, epoch);
-        self.reaches(until).await;
+        self.wait_for_high_watermark(until).await;
     }
 
     /// Waits until the follower's high watermark is at `offset`.
-    async fn reaches(&self, offset: i64) {
+    async fn wait_for_high_watermark(&self, offset: i64) {
         let waiter = Arc::new(Waiter::default());
         let _listening = self.follower.listen(FetchIsolation::ReadUncommitted, &waiter);
         let reached = async {
@@ -318,9 +318,9 @@ impl Cluster {
     }
 }
 
-async fn until(is_so: impl Fn() -> bool) {
+async fn wait_until(condition: impl Fn() -> bool) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while !is_so() {
+    while !condition() {
         assert!(tokio::time::Instant::now() < deadline, "it does not happen");
         tokio::task::yield_now().await;
     }
@@ -399,7 +399,7 @@ struct FakeLeader {
     epoch: AtomicI64,
     committed: AtomicI64,
     /// The number of further responses that are damaged.
-    damage: AtomicI64,
+    damaged_responses_left: AtomicI64,
     /// The error code for the partition in the next response, unless it is 0.
     refusal: AtomicI16,
     is_silent: AtomicBool,
@@ -501,7 +501,7 @@ impl FakeLeader {
         }
     }
 
-    /// The rules of Apache Kafka's leader.
+    /// Responds for one partition by the rules of Apache Kafka's leader.
     fn partition(&self, request: &FetchPartition) -> PartitionData {
         let refused = |code: ErrorCode| PartitionData::default().with_error_code(code.code());
         let refusal = self.refusal.swap(0, SeqCst);
@@ -537,8 +537,8 @@ impl FakeLeader {
             return refused(ErrorCode::OffsetOutOfRange);
         };
         let mut records = slice.read().expect("it is there").to_vec();
-        if !records.is_empty() && 0 < self.damage.fetch_sub(1, SeqCst) {
-            // In the first record.
+        if !records.is_empty() && 0 < self.damaged_responses_left.fetch_sub(1, SeqCst) {
+            // The damage is in the first record.
             let last = Batch::whole(records.clone().into()).expect("batches")[0].header().size - 1;
             records[last] ^= 1;
         }

@@ -96,13 +96,13 @@ impl Partition {
         &self,
         producer_id: i64,
         epoch: i16,
-        bumps: bool,
+        supports_epoch_bump: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         // The lock keeps a move between directories from replacing the log meanwhile.
         let _role = self.lock()?;
         self.check_leader()?;
-        Ok(self.log().verification_guard(producer_id, epoch, bumps, now)?)
+        Ok(self.log().verification_guard(producer_id, epoch, supports_epoch_bump, now)?)
     }
 
     /// Returns the guard as [`Self::verification_guard`] does, and keeps the producer's later batches from overtaking this one. See
@@ -110,12 +110,12 @@ impl Partition {
     pub fn announce(
         &self,
         header: &BatchHeader,
-        bumps: bool,
+        supports_epoch_bump: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         let _role = self.lock()?;
         self.check_leader()?;
-        Ok(self.log().announce(header, bumps, now)?)
+        Ok(self.log().announce(header, supports_epoch_bump, now)?)
     }
 
     #[doc(hidden)]
@@ -136,12 +136,12 @@ impl Partition {
         if acks_all && leadership.is_under_min_isr() {
             return Err(Error::NotEnoughReplicas {
                 in_sync: leadership.isr.len(),
-                required: leadership.required(),
+                required: leadership.effective_min_isr(),
             });
         }
-        let home = self.home.load();
-        let log = &home.log;
-        self.watermarks.check_within(log)?;
+        let location = self.location.load();
+        let log = &location.log;
+        self.watermarks.check_high_within(log)?;
         let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, checks, now))?;
         let end_offset = appended.last_offset + 1;
         if !acks_all {
@@ -165,8 +165,8 @@ impl Partition {
 
     /// Records that the log has grown, and lets the followers read the new records.
     pub(super) fn publish_append(&self, role: &mut RoleGuard<'_>, now: i64) {
-        if let Some(leader) = role.leader_mut() {
-            leader.appended(self.watermarks.log_end(), now);
+        if let Some(tracker) = role.follower_tracker_mut() {
+            tracker.record_append(self.watermarks.log_end(), now);
         }
         self.advance_watermarks(role);
     }
@@ -174,18 +174,18 @@ impl Partition {
 
 /// The wait for a commit.
 impl Partition {
-    /// Returns whether `appended` may be acknowledged at once. With `replicated`, the high watermark must have passed it.
-    pub fn is_committed(&self, appended: &AppendedBatch, replicated: bool) -> bool {
+    /// Returns whether `appended` may be acknowledged at once. With `needs_replication`, the high watermark must have passed it.
+    pub fn is_committed(&self, appended: &AppendedBatch, needs_replication: bool) -> bool {
         (!appended.flush || self.commit_if_flushed(appended))
-            && (!replicated || matches!(self.is_replicated(appended), Ok(true)))
+            && (!needs_replication || matches!(self.is_replicated(appended), Ok(true)))
     }
 
-    /// Waits until `appended` may be acknowledged: it is on disk if the topic requires that, and with `replicated` the high watermark has
-    /// passed it.
-    pub async fn committed(
+    /// Waits until `appended` may be acknowledged: it is on disk if the topic requires that, and with `needs_replication` the high
+    /// watermark has passed it.
+    pub async fn wait_for_commit(
         self: &Arc<Self>,
         appended: &AppendedBatch,
-        replicated: bool,
+        needs_replication: bool,
         deadline: Instant,
     ) -> Result<(), Error> {
         if appended.flush && !self.commit_if_flushed(appended) {
@@ -197,10 +197,10 @@ impl Partition {
             tokio::select! {
                 biased;
                 committed = committing => committed.map_err(|_| Error::ShuttingDown)??,
-                err = self.suspended() => return Err(err),
+                err = self.wait_for_suspension() => return Err(err),
             }
         }
-        if !replicated {
+        if !needs_replication {
             return Ok(());
         }
         if self.is_replicated(appended)? {
@@ -248,11 +248,13 @@ impl Partition {
 
     /// Fails if the ISR has shrunk below `min.insync.replicas` while the append was replicated.
     fn check_min_isr_after_append(&self) -> Result<(), Error> {
-        if self.leadership().required() <= 1 {
+        if self.leadership().effective_min_isr() <= 1 {
             return Ok(());
         }
         let role = self.lock()?;
-        if role.leader().is_some_and(|leader| leader.in_sync_max() < self.leadership().required()) {
+        if role.follower_tracker().is_some_and(|tracker| {
+            tracker.maximal_isr_size() < self.leadership().effective_min_isr()
+        }) {
             return Err(Error::NotEnoughReplicasAfterAppend);
         }
         Ok(())
@@ -261,15 +263,15 @@ impl Partition {
 
 /// Flushes.
 impl Partition {
-    /// Waits until all records below `upto` are on disk. Concurrent callers share a flush.
-    pub fn flush(&self, upto: i64) -> impl Future<Output = Result<(), Error>> + use<> {
+    /// Waits until all records below `end_offset` are on disk. Concurrent callers share a flush.
+    pub fn flush(&self, end_offset: i64) -> impl Future<Output = Result<(), Error>> + use<> {
         let (sender, receiver) = oneshot::channel();
-        let home = self.home.load();
+        let location = self.location.load();
         let on_flushed = Box::new(move |outcome| {
             // The caller may have been cancelled, which does not affect the flush.
             let _ = sender.send(outcome);
         });
-        home.directory.flush_then(&home.log, upto, on_flushed);
+        location.directory.flush_then(&location.log, end_offset, on_flushed);
         async move {
             match receiver.await {
                 Ok(outcome) => outcome.map(|_| ()).map_err(Error::Storage),

@@ -17,12 +17,12 @@ pub fn checkpoint_start_offsets(partitions: &[Arc<Partition>]) -> Vec<Result<(),
     let mut written = Vec::new();
     let outcomes = partitions.iter().zip(starts).map(|(partition, start)| {
         let start = start?;
-        let directory = &start.home.directory;
+        let directory = &start.location.directory;
         if !written.contains(&directory.id()) {
             directory.checkpoint_start_offsets()?;
             written.push(directory.id());
         }
-        partition.note_checkpointed(&start)
+        partition.confirm_checkpointed_start(&start)
     });
     outcomes.collect()
 }
@@ -43,10 +43,11 @@ impl DurableStart {
         self.offset.fetch_min(log_start_offset, Relaxed).min(log_start_offset)
     }
 
-    /// Makes `start` the durable offset, after its checkpoint has been written. `home` is where the log is now.
-    pub(super) fn confirm(&self, start: &PendingStart, home: &Arc<LogLocation>) {
+    /// Makes `start` the durable offset, after its checkpoint has been written. `location` is where the log is now.
+    pub(super) fn confirm(&self, start: &PendingStart, location: &Arc<LogLocation>) {
         // A truncation in the meantime may have written a lower start offset, also in a directory that the log has moved to.
-        if Arc::ptr_eq(&start.home, home) && start.home.log.truncations() == start.truncation_count
+        if Arc::ptr_eq(&start.location, location)
+            && start.location.log.truncations() == start.truncation_count
         {
             self.offset.store(start.offset, Relaxed);
         }
@@ -55,13 +56,17 @@ impl DurableStart {
 
 /// A log start offset that is about to be written to the checkpoint.
 pub(super) struct PendingStart {
-    home: Arc<LogLocation>,
+    location: Arc<LogLocation>,
     offset: i64,
     truncation_count: u64,
 }
 
 impl PendingStart {
-    pub(super) fn new(home: Arc<LogLocation>) -> Self {
-        Self { offset: home.log.start_offset(), truncation_count: home.log.truncations(), home }
+    pub(super) fn new(location: Arc<LogLocation>) -> Self {
+        Self {
+            offset: location.log.start_offset(),
+            truncation_count: location.log.truncations(),
+            location,
+        }
     }
 }

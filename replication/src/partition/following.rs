@@ -84,7 +84,7 @@ impl Partition {
                 }
                 log.append_assigned(batches, now)?;
             }
-            self.watermarks.follow_high(log, leader.high_watermark);
+            self.watermarks.adopt_leader_high(log, leader.high_watermark);
             if self.tiered_end.is_unconfirmed()
                 && leader.high_watermark <= log.end_offset()
                 && self.is_in_isr()
@@ -101,7 +101,7 @@ impl Partition {
     }
 
     pub(crate) fn is_flush_due(&self, now: fn() -> i64) -> bool {
-        self.home.load().log.flush_due(now())
+        self.location.load().log.flush_due(now())
     }
 
     /// Flushes the log if the topic requires that. The leader of such a topic may count only the records that are on disk.
@@ -132,7 +132,7 @@ impl Partition {
         let current = self.position_of(&log);
         let requested = request.position;
         if current.offset == requested.offset && current.last_epoch == requested.last_epoch {
-            self.watermarks.check_within(&log)?;
+            self.watermarks.check_high_within(&log)?;
             change(&log)?;
         }
         Ok(self.position_of(&log))
@@ -186,26 +186,30 @@ impl Partition {
                  them, and stops following. Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
             );
             let reason = "the leader lacks committed records";
-            let path = self.home().directory.path().join(self.name.to_string());
+            let path = self.location().directory.path().join(self.name.to_string());
             return Err(StorageError::Corrupt { path, position: 0, reason }.into());
         }
         // The records that will be truncated are saved outside the partition's lock, because changes of leadership wait for that lock.
-        let copy = if to < self.kept_end() { self.log().copy_before_cut(to, now)? } else { None };
+        let copy = if to < self.maybe_acknowledged_end() {
+            self.log().copy_before_cut(to, now)?
+        } else {
+            None
+        };
         self.apply_response(request, |log| self.truncate_log(log, to, copy, now))
     }
 
     /// Deletes all records, because the leader's log begins at `start`, after the end of this one.
-    pub fn start_over(
+    pub fn truncate_fully_and_start_at(
         &self,
         request: &PartitionRequest,
         start: i64,
         now: i64,
     ) -> Result<FetchPosition, Error> {
-        self.start_over_with(request, start, ProducerTable::default(), now)
+        self.truncate_fully_with_producers(request, start, ProducerTable::default(), now)
     }
 
     /// Deletes all records as [`Self::start_over`] does, and takes over the leader's producer state at `start`.
-    pub(crate) fn start_over_with(
+    pub(crate) fn truncate_fully_with_producers(
         &self,
         request: &PartitionRequest,
         start: i64,
@@ -249,7 +253,7 @@ impl Partition {
         let _role = self.lock()?;
         let log = self.followed_log(leader_epoch)?;
         // Only committed records are ever deleted, so the high watermark is at least `start`.
-        self.watermarks.follow_high(&log, start.max(self.high_watermark()));
+        self.watermarks.adopt_leader_high(&log, start.max(self.high_watermark()));
         log.delete_records(start)?;
         self.watermarks.notify_readers(Event::Other);
         Ok(())
@@ -257,7 +261,7 @@ impl Partition {
 
     /// Returns the offset below which records may have been acknowledged. A truncation saves those records in separate files. A replica
     /// outside the ISR saves all records, because its high watermark lags, and the election may have been unclean.
-    fn kept_end(&self) -> i64 {
+    fn maybe_acknowledged_end(&self) -> i64 {
         if !self.is_in_isr() {
             return self.log().end_offset();
         }
@@ -274,7 +278,7 @@ impl Partition {
     ) -> Result<(), Error> {
         let end = log.end_offset();
         let high_watermark = self.high_watermark();
-        let kept_end = self.kept_end();
+        let maybe_acknowledged_end = self.maybe_acknowledged_end();
         let acknowledged_end = self.early_acks.end();
         if to < high_watermark {
             // The new log end offset is not known yet. Until it is, no checkpoint may count the truncated records as committed.
@@ -282,7 +286,7 @@ impl Partition {
         }
         // After a kill the high watermark may be too low. The files of a log that loses all its records are therefore saved too, which
         // costs only renames.
-        let (cut, renamed) = if to < kept_end || to <= log.start_offset() {
+        let (cut, renamed) = if to < maybe_acknowledged_end || to <= log.start_offset() {
             log.truncate_and_keep(to, now)?
         } else {
             (log.truncate(to, now)?, Vec::new())
@@ -309,7 +313,7 @@ impl Partition {
             info!(partition = %self.name, end, cut, ?files, "cutting off records above the high watermark that the new leader does not have");
         }
         self.early_acks.lower_end(cut);
-        self.watermarks.follow_high(log, high_watermark.min(cut));
+        self.watermarks.adopt_leader_high(log, high_watermark.min(cut));
         debug_assert!(
             self.high_watermark() <= cut,
             "the high watermark {} is beyond the truncation to {cut}",
@@ -326,7 +330,7 @@ impl Partition {
 impl Partition {
     pub(crate) fn request_copy(&self, purge: LeaderPurge) {
         self.repairs.request_copy(purge);
-        self.home().directory.wake_repairs();
+        self.location().directory.wake_repairs();
     }
 
     /// Returns the purge because of which the log waits to be [copied](storage::log::Log::copy_in_place). A new leader ends the wait.
@@ -335,13 +339,13 @@ impl Partition {
         self.repairs.missed_purge(leader)
     }
 
-    pub(crate) fn is_copied_after(&self, purge: LeaderPurge) -> bool {
-        self.repairs.is_copied_after(purge)
+    pub(crate) fn was_copied_after_purge(&self, purge: LeaderPurge) -> bool {
+        self.repairs.was_copied_after_purge(purge)
     }
 
     /// Records that the log has been copied after `purge`, and lets the follower fetch again.
-    pub fn note_copied_after(&self, purge: LeaderPurge) {
-        self.repairs.set_copied_after(purge);
+    pub fn record_copy_after_purge(&self, purge: LeaderPurge) {
+        self.repairs.record_copy_after_purge(purge);
         self.repairs.end_copy();
     }
 
@@ -398,10 +402,10 @@ mod tests {
         follower.log().truncate_fully(1, 0).unwrap();
         follower.watermarks.reset_high(1);
 
-        let wanted = PartitionRequest { leader_epoch: 4, position: follower.position() };
+        let request = PartitionRequest { leader_epoch: 4, position: follower.position() };
         let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
         let overlapping = [batch.clone(), batch];
-        let appended = follower.append_fetched(&wanted, &overlapping, state, 0);
+        let appended = follower.append_fetched(&request, &overlapping, state, 0);
         assert!(appended.is_err());
         assert_eq!(fetch(&follower, &leader, 4).offset, 3);
     }
@@ -419,15 +423,15 @@ mod tests {
         follower.log().truncate_fully(1, 0).unwrap();
         follower.watermarks.reset_high(1);
         let start = follower.start_to_checkpoint().unwrap();
-        follower.note_checkpointed(&start).unwrap();
+        follower.confirm_checkpointed_start(&start).unwrap();
 
-        let wanted = PartitionRequest { leader_epoch: 4, position: follower.position() };
+        let request = PartitionRequest { leader_epoch: 4, position: follower.position() };
         let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
-        let position = follower.append_fetched(&wanted, &[batch], state, 0).unwrap();
+        let position = follower.append_fetched(&request, &[batch], state, 0).unwrap();
         assert_eq!((position.log_start_offset, follower.log().start_offset()), (0, 1));
 
         // A checkpoint that began before the append may end after it.
-        follower.note_checkpointed(&start).unwrap();
+        follower.confirm_checkpointed_start(&start).unwrap();
         assert_eq!(follower.position(), position);
     }
 
@@ -457,9 +461,9 @@ mod tests {
         follower.set_leadership(leadership(2, 4), 0);
         assert_eq!(fetch(&follower, &leader, 4).offset, 1);
         let changes = Arc::<ChangedPartitions>::default();
-        let interest =
+        let subscription =
             ReadSubscription::new(&follower, FetchIsolation::ReadUncommitted, &changes, 7);
-        interest.listen();
+        subscription.listen();
         let request = PartitionRequest { leader_epoch: 4, position: follower.position() };
         follower.truncate_to(&request, 0, 0).unwrap();
         assert_eq!(changes.take(), [7]);

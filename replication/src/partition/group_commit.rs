@@ -39,14 +39,14 @@ impl GroupCommit {
         Self { directories: flush_together(ends).into_iter().map(commit_after).collect() }
     }
 
-    /// Waits until the flushes have ended or hang. The caller must then call [`Partition::committed`] for each append, which reports a
-    /// failure.
+    /// Waits until the flushes have ended or hang. The caller must then call [`Partition::wait_for_commit`] for each append, which reports
+    /// a failure.
     pub async fn wait(self) {
         for (partition, committed) in self.directories {
             tokio::select! {
                 biased;
                 _ = committed => (),
-                _ = partition.suspended() => (),
+                _ = partition.wait_for_suspension() => (),
             }
         }
     }
@@ -60,18 +60,20 @@ pub(crate) fn flush_together(
     ends: impl Iterator<Item = (Arc<Partition>, i64)>,
 ) -> Vec<DirectoryFlushes> {
     let mut remaining: Vec<_> =
-        ends.map(|(partition, end)| (partition.home.load_full(), partition, end)).collect();
+        ends.map(|(partition, end)| (partition.location.load_full(), partition, end)).collect();
     let mut groups = Vec::new();
-    while let Some(directory) = remaining.first().map(|(home, ..)| Arc::clone(&home.directory)) {
+    while let Some(directory) =
+        remaining.first().map(|(location, ..)| Arc::clone(&location.directory))
+    {
         let (sender, flushed) = oneshot::channel();
         let sender = Arc::new(sender);
         let mut partitions = Vec::with_capacity(remaining.len());
         let in_directory =
-            remaining.extract_if(.., |(home, ..)| Arc::ptr_eq(&home.directory, &directory));
-        directory.flush_all_then(in_directory.map(|(home, partition, end)| {
+            remaining.extract_if(.., |(location, ..)| Arc::ptr_eq(&location.directory, &directory));
+        directory.flush_all_then(in_directory.map(|(location, partition, end)| {
             partitions.push(partition);
             let sender = Arc::clone(&sender);
-            (Arc::clone(&home.log), end, Box::new(move |_| drop(sender)) as FlushCallback)
+            (Arc::clone(&location.log), end, Box::new(move |_| drop(sender)) as FlushCallback)
         }));
         groups.push((partitions, flushed));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Partition;
 
-/// The partition [is handed over](Partition::is_handed_over) until this is dropped. A partition has one handover at a time.
+/// The partition [is being handed over](Partition::is_handing_over) until this is dropped. A partition has one handover at a time.
 #[derive(Debug)]
 pub struct Handover {
     partition: Arc<Partition>,
@@ -25,7 +25,8 @@ impl Handover {
         }
         // The high watermark does not move while the ISR is below its minimum, so the followers' positions decide.
         let Ok(role) = self.partition.lock() else { return true };
-        role.leader().is_none_or(|leader| leader.committed(end) == Some(end))
+        role.follower_tracker()
+            .is_none_or(|tracker| tracker.replicated_end_offset(end) == Some(end))
     }
 }
 

@@ -27,12 +27,12 @@ pub struct Leadership {
 
 impl Leadership {
     /// Returns the effective `min.insync.replicas`, which is at most the number of replicas.
-    pub fn required(&self) -> usize {
+    pub fn effective_min_isr(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len())
     }
 
     pub fn is_under_min_isr(&self) -> bool {
-        self.isr.len() < self.required()
+        self.isr.len() < self.effective_min_isr()
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -17,7 +17,7 @@ use super::{
 };
 pub use crate::released::leading::*;
 use crate::{
-    replica::leader::{FollowerPosition, NotAReplica},
+    replica::leader::{FollowerChanges, FollowerPosition, NotAReplica},
     watermark::Waiter,
 };
 
@@ -60,21 +60,22 @@ impl Partition {
             || Error::NotAReplica { leader: leadership.leader, epoch: leader_epoch };
         let log_end = self.watermarks.log_end();
         let high_watermark = self.watermarks.high();
-        let leader = role.leader_mut().ok_or_else(not_a_replica)?;
+        let tracker = role.follower_tracker_mut().ok_or_else(not_a_replica)?;
         let starts_before = |offset| (0..offset).contains(&position.start_offset);
         // A follower deletes nothing above the high watermark. A log's start offset goes back when the log learns that it is tiered.
-        let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
+        let lacks_deletion = starts_before(tracker.acknowledged_start_offset.min(high_watermark))
             && starts_before(self.log().start_offset());
         let position =
             FollowerPosition { may_join: position.may_join && !lacks_deletion, ..*position };
-        let changes = leader
-            .fetched(&position, log_end, high_watermark, now)
-            .map_err(|NotAReplica| not_a_replica())?;
+        let FollowerChanges { wants_in: has_new_proposal, has_deleted: has_new_start_offset } =
+            tracker
+                .record_fetch(&position, log_end, high_watermark, now)
+                .map_err(|NotAReplica| not_a_replica())?;
         self.advance_watermarks(&role);
-        if changes.has_deleted {
+        if has_new_start_offset {
             self.watermarks.wake_high();
         }
-        Ok(changes.wants_in)
+        Ok(has_new_proposal)
     }
 
     /// Looks for followers that have lagged for longer than `replica.lag.time.max.ms`. Returns whether there is a new
@@ -84,20 +85,20 @@ impl Partition {
             return false;
         }
         let Ok(mut role) = self.lock() else { return false };
-        let Some(leader) = role.leader_mut() else { return false };
-        let has_proposal = leader.look_for_laggards(self.watermarks.log_end(), lag_max_ms, now);
+        let Some(tracker) = role.follower_tracker_mut() else { return false };
+        let has_proposal = tracker.look_for_laggards(self.watermarks.log_end(), lag_max_ms, now);
         self.advance_watermarks(&role);
         has_proposal
     }
 
     /// Records that a broker is fenced, shutting down or unregistered. The high watermark no longer waits for it to join the ISR.
-    pub fn lose(&self, broker_id: i32) {
+    pub fn mark_broker_inactive(&self, broker_id: i32) {
         if !self.leadership().replicas.contains(&broker_id) {
             return;
         }
         let Ok(mut role) = self.lock() else { return };
-        if let Some(leader) = role.leader_mut() {
-            leader.lose(broker_id);
+        if let Some(tracker) = role.follower_tracker_mut() {
+            tracker.mark_broker_inactive(broker_id);
         }
         self.advance_watermarks(&role);
         // DeleteRecords requests no longer wait for the broker either.
@@ -107,31 +108,31 @@ impl Partition {
     /// Records that these members of the ISR have lost power. They leave the ISR at the next check for laggards.
     pub(crate) fn record_power_loss(&self, broker_ids: &[i32]) {
         if let Ok(mut role) = self.lock()
-            && let Some(leader) = role.leader_mut()
+            && let Some(tracker) = role.follower_tracker_mut()
         {
-            leader.doubt(broker_ids);
+            tracker.record_power_loss(broker_ids);
         }
     }
 
     /// Returns the preferred read replica among `brokers`: the most caught-up member of the ISR that has `offset`. Returns `None` if there
     /// is none, or if this broker is not the leader.
-    pub fn follower_to_read(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
+    pub fn preferred_read_replica(&self, brokers: &[i32], offset: i64, now: i64) -> Option<i32> {
         let role = self.lock().ok()?;
-        let leader = role.leader()?;
+        let tracker = role.follower_tracker()?;
         let leadership = self.leadership();
         let in_sync = brokers.iter().copied().filter(|id| leadership.isr.contains(id));
-        leader.most_caught_up(in_sync, offset, self.watermarks.log_end(), now)
+        tracker.most_caught_up(in_sync, offset, self.watermarks.log_end(), now)
     }
 
     /// Returns the ISR to propose to the controller, or `None` if the ISR needs no change.
     pub fn proposed_isr(&self) -> Option<IsrProposal> {
         let role = self.lock().ok()?;
-        let leader = role.leader()?;
+        let tracker = role.follower_tracker()?;
         let leadership = self.leadership();
         Some(IsrProposal {
             leader_epoch: leadership.leader_epoch,
             partition_epoch: leadership.partition_epoch,
-            isr: leader.proposed_isr()?,
+            isr: tracker.proposed_isr()?,
             isr_before: leadership.isr.clone(),
         })
     }
@@ -149,11 +150,11 @@ impl Partition {
     ) {
         let Ok(mut role) = self.lock() else { return };
         let current = self.leadership();
-        let Some(leader) = role.leader_mut() else { return };
+        let Some(tracker) = role.follower_tracker_mut() else { return };
         if !proposal.is_current(&current) || isr.len() < current.isr.len() {
             return;
         }
-        leader.assign(&current.replicas, &isr, now);
+        tracker.update_replicas_and_isr(&current.replicas, &isr, now);
         self.leadership.set_isr(partition_epoch, isr);
         self.watermarks.notify_readers(Event::Other);
         self.advance_watermarks(&role);
@@ -162,10 +163,10 @@ impl Partition {
     /// Drops a proposal that the controller has definitely rejected.
     pub fn reject_isr(&self, proposal: &IsrProposal) {
         let Ok(mut role) = self.lock() else { return };
-        if let Some(leader) = role.leader_mut()
+        if let Some(tracker) = role.follower_tracker_mut()
             && proposal.is_current(&self.leadership())
         {
-            leader.refused();
+            tracker.reject_proposal();
             // DeleteRecords requests may have waited for a proposed member.
             self.watermarks.wake_high();
         }
@@ -181,8 +182,8 @@ impl Partition {
         self.check_leader()?;
         let high_watermark = self.watermarks.high();
         let before = if before == -1 { high_watermark } else { before };
-        let home = self.home.load();
-        let log = &home.log;
+        let location = self.location.load();
+        let log = &location.log;
         if before < 0 || high_watermark < before {
             return Err(Error::Storage(StorageError::OffsetOutOfRange {
                 offset: before,
@@ -223,9 +224,9 @@ impl Partition {
         let mut role = self.lock()?;
         self.check_leader()?;
         let log_start_offset = self.log().start_offset();
-        let Some(leader) = role.leader_mut() else { return Ok(log_start_offset) };
-        let low_watermark = leader.low_watermark(log_start_offset, is_alive);
-        leader.deleted_before = leader.deleted_before.max(low_watermark);
+        let Some(tracker) = role.follower_tracker_mut() else { return Ok(log_start_offset) };
+        let low_watermark = tracker.low_watermark(log_start_offset, is_alive);
+        tracker.acknowledged_start_offset = tracker.acknowledged_start_offset.max(low_watermark);
         Ok(low_watermark)
     }
 }
@@ -234,12 +235,12 @@ impl Partition {
 #[doc(hidden)]
 impl Partition {
     /// Returns whether this leader has acknowledged records with `acks=1` that a new leader may lack.
-    pub fn has_acknowledged_ahead(&self) -> bool {
+    pub fn has_unreplicated_acks(&self) -> bool {
         self.high_watermark() < self.early_acks.end()
     }
 
     /// Returns whether another replica is about to lead. This broker must then acknowledge no record that the ISR lacks.
-    pub fn is_handed_over(&self) -> bool {
+    pub fn is_handing_over(&self) -> bool {
         self.early_acks.is_paused() && self.leadership.is_leader()
     }
 
@@ -247,7 +248,7 @@ impl Partition {
     pub async fn wait_for_handover(self: &Arc<Self>) {
         let waiter = Arc::new(Waiter::default());
         let _registration = self.listen(FetchIsolation::ReadUncommitted, &waiter);
-        while self.is_handed_over() {
+        while self.is_handing_over() {
             waiter.woken().await;
         }
     }
@@ -266,18 +267,18 @@ impl Partition {
     }
 
     /// Returns whether remote storage may reach further than the log.
-    pub fn is_end_unconfirmed(&self) -> bool {
+    pub fn is_tiered_end_unconfirmed(&self) -> bool {
         self.tiered_end.is_unconfirmed()
     }
 
     /// Returns whether this process has created the log in place of one that is gone.
-    pub fn is_replacement(&self) -> bool {
+    pub fn has_replacement_log(&self) -> bool {
         self.tiered_end.is_replacement()
     }
 
     /// Returns whether this broker refuses requests as the leader, because the log's end is unconfirmed.
-    pub fn is_held(&self) -> bool {
-        self.tiered_end.is_held()
+    pub fn is_held_for_remote_check(&self) -> bool {
+        self.tiered_end.is_held_for_remote_check()
     }
 
     /// Makes the partition refuse requests as the leader if its log is tiered, until the log's end is confirmed. `is_replacement` means
@@ -292,7 +293,7 @@ impl Partition {
     ///
     /// # Errors
     /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
-    pub fn hold_at(&self, expected: LeaderEnd) -> Result<(), Error> {
+    pub fn hold_for_remote_check(&self, expected: LeaderEnd) -> Result<(), Error> {
         self.lock_and_hold(expected).map(drop)
     }
 
@@ -302,7 +303,7 @@ impl Partition {
     }
 
     /// Records that remote storage reaches no further than the log, and lets the leader serve requests.
-    pub fn confirm_end(&self) {
+    pub fn confirm_tiered_end(&self) {
         self.tiered_end.confirm();
     }
 
@@ -331,7 +332,7 @@ impl Partition {
         self.apply_role(&mut role, &self.leadership(), true, now);
         self.advance_watermarks(&role);
         let aborted_count = self.end_open_transactions(&mut role, |_, _| Some(false), now)?;
-        self.confirm_end();
+        self.confirm_tiered_end();
         drop(role);
         self.flush_if_required();
         self.wake();
@@ -352,7 +353,7 @@ impl Partition {
 impl Partition {
     /// Stores the transactions that ended while the topic was deleted, and writes their markers if this broker leads. The call must precede
     /// the first request.
-    pub(crate) fn end_after_undelete(&self, ended: Vec<EndedTransaction>, now: i64) {
+    pub(crate) fn end_transactions_after_undelete(&self, ended: Vec<EndedTransaction>, now: i64) {
         if self.ended_transactions.set(ended) {
             self.write_missing_markers(&mut self.role.lock(), now);
             self.flush_if_required();
@@ -429,7 +430,7 @@ mod tests {
         assert!(!partition.is_committed(&appended, true));
 
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
+        let mut waiting = Box::pin(partition.wait_for_commit(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
         partition.record_follower_fetch(&follower_at(0), 4, 0).unwrap();
         assert!(is_pending(&mut waiting).await);
@@ -445,7 +446,7 @@ mod tests {
         partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
+        let mut waiting = Box::pin(partition.wait_for_commit(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
         partition.record_follower_fetch(&follower_at(1), 4, 0).unwrap();
         partition.set_leadership(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
@@ -474,8 +475,8 @@ mod tests {
         partition.append_marker(&MARKER, 0).unwrap();
         partition.accept_isr(&proposed(4), 5, vec![NODE], 0);
         assert_eq!(partition.high_watermark(), 0);
-        let granted = Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) };
-        partition.set_leadership(granted, 0);
+        let accepted = Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) };
+        partition.set_leadership(accepted, 0);
         assert_eq!(partition.high_watermark(), 0, "two are required by now");
     }
 
@@ -506,7 +507,7 @@ mod tests {
         partition.set_leadership(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
-        let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
+        let mut waiting = Box::pin(partition.wait_for_commit(&appended, true, deadline));
         assert!(is_pending(&mut waiting).await);
         partition.set_leadership(leadership(2, 5), 0);
         partition.set_leadership(with_follower(6, &[NODE, 2]), 0);
@@ -584,7 +585,7 @@ mod tests {
         let partition = partition(dir.path());
         partition.set_leadership(with_follower(4, &[NODE]), 0);
         assert!(partition.record_follower_fetch(&follower_at(0), 4, 0).unwrap());
-        let proposal = partition.proposed_isr().expect("the follower wants in");
+        let proposal = partition.proposed_isr().expect("the follower may join the ISR");
         assert_eq!((proposal.partition_epoch, proposal.isr.len()), (4, 2));
         partition.set_leadership(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
         assert_eq!(partition.proposed_isr(), None);

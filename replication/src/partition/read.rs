@@ -60,19 +60,19 @@ impl Drop for WatermarkRegistration {
 }
 
 impl Partition {
-    /// Reads at most `max_bytes` from `offset`. With `min_one`, a larger first batch is returned whole, as in Apache Kafka, so that a
+    /// Reads at most `max_bytes` from `offset`. With `min_one_batch`, a larger first batch is returned whole, as in Apache Kafka, so that a
     /// consumer cannot get stuck. Records in remote storage are not read: the error is [`storage::error::Error::NotLocal`].
     pub fn read(
         &self,
         offset: i64,
         max_bytes: usize,
-        min_one: bool,
+        min_one_batch: bool,
         (isolation, source): (FetchIsolation, ReadSource),
         now: i64,
     ) -> Result<LogReadInfo, Error> {
         let leader_epoch = self.check_source(self.leadership(), source)?.leader_epoch;
-        let home = self.home.load();
-        let log = &home.log;
+        let location = self.location.load();
+        let log = &location.log;
         let high_watermark = self.watermarks.high();
         let last_stable_offset = log.last_stable_offset(high_watermark, now)?;
         debug_assert!(
@@ -85,16 +85,16 @@ impl Partition {
             FetchIsolation::LogEnd => self.watermarks.log_end(),
         };
         let lists_aborted = isolation == FetchIsolation::ReadCommitted;
-        let (slice, aborted) = if end_offset <= offset || (max_bytes == 0 && !min_one) {
+        let (slice, aborted) = if end_offset <= offset || (max_bytes == 0 && !min_one_batch) {
             // A reader that has caught up, or has no room, touches no segment.
             log.check_readable(offset)?;
             (None, Vec::new())
         } else if lists_aborted {
             let (slice, aborted) =
-                log.read_committed(offset, max_bytes, min_one, end_offset, now)?;
+                log.read_committed(offset, max_bytes, min_one_batch, end_offset, now)?;
             (Some(slice), aborted)
         } else {
-            let slice = log.read(offset, max_bytes, min_one, end_offset)?;
+            let slice = log.read(offset, max_bytes, min_one_batch, end_offset)?;
             (Some(slice), Vec::new())
         };
         Ok(LogReadInfo {
@@ -137,23 +137,27 @@ impl Partition {
         Ok(current)
     }
 
-    /// Checks a fetch at `offset` whose last record has the epoch `last_fetched`. If the logs have diverged, returns the last epoch that
-    /// both have, and its end offset in this log.
-    pub fn divergence(&self, offset: i64, last_fetched: i32) -> Result<Option<(i32, i64)>, Error> {
+    /// Checks a fetch at `offset` whose last record has the epoch `last_fetched_epoch`. If the logs have diverged, returns the last epoch
+    /// that both have, and its end offset in this log.
+    pub fn divergence(
+        &self,
+        offset: i64,
+        last_fetched_epoch: i32,
+    ) -> Result<Option<(i32, i64)>, Error> {
         let log = self.log();
         let start = log.start_offset();
         let end = log.end_offset();
-        let (epoch, end_of_epoch) = log.end_offset_for_epoch(last_fetched);
+        let (epoch, end_of_epoch) = log.end_offset_for_epoch(last_fetched_epoch);
         // Without a common epoch there is no offset to truncate to.
         if epoch < 0 || offset < start {
             return Err(Error::Storage(StorageError::OffsetOutOfRange { offset, start, end }));
         }
-        let has_diverged = epoch < last_fetched || end_of_epoch < offset;
+        let has_diverged = epoch < last_fetched_epoch || end_of_epoch < offset;
         Ok(has_diverged.then_some((epoch, end_of_epoch)))
     }
 
     /// Returns the offset up to which a reader with this isolation may read.
-    pub fn end_for(&self, isolation: FetchIsolation, now: i64) -> Result<i64, Error> {
+    pub fn readable_end_offset(&self, isolation: FetchIsolation, now: i64) -> Result<i64, Error> {
         Ok(match isolation {
             FetchIsolation::LogEnd => self.log().end_offset(),
             FetchIsolation::ReadUncommitted => self.high_watermark(),
@@ -165,9 +169,9 @@ impl Partition {
 
     /// Returns whether the high watermark has reached the start of the leader's epoch. Until then, consumers may have seen a higher one
     /// under the previous leader.
-    pub fn knows_end(&self) -> bool {
+    pub fn is_high_watermark_current(&self) -> bool {
         let epoch_before = self.leadership().leader_epoch - 1;
-        let (_, epoch_start) = self.home().log.end_offset_for_epoch(epoch_before);
+        let (_, epoch_start) = self.location().log.end_offset_for_epoch(epoch_before);
         epoch_start <= self.high_watermark()
     }
 }

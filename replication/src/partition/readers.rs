@@ -20,15 +20,15 @@ pub use crate::released::readers::*;
 pub struct ChangedPartitions {
     changed: RankedMutex<Vec<u64>, { ranks::CHANGED_PARTITIONS }>,
     /// A partition signals this when it has new records for the reader, or a new leader.
-    arrived: Notify,
+    wake_up: Notify,
     /// A wake-up is pending. The flag lets a Produce request to many partitions wake the reader only once.
     is_woken: AtomicBool,
 }
 
 impl ChangedPartitions {
     /// Waits until a partition has new records for the reader, or a new leader. A wake-up since the last call counts.
-    pub async fn arrived(&self) {
-        self.arrived.notified().await;
+    pub async fn wait_for_wake_up(&self) {
+        self.wake_up.notified().await;
         self.is_woken.store(false, Ordering::SeqCst);
     }
 
@@ -39,7 +39,7 @@ impl ChangedPartitions {
     }
 
     /// Clears the changes unless a partition other than `number` has changed. Returns whether it has cleared them.
-    pub fn take_of(&self, number: u64) -> bool {
+    pub fn clear_if_only(&self, number: u64) -> bool {
         let mut changed = self.changed.lock();
         let is_only = changed.iter().all(|changed| *changed == number);
         if is_only {
@@ -74,7 +74,7 @@ impl ReadSubscription {
 
     /// Returns the subscription of a follower that serves consumers. A new high watermark wakes it, as well as an append.
     #[doc(hidden)]
-    pub fn of_serving_follower(
+    pub fn for_serving_follower(
         partition: &Arc<Partition>,
         changes: &Arc<ChangedPartitions>,
         number: u64,
@@ -201,7 +201,7 @@ impl Listener {
             changes.changed.lock().push(self.reader.number);
         }
         if wakes && !changes.is_woken.swap(true, Ordering::SeqCst) {
-            changes.arrived.notify_one();
+            changes.wake_up.notify_one();
         }
         !wakes
     }
@@ -219,21 +219,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = Arc::new(partition(dir.path()));
         let changes = Arc::<ChangedPartitions>::default();
-        let interest =
+        let subscription =
             ReadSubscription::new(&partition, FetchIsolation::ReadUncommitted, &changes, 7);
         partition.append_marker(&MARKER, 0).unwrap();
         assert!(changes.take().is_empty(), "it does not listen yet");
-        interest.listen();
+        subscription.listen();
         partition.append_marker(&MARKER, 0).unwrap();
         partition.append_marker(&MARKER, 0).unwrap();
         assert_eq!(changes.take(), [7]);
-        interest.listen();
-        interest.listen();
+        subscription.listen();
+        subscription.listen();
         partition.delete_records(1).unwrap();
         partition.append_marker(&MARKER, 0).unwrap();
         assert_eq!(changes.take(), [7]);
-        interest.listen();
-        drop(interest);
+        subscription.listen();
+        drop(subscription);
         partition.append_marker(&MARKER, 0).unwrap();
         assert!(changes.take().is_empty());
         assert_eq!(partition.watermarks.readers().count.load(Ordering::SeqCst), 0);
@@ -244,18 +244,18 @@ mod tests {
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let partitions = dirs.each_ref().map(|dir| Arc::new(partition(dir.path())));
         let changes = Arc::<ChangedPartitions>::default();
-        let interests = partitions
+        let subscriptions = partitions
             .each_ref()
             .map(|it| ReadSubscription::new(it, FetchIsolation::ReadUncommitted, &changes, 7));
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 {
-            interests.iter().for_each(ReadSubscription::listen);
-            let mut arrived = std::pin::pin!(changes.arrived());
-            assert!(arrived.as_mut().poll(&mut context).is_pending());
+            subscriptions.iter().for_each(ReadSubscription::listen);
+            let mut woken = std::pin::pin!(changes.wait_for_wake_up());
+            assert!(woken.as_mut().poll(&mut context).is_pending());
             for partition in &partitions {
                 partition.append_marker(&MARKER, 0).unwrap();
             }
-            arrived.await;
+            woken.await;
             assert_eq!(changes.take().len(), 3);
         }
     }
@@ -266,21 +266,21 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
         let changes = Arc::<ChangedPartitions>::default();
-        let interest =
+        let subscription =
             ReadSubscription::new(&partition, FetchIsolation::ReadCommitted, &changes, 7);
-        interest.listen();
+        subscription.listen();
         partition.delete_records(1).unwrap();
         tokio::select! {
             biased;
-            () = changes.arrived() => panic!("a deletion wakes no reader"),
+            () = changes.wait_for_wake_up() => panic!("a deletion wakes no reader"),
             () = std::future::ready(()) => (),
         }
         // The reader still listens, although it has not read the partition again.
         partition.set_leadership(leadership(2, 4), 0);
-        changes.arrived().await;
+        changes.wait_for_wake_up().await;
         assert_eq!(changes.take(), [7]);
-        interest.listen();
+        subscription.listen();
         partition.set_leadership(leadership(NODE, 5), 0);
-        changes.arrived().await;
+        changes.wait_for_wake_up().await;
     }
 }

@@ -61,12 +61,12 @@ impl RepairState {
         self.0.lock().missed_purge = None;
     }
 
-    pub(super) fn is_copied_after(&self, purge: LeaderPurge) -> bool {
+    pub(super) fn was_copied_after_purge(&self, purge: LeaderPurge) -> bool {
         let copied_after = self.0.lock().copied_after;
         copied_after.is_some_and(|copied| copied.identity() == purge.identity())
     }
 
-    pub(super) fn set_copied_after(&self, purge: LeaderPurge) {
+    pub(super) fn record_copy_after_purge(&self, purge: LeaderPurge) {
         self.0.lock().copied_after = Some(purge);
     }
 }

@@ -20,7 +20,7 @@ const NEVER: i32 = i32::MAX;
 #[derive(Debug)]
 pub(super) enum Role {
     /// This broker leads, and there is no other replica. The high watermark is the log end offset.
-    Alone,
+    OnlyReplica,
     /// This broker leads, and tracks its followers and the ISR.
     Leader(FollowerTracker),
     /// Another broker leads, or none does.
@@ -48,10 +48,11 @@ impl RoleLock {
         RoleGuard { role, led_since: &self.led_since }
     }
 
-    /// Waits for the lock. Returns `None` if `hangs` is true before, during or right after the wait.
+    /// Waits for the lock. Returns `None` if `is_hung` is true before, during or right after the wait.
     #[track_caller]
-    pub(super) fn lock_unless(&self, hangs: impl Fn() -> bool) -> Option<RoleGuard<'_>> {
-        let role = RankedGuard::try_acquire(ranks::ROLE, || self.role.lock_unless(hangs).ok_or(()));
+    pub(super) fn lock_unless(&self, is_hung: impl Fn() -> bool) -> Option<RoleGuard<'_>> {
+        let role =
+            RankedGuard::try_acquire(ranks::ROLE, || self.role.lock_unless(is_hung).ok_or(()));
         Some(RoleGuard { role: role.ok()?, led_since: &self.led_since })
     }
 
@@ -78,17 +79,17 @@ impl RoleGuard<'_> {
     }
 
     /// Returns the state of the followers and the ISR, if this broker leads and has followers.
-    pub(super) fn leader(&self) -> Option<&FollowerTracker> {
+    pub(super) fn follower_tracker(&self) -> Option<&FollowerTracker> {
         match &*self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Alone | Role::Follower => None,
+            Role::Leader(tracker) => Some(tracker),
+            Role::OnlyReplica | Role::Follower => None,
         }
     }
 
-    pub(super) fn leader_mut(&mut self) -> Option<&mut FollowerTracker> {
+    pub(super) fn follower_tracker_mut(&mut self) -> Option<&mut FollowerTracker> {
         match &mut *self.role {
-            Role::Leader(leader) => Some(leader),
-            Role::Alone | Role::Follower => None,
+            Role::Leader(tracker) => Some(tracker),
+            Role::OnlyReplica | Role::Follower => None,
         }
     }
 
@@ -114,19 +115,19 @@ impl RoleGuard<'_> {
         // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
         let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(view.get().leader_epoch);
         if replicas[..] == [view.node_id()] {
-            *self.role = Role::Alone;
-        } else if let Some(leader) = self.leader_mut()
+            *self.role = Role::OnlyReplica;
+        } else if let Some(tracker) = self.follower_tracker_mut()
             && !has_missed_epoch
         {
             if is_new_epoch {
-                leader.begin_epoch(epoch_start, now);
+                tracker.begin_epoch(epoch_start, now);
             }
-            leader.assign(replicas, isr, now);
+            tracker.update_replicas_and_isr(replicas, isr, now);
         } else {
             watermarks.reset_log_end(epoch_start);
-            let mut leader = FollowerTracker::new(view.node_id(), replicas, isr, epoch_start, now);
-            leader.deleted_before = log.start_offset();
-            *self.role = Role::Leader(leader);
+            let mut tracker = FollowerTracker::new(view.node_id(), replicas, isr, epoch_start, now);
+            tracker.acknowledged_start_offset = log.start_offset();
+            *self.role = Role::Leader(tracker);
         }
     }
 
@@ -166,11 +167,11 @@ impl RoleGuard<'_> {
             "{name} leads since epoch {led_since}, after {leadership:?}"
         );
         debug_assert!(
-            matches!(role, Role::Alone) == (leadership.replicas == [node_id]),
+            matches!(role, Role::OnlyReplica) == (leadership.replicas == [node_id]),
             "{name} is {role:?} despite {leadership:?}"
         );
-        if let Some(leader) = self.leader() {
-            leader.assert_invariants(&leadership.replicas, &leadership.isr);
+        if let Some(tracker) = self.follower_tracker() {
+            tracker.assert_invariants(&leadership.replicas, &leadership.isr);
         }
     }
 }

@@ -24,11 +24,11 @@ impl Suspension {
         self.started.notify_waiters();
     }
 
-    /// Ends the suspension, unless a log directory that the partition needs `hangs`.
-    pub(super) fn end_unless(&self, hangs: impl Fn() -> bool) {
+    /// Ends the suspension, unless `is_hung` reports that a log directory which the partition needs hangs.
+    pub(super) fn end_unless(&self, is_hung: impl Fn() -> bool) {
         self.is_active.store(false, SeqCst);
         // The check comes second, so that the store does not undo a suspension that has begun meanwhile.
-        if hangs() {
+        if is_hung() {
             self.is_active.store(true, SeqCst);
         }
     }
@@ -104,7 +104,7 @@ mod tests {
         partition.set_leadership(replicated, 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);
-        let committed = partition.committed(&appended, true, deadline);
+        let committed = partition.wait_for_commit(&appended, true, deadline);
         let (outcome, ()) = tokio::join!(biased; committed, async { partition.suspend() });
         assert_eq!(outcome.unwrap_err().kind(), ErrorClass::Hung);
     }

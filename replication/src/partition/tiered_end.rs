@@ -19,7 +19,7 @@ pub(super) struct TieredEnd {
     /// Neither a leader nor remote storage has confirmed the log end offset.
     is_unconfirmed: AtomicBool,
     /// This broker refuses requests as the leader.
-    is_held: AtomicBool,
+    is_held_for_remote_check: AtomicBool,
     /// This process has created the log, for a partition that is not new.
     is_replacement: AtomicBool,
 }
@@ -29,8 +29,8 @@ impl TieredEnd {
         self.is_unconfirmed.load(Relaxed)
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        self.is_held.load(Relaxed)
+    pub(super) fn is_held_for_remote_check(&self) -> bool {
+        self.is_held_for_remote_check.load(Relaxed)
     }
 
     pub(super) fn is_replacement(&self) -> bool {
@@ -41,11 +41,11 @@ impl TieredEnd {
     pub(super) fn hold(&self, is_replacement: bool) {
         self.is_replacement.store(is_replacement, Relaxed);
         self.is_unconfirmed.store(true, Relaxed);
-        self.is_held.store(true, Relaxed);
+        self.is_held_for_remote_check.store(true, Relaxed);
     }
 
     pub(super) fn release(&self) {
-        self.is_held.store(false, Relaxed);
+        self.is_held_for_remote_check.store(false, Relaxed);
     }
 
     pub(super) fn confirm(&self) {

@@ -67,7 +67,7 @@ impl Watermarks {
     }
 
     /// Takes over the leader's high watermark, as far as `log` reaches.
-    pub(super) fn follow_high(&self, log: &Log, leader_high_watermark: i64) {
+    pub(super) fn adopt_leader_high(&self, log: &Log, leader_high_watermark: i64) {
         let offset = leader_high_watermark.min(log.end_offset()).max(log.start_offset());
         if offset != self.high() {
             self.high.reset(offset);
@@ -87,7 +87,7 @@ impl Watermarks {
     }
 
     /// Takes the log directory offline if `log` ends below the high watermark. A write there would replace committed records.
-    pub(super) fn check_within(&self, log: &Log) -> Result<(), Error> {
+    pub(super) fn check_high_within(&self, log: &Log) -> Result<(), Error> {
         let high_watermark = self.high();
         let end = log.end_offset();
         if high_watermark <= end {

@@ -30,7 +30,7 @@ use crate::partition::LogLocation;
 const LOG: &str = "sordini_replication::partitions::deleted";
 
 /// The value of [`PendingRemoval::due_at`] until the first image has brought the dynamic configuration.
-const UNDATED: i64 = i64::MAX;
+const DUE_TIME_UNKNOWN: i64 = i64::MAX;
 
 /// The note of a tiered topic outlives its logs by this long, because the note is the reason for deleting the remote segments.
 const TIERED_NOTE_LINGER_MS: i64 = 24 * 60 * 60 * 1000;
@@ -47,7 +47,7 @@ struct DeletedState {
     /// The value of `sordini.deleted.topic.retention.ms`.
     retention_ms: Option<i64>,
     /// The first image has been applied.
-    is_caught_up: bool,
+    has_applied_first_image: bool,
 }
 
 /// A topic's id, the metadata offset of its deletion, and a directory's id.
@@ -96,7 +96,7 @@ impl DeletedLogs {
         }
         for log in logs.iter().filter(|log| !noted_folders.contains(&log.name)) {
             let delay_ms = match log.state {
-                FolderState::Deleted => UNDATED,
+                FolderState::Deleted => DUE_TIME_UNKNOWN,
                 // The broker stopped before a move between directories had completed this copy.
                 FolderState::Future => 0,
                 FolderState::Live | FolderState::Stray => continue,
@@ -113,8 +113,8 @@ impl DeletedLogs {
     /// Lets logs expire, once the first image is applied. The logs that were found at startup without a note wait for `delay_ms`.
     pub(super) fn start_expiry(&self, now: i64, delay_ms: i64) {
         let mut state = self.state.lock();
-        state.is_caught_up = true;
-        for log in state.logs.iter_mut().filter(|log| log.due_at == UNDATED) {
+        state.has_applied_first_image = true;
+        for log in state.logs.iter_mut().filter(|log| log.due_at == DUE_TIME_UNKNOWN) {
             log.due_at = now.saturating_add(delay_ms);
         }
     }
@@ -227,7 +227,7 @@ impl DeletedLogs {
     /// Removes the files of the expired logs in `directory`, and the notes that are no longer needed.
     pub(super) fn remove_expired(&self, directory: &Arc<Directory>, now: i64) {
         let mut state = self.state.lock();
-        if !state.is_caught_up {
+        if !state.has_applied_first_image {
             return;
         }
         let is_due = |log: &mut PendingRemoval| log.is_in(directory) && log.due_at <= now;
@@ -246,9 +246,10 @@ impl DeletedLogs {
                 expired_topics.push(topic.note.deletion.topic.clone());
             }
             let linger_ms = if topic.note.keeps_remote { TIERED_NOTE_LINGER_MS } else { 0 };
-            let is_over = topic.expired_at.is_some_and(|at| at.saturating_add(linger_ms) <= now);
-            note_keys.extend(is_over.then(|| topic.note.key()));
-            !is_over
+            let is_note_expired =
+                topic.expired_at.is_some_and(|at| at.saturating_add(linger_ms) <= now);
+            note_keys.extend(is_note_expired.then(|| topic.note.key()));
+            !is_note_expired
         });
         drop(state);
         for topic in expired_topics {
@@ -265,7 +266,7 @@ impl DeletedLogs {
         let logs = state.logs.iter().filter(|log| log.is_in(directory));
         let oldest_log_at = logs.map(|log| log.deleted_at).min();
         // No hold ends before the first image is applied.
-        let now = state.is_caught_up.then(clock::now);
+        let now = state.has_applied_first_image.then(clock::now);
         let oldest_topic = state
             .topics
             .values_mut()
@@ -325,9 +326,9 @@ impl PendingRemoval {
     }
 
     /// Returns the removal of an open log that was renamed to `folder`.
-    pub(super) fn of_open_log(home: &LogLocation, folder: String, now: i64) -> Self {
-        let delay_ms = home.log.config().file_delete_delay_ms;
-        Self::new(&home.directory, folder, now, delay_ms).with_size(home.log.size())
+    pub(super) fn of_open_log(location: &LogLocation, folder: String, now: i64) -> Self {
+        let delay_ms = location.log.config().file_delete_delay_ms;
+        Self::new(&location.directory, folder, now, delay_ms).with_size(location.log.size())
     }
 
     pub(super) fn with_size(self, size_bytes: u64) -> Self {

@@ -96,6 +96,6 @@ impl HighWatermarkCheckpoint {
     }
 
     fn covers(&self, partition: &Partition) -> bool {
-        Arc::ptr_eq(&partition.home().directory, &self.directory)
+        Arc::ptr_eq(&partition.location().directory, &self.directory)
     }
 }

@@ -114,7 +114,7 @@ impl ImageApplier {
             let unfenced_epoch = |image: &ClusterImage, id| {
                 image.brokers.get(&id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
             };
-            parts.fetchers.retain_losses(|id| {
+            parts.fetchers.retain_lost_connections(|id| {
                 unfenced_epoch(&previous, id)
                     .is_some_and(|epoch| unfenced_epoch(image, id) == Some(epoch))
             });
@@ -157,8 +157,8 @@ impl<'a> ImageApplication<'a> {
         parts.roles.registration_note().record_epoch(image);
         let changed = self.close_removed(retries_lost_logs);
         // New leaders do not wait for logs that are being opened.
-        parts.switch(image, now);
-        self.lose_departed_followers();
+        parts.apply_roles(image, now);
+        self.mark_inactive_brokers();
         self.retire_closed();
 
         let may_have_undeletes = self.is_first
@@ -293,14 +293,14 @@ impl<'a> ImageApplication<'a> {
     }
 
     /// Stops high watermarks from waiting for brokers that can no longer follow, or that have restarted.
-    fn lose_departed_followers(&self) {
+    fn mark_inactive_brokers(&self) {
         let stays = |before: &Broker| {
             let broker = self.image.brokers.get(&before.id);
             broker.is_some_and(|broker| broker.is_active() && broker.epoch == before.epoch)
         };
         for broker in self.previous.brokers.values().filter(|it| it.is_active() && !stays(it)) {
             for partition in self.parts.table.partitions() {
-                partition.lose(broker.id);
+                partition.mark_broker_inactive(broker.id);
             }
         }
     }
@@ -328,8 +328,9 @@ impl<'a> ImageApplication<'a> {
         // High watermarks are written from the published table, so the partitions must leave that first.
         self.parts.table.publish(self.replicas.clone());
         let names: Vec<String> = self.closed.iter().map(|it| it.name().to_string()).collect();
-        let has_closed_log =
-            |directory| self.closed.iter().any(|it| Arc::ptr_eq(&it.home().directory, directory));
+        let has_closed_log = |directory| {
+            self.closed.iter().any(|it| Arc::ptr_eq(&it.location().directory, directory))
+        };
         for directory in
             self.parts.directories.online().filter(|it| !it.is_hung() || has_closed_log(it))
         {
@@ -350,7 +351,9 @@ impl<'a> ImageApplication<'a> {
                 self.unclaimed,
                 &parts.fetchers,
             );
-        } else if self.is_first || tiered::release(topic, &mut self.replicas, self.unclaimed) {
+        } else if self.is_first
+            || tiered::release_untiered(topic, &mut self.replicas, self.unclaimed)
+        {
             self.mark_lost_logs(topic);
         }
         parts.restorer.mark_unrestored(&mut self.replicas, self.unclaimed, image, topic);
@@ -485,7 +488,7 @@ impl<'a> ImageApplication<'a> {
         }
         table.publish(std::mem::take(&mut self.replicas));
         assignments.add_topics(changed.iter().map(|topic| topic.id));
-        roles.catch_up(table, fetchers, self.image, self.now);
+        roles.apply_newest_roles(table, fetchers, self.image, self.now);
     }
 
     /// Renames and keeps the logs that were found at startup, and that the image does not assign to this broker. Returns whether there

@@ -71,10 +71,10 @@ impl LogDirectories {
         let is_eligible = info.eligible_leader_replicas.contains(&self.node_id);
         if found.is_empty() {
             // A partition that was created after this broker had registered has not changed yet, and its ISR lacks the broker.
-            let was_here = 0 < info.partition_epoch || is_in_isr;
+            let had_replica = 0 < info.partition_epoch || is_in_isr;
             let had_log = |directory: Arc<Directory>| {
                 directory.remembers(name)
-                    || directory.may_be_replacement() && was_here
+                    || directory.may_be_replacement() && had_replica
                     // An eligible leader replica is elected without a comparison of the logs. After a crash, its log may just not have been
                     // created yet.
                     || is_eligible && directory.shutdown() == ShutdownKind::Clean
@@ -95,11 +95,12 @@ impl LogDirectories {
             (Some(broker), Some(directory)) => !may_be_online(directory, &broker.log_dirs),
             (broker, _) => broker.is_none(),
         };
-        let is_trusted =
+        let may_be_elected =
             info.isr.contains(&self.node_id) || last_resort(info) == Some(self.node_id);
         // If all replicas are lost, an unclean election needs an empty one to go on with.
-        let is_needed = info.has_leader() || others.all(has_no_log);
-        is_last_replica || (self.is_assigned_offline(info) && !is_trusted && is_needed)
+        let is_empty_log_needed = info.has_leader() || others.all(has_no_log);
+        is_last_replica
+            || (self.is_assigned_offline(info) && !may_be_elected && is_empty_log_needed)
     }
 
     /// Whether the replica's log may be in a directory that has failed. An empty log in another directory would be mistaken for it.
@@ -118,7 +119,7 @@ impl LogDirectories {
         self.opened.iter().map(|directory| directory.open_logs_except(LOG_NAME)).collect()
     }
 
-    /// Returns the directory for a new log, which is the assigned one or else the [`best`] one, and adds the log to `log_counts`.
+    /// Returns the directory for a new log, which is the assigned one or else the [`best_candidate`], and adds the log to `log_counts`.
     pub(super) fn choose(
         &self,
         image: &ClusterImage,
@@ -138,7 +139,7 @@ impl LogDirectories {
                 space: directory.known_space(),
                 log_count: log_counts[position],
             });
-            best(&candidates.collect::<Vec<_>>())
+            best_candidate(&candidates.collect::<Vec<_>>())
         })?;
         log_counts[position] += 1;
         Some(Arc::clone(&self.opened[position]))
@@ -176,7 +177,7 @@ impl CandidateDirectory {
 
 /// Returns the position of the directory with the most free bytes for each of its logs. Free space within a fifth of the largest counts
 /// as equal, so that similar disks get equal numbers of logs.
-fn best(candidates: &[CandidateDirectory]) -> Option<usize> {
+fn best_candidate(candidates: &[CandidateDirectory]) -> Option<usize> {
     let fewest_drawbacks = candidates.iter().map(CandidateDirectory::drawbacks).min()?;
     let preferred = || candidates.iter().filter(|it| it.drawbacks() == fewest_drawbacks);
     let most_free = preferred().filter_map(|it| Some(it.space?.usable)).max().unwrap_or(0).max(1);
@@ -208,7 +209,7 @@ mod tests {
                     space: Some(DiskSpace { total: 1000, usable: disks[position].0 }),
                     log_count: disks[position].1 + gains[position],
                 });
-            gains[best(&candidates).unwrap()] += 1;
+            gains[best_candidate(&candidates).unwrap()] += 1;
         }
         gains
     }

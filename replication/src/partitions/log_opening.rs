@@ -55,11 +55,14 @@ impl LogOpening {
         let mut duplicates = Vec::new();
         let opened = self.open(set_topic_id, &mut duplicates, now);
         let Self { name, settings, leadership, found_in, is_new, ended_transactions, .. } = self;
-        let is_ahead = |home: &LogLocation| Some(leadership.leader_epoch) < home.log.latest_epoch();
+        let is_newer_than_metadata =
+            |location: &LogLocation| Some(leadership.leader_epoch) < location.log.latest_epoch();
         let state = match opened {
             // The log has a later leader epoch than the metadata. If it served, leader epochs would be used twice, and replicas could no
             // longer tell where their logs differ.
-            Ok(Some(home)) if 1 < leadership.replicas.len() && is_ahead(&home) => {
+            Ok(Some(location))
+                if 1 < leadership.replicas.len() && is_newer_than_metadata(&location) =>
+            {
                 error!(target: LOG,
                     partition = %name,
                     leader_epoch = leadership.leader_epoch,
@@ -68,13 +71,19 @@ impl LogOpening {
                 );
                 ReplicaState::Offline
             }
-            Ok(Some(home)) => {
-                let partition =
-                    Partition::new(name.clone(), node_id, home, settings.rules, leadership, now);
+            Ok(Some(location)) => {
+                let partition = Partition::new(
+                    name.clone(),
+                    node_id,
+                    location,
+                    settings.rules,
+                    leadership,
+                    now,
+                );
                 if !is_new {
                     partition.hold_if_tiered(found_in.is_empty());
                 }
-                partition.end_after_undelete(ended_transactions, now);
+                partition.end_transactions_after_undelete(ended_transactions, now);
                 ReplicaState::Online(Arc::new(partition))
             }
             Ok(None) => {
@@ -110,16 +119,16 @@ impl LogOpening {
         now: i64,
     ) -> Result<Option<LogLocation>, Error> {
         let name = self.name.to_string();
-        let mut own: Vec<(&Arc<Directory>, Option<Uuid>)> = Vec::new();
+        let mut same_topic_logs: Vec<(&Arc<Directory>, Option<Uuid>)> = Vec::new();
         for directory in &self.found_in {
             match directory.topic_id(&name)? {
                 Some(id) if id != self.name.topic_id => set_aside_as_stray(directory, &name, now),
-                stored_id => own.push((directory, stored_id)),
+                stored_id => same_topic_logs.push((directory, stored_id)),
             }
         }
-        let mut own = own.into_iter();
-        let (directory, stored_id) = match (own.next(), &self.new_directory) {
-            (Some(own), _) => own,
+        let mut same_topic_logs = same_topic_logs.into_iter();
+        let (directory, stored_id) = match (same_topic_logs.next(), &self.new_directory) {
+            (Some(found), _) => found,
             (None, Some(directory)) => {
                 (directory, directory.own_topic_id(&name, self.name.topic_id)?)
             }
@@ -135,7 +144,7 @@ impl LogOpening {
             1 => log.report_lost_start(),
             _ => log.restore_lost_start(now)?,
         }
-        for (other, _) in own {
+        for (other, _) in same_topic_logs {
             duplicates.extend(self.delete_duplicate(other, &log, now));
         }
         let directory = Arc::clone(directory);

@@ -65,11 +65,13 @@ impl LogRestorer {
                 "the time for which it keeps the remote segments is over",
             ));
         }
-        for mut kept in held {
-            self.check_copies(&mut kept, now);
-            deleted.insert_topic(kept.clone());
-            if !kept.directory.is_offline() {
-                kept.directory.sync_note(&kept.note.key(), &kept.note.encode())?;
+        for mut deleted_topic in held {
+            self.check_copies(&mut deleted_topic, now);
+            deleted.insert_topic(deleted_topic.clone());
+            if !deleted_topic.directory.is_offline() {
+                deleted_topic
+                    .directory
+                    .sync_note(&deleted_topic.note.key(), &deleted_topic.note.encode())?;
             }
         }
         Ok(())
@@ -84,41 +86,42 @@ impl LogRestorer {
         now: i64,
     ) -> RestoredWatermarks {
         let mut restored = RestoredWatermarks::new();
-        let is_undone = |kept: &DeletedTopic| is_outdated(image, &kept.note.deletion);
+        let is_undone =
+            |deleted_topic: &DeletedTopic| is_outdated(image, &deleted_topic.note.deletion);
         if !deleted.has_topic(is_undone) {
             return restored;
         }
         let _exclusive = self.exclusive.lock();
         let (mut undone, retention_ms) = deleted.take_topics(is_undone);
         // Only the logs of the deletion that was undone last are restored, and only if the topic has not been deleted again.
-        let undeleted_topic = |kept: &DeletedTopic| {
-            let deletion = &kept.note.deletion;
+        let undeleted_topic = |deleted_topic: &DeletedTopic| {
+            let deletion = &deleted_topic.note.deletion;
             let is_latest = image.undeleted(deletion.topic_id)?.offset == deletion.offset;
             image.topic_by_id(deletion.topic_id).filter(|_| is_latest)
         };
-        for kept in &mut undone {
-            if let Some(topic) = undeleted_topic(kept) {
-                self.restore(unclaimed, image, topic, kept, &mut restored, now);
+        for deleted_topic in &mut undone {
+            if let Some(topic) = undeleted_topic(deleted_topic) {
+                self.restore(unclaimed, image, topic, deleted_topic, &mut restored, now);
             }
         }
-        for mut kept in undone {
+        for mut deleted_topic in undone {
             let lacks_chosen_log = |topic: &Arc<Topic>| {
                 topic.partitions.iter().any(|(index, info)| {
-                    kept.note.copies.contains_key(index)
+                    deleted_topic.note.copies.contains_key(index)
                         && self.counts_as_complete(info)
                         && !unclaimed.contains(&log_name(topic, *index))
                 })
             };
             // The next start tries again, and the remaining files stay for the operator.
-            if undeleted_topic(&kept).is_some_and(lacks_chosen_log) {
+            if undeleted_topic(&deleted_topic).is_some_and(lacks_chosen_log) {
                 continue;
             }
-            let delay_ms = kept.note.retained_until(retention_ms).saturating_sub(now);
-            let folders = kept.note.take_folders("is outdated").into_iter();
+            let delay_ms = deleted_topic.note.retained_until(retention_ms).saturating_sub(now);
+            let folders = deleted_topic.note.take_folders("is outdated").into_iter();
             deleted.schedule(
-                folders.map(|it| PendingRemoval::new(&kept.directory, it, now, delay_ms)),
+                folders.map(|it| PendingRemoval::new(&deleted_topic.directory, it, now, delay_ms)),
             );
-            kept.directory.remove_note(&kept.note.key());
+            deleted_topic.directory.remove_note(&deleted_topic.note.key());
         }
         restored
     }
@@ -173,15 +176,15 @@ impl LogRestorer {
         unclaimed: &mut UnclaimedLogs,
         image: &ClusterImage,
         topic: &Topic,
-        kept: &mut DeletedTopic,
+        deleted_topic: &mut DeletedTopic,
         restored: &mut RestoredWatermarks,
         now: i64,
     ) {
-        self.check_copies(kept, now);
-        let directory = &kept.directory;
+        self.check_copies(deleted_topic, now);
+        let directory = &deleted_topic.directory;
         let mut names = Vec::new();
         let mut logs = Vec::new();
-        for (&index, copy) in &kept.note.copies {
+        for (&index, copy) in &deleted_topic.note.copies {
             // A replica outside the ISR takes its copy too. It then fetches only the records that it lacks.
             let belongs_here = |info: &&Arc<PartitionInfo>| {
                 info.replicas.contains(&self.node_id)
@@ -223,7 +226,8 @@ impl LogRestorer {
             info!(target: LOG, topic, %dir, logs = logs.len(), "restored the logs of an undeleted topic");
         }
         let renamed: HashSet<&String> = logs.iter().map(|log| &log.folder).collect();
-        kept.note
+        deleted_topic
+            .note
             .copies
             .retain(|_, copy| copy.folder.as_ref().is_none_or(|it| !renamed.contains(it)));
         for log in logs {
@@ -235,15 +239,15 @@ impl LogRestorer {
     }
 
     /// Recovers and syncs each copy, and marks it as flawed unless it has all the records that the note describes.
-    fn check_copies(&self, kept: &mut DeletedTopic, now: i64) {
-        let shutdown = std::mem::replace(&mut kept.shutdown, ShutdownKind::Clean);
+    fn check_copies(&self, deleted_topic: &mut DeletedTopic, now: i64) {
+        let shutdown = std::mem::replace(&mut deleted_topic.shutdown, ShutdownKind::Clean);
         if shutdown == ShutdownKind::Clean {
             return;
         }
-        let directory = &kept.directory;
-        let deletion = &kept.note.deletion;
+        let directory = &deleted_topic.directory;
+        let deletion = &deleted_topic.note.deletion;
         let config = self.configs.log_config(&deletion.configs);
-        for copy in kept.note.copies.values_mut().filter(|copy| copy.remains.is_none()) {
+        for copy in deleted_topic.note.copies.values_mut().filter(|copy| copy.remains.is_none()) {
             let Some(folder) = copy.folder.clone() else {
                 continue;
             };

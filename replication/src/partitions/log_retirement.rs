@@ -40,7 +40,7 @@ pub(super) struct LogRetirement<'a> {
 /// A log of a deleted topic that has not been renamed yet.
 struct RetiringLog {
     index: i32,
-    home: LogLocation,
+    location: LogLocation,
     copy: LogCopy,
 }
 
@@ -62,20 +62,20 @@ impl LogRetirement<'_> {
         let mut by_topic: HashMap<Uuid, Vec<RetiringLog>> = HashMap::new();
         for partition in closed {
             let name = partition.name();
-            let home = LogLocation::clone(&partition.home());
+            let location = LogLocation::clone(&partition.location());
             if image.removal(name.topic_id).is_some() {
-                let copy = describe_log(&home.log, partition.high_watermark());
-                let log = RetiringLog { index: name.index, home, copy };
+                let copy = describe_log(&location.log, partition.high_watermark());
+                let log = RetiringLog { index: name.index, location, copy };
                 by_topic.entry(name.topic_id).or_default().push(log);
             } else if new_state == FolderState::Stray
-                && self.moved.set_aside(image, name, &home).is_some()
+                && self.moved.set_aside(image, name, &location).is_some()
             {
                 continue;
             } else if let Some(folder) =
-                rename(&home, new_state.name_of(&name.to_string()), new_state)
+                rename(&location, new_state.name_of(&name.to_string()), new_state)
                 && new_state == FolderState::Deleted
             {
-                self.deleted.schedule([PendingRemoval::of_open_log(&home, folder, self.now)]);
+                self.deleted.schedule([PendingRemoval::of_open_log(&location, folder, self.now)]);
             }
         }
         for removal in image.removals_since(previous) {
@@ -111,8 +111,8 @@ impl LogRetirement<'_> {
                         .then(|| "may have lost records before the broker's start".to_owned()),
                     ..describe_log(&log, high_watermark)
                 };
-                let home = LogLocation { log, directory: Arc::clone(directory) };
-                logs.push(RetiringLog { index, home, copy });
+                let location = LogLocation { log, directory: Arc::clone(directory) };
+                logs.push(RetiringLog { index, location, copy });
                 false
             });
         }
@@ -131,9 +131,11 @@ impl LogRetirement<'_> {
         // Any broker may be the one that deletes the remote segments, so a broker without logs needs a note too.
         let mut needs_note = status.keeps_remote && !status.exists && logs.is_empty();
         for directory in self.directories.all() {
-            let here: Vec<RetiringLog> =
-                logs.extract_if(.., |log| Arc::ptr_eq(&log.home.directory, directory)).collect();
-            if here.is_empty() && (directory.is_offline() || !std::mem::take(&mut needs_note)) {
+            let local_logs: Vec<RetiringLog> = logs
+                .extract_if(.., |log| Arc::ptr_eq(&log.location.directory, directory))
+                .collect();
+            if local_logs.is_empty() && (directory.is_offline() || !std::mem::take(&mut needs_note))
+            {
                 continue;
             }
             // A note exists already if the broker crashed between the renames.
@@ -143,8 +145,8 @@ impl LogRetirement<'_> {
                     note: DeletionNote {
                         deletion: Deletion::of(removal),
                         deleted_at,
-                        delay_ms: match here.first() {
-                            Some(first) => first.home.log.config().file_delete_delay_ms,
+                        delay_ms: match local_logs.first() {
+                            Some(first) => first.location.log.config().file_delete_delay_ms,
                             None => self.configs.log_config(&removal.configs).file_delete_delay_ms,
                         },
                         held_until: None,
@@ -154,7 +156,7 @@ impl LogRetirement<'_> {
                     shutdown: ShutdownKind::Killed,
                     expired_at: None,
                 });
-            write_note_and_rename(&mut topic, here, new_state);
+            write_note_and_rename(&mut topic, local_logs, new_state);
             self.deleted.insert_topic(topic);
         }
     }
@@ -166,22 +168,22 @@ fn write_note_and_rename(
     new_state: FolderState,
 ) {
     for log in &mut logs {
-        log.copy.folder = Some(new_state.name_of(&log.home.log.name()));
+        log.copy.folder = Some(new_state.name_of(&log.location.log.name()));
         topic.note.copies.insert(log.index, log.copy.clone());
     }
     topic.write_note();
-    for RetiringLog { index, home, copy } in logs {
-        if copy.folder.and_then(|folder| rename(&home, folder, new_state)).is_none() {
+    for RetiringLog { index, location, copy } in logs {
+        if copy.folder.and_then(|folder| rename(&location, folder, new_state)).is_none() {
             topic.note.copies.remove(&index);
         }
     }
 }
 
 /// Renames a log to `folder`, and returns that name unless the rename fails.
-fn rename(home: &LogLocation, folder: String, new_state: FolderState) -> Option<String> {
-    let name = home.log.name();
-    let dir = home.directory.path().display();
-    match home.directory.rename_to(&home.log, folder, new_state) {
+fn rename(location: &LogLocation, folder: String, new_state: FolderState) -> Option<String> {
+    let name = location.log.name();
+    let dir = location.directory.path().display();
+    match location.directory.rename_to(&location.log, folder, new_state) {
         Ok(renamed) => {
             if new_state == FolderState::Stray {
                 warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");

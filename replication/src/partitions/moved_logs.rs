@@ -62,11 +62,11 @@ impl MovedLogs {
             index: index.parse().ok()?,
         };
         self.remote_partition(image, &name).filter(|_| name.topic_id == topic.id)?;
-        let home = LogLocation {
+        let location = LogLocation {
             log: directory.open_log(folder, Default::default(), now).ok()?,
             directory: Arc::clone(directory),
         };
-        self.set_aside(image, &name, &home)
+        self.set_aside(image, &name, &location)
     }
 
     /// Renames a log to a stray one, and keeps it for [`Self::take`]. Returns `None` if the log still has its name, because `image` does
@@ -75,9 +75,9 @@ impl MovedLogs {
         &self,
         image: &ClusterImage,
         name: &PartitionName,
-        home: &LogLocation,
+        location: &LogLocation,
     ) -> Option<()> {
-        let LogLocation { log, directory } = home;
+        let LogLocation { log, directory } = location;
         // The removal of a replica raises the leader epoch. Metadata without a later epoch is older than this log.
         self.remote_partition(image, name)
             .filter(|info| log.latest_epoch() < Some(info.leader_epoch))?;

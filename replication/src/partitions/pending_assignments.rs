@@ -75,7 +75,7 @@ impl PendingAssignments {
     /// Returns the id of a replica's directory, unless the controller knows it already.
     fn unreported_directory(&self, state: &ReplicaState, info: &PartitionInfo) -> Option<Uuid> {
         let directory = match state.partition() {
-            Some(partition) => partition.home().directory.id(),
+            Some(partition) => partition.location().directory.id(),
             // The replica has no log although its assigned directory works. Only reporting it as lost lets the controller elect another
             // replica.
             None if 1 < info.replicas.len() && !self.directories.is_assigned_offline(info) => {

@@ -84,7 +84,7 @@ impl RecoveryReports {
             else {
                 continue;
             };
-            let directory = Arc::clone(&partition.home().directory);
+            let directory = Arc::clone(&partition.location().directory);
             // A failure takes the directory offline, which is logged.
             let sync = || !directory.is_hung() && directory.sync().is_ok();
             if before.get(&key) == Some(&info.partition_epoch)

@@ -71,11 +71,11 @@ impl RegistrationNote {
     pub(super) fn prepare_for(&self, topic_id: Uuid, settings: &PartitionSettings) {
         let mut state = self.state.lock();
         let Some(note) = &state.written else { return };
-        let is_named = note.synced_topics.contains(&topic_id);
-        if is_named == (settings.log.flush_messages == 1) {
+        let is_listed = note.synced_topics.contains(&topic_id);
+        if is_listed == (settings.log.flush_messages == 1) {
             return;
         }
-        if is_named {
+        if is_listed {
             // All topics are removed, so that a change of the broker's default costs two writes and not one for each topic.
             let mut note = note.clone();
             note.synced_topics.clear();
@@ -101,7 +101,11 @@ impl RegistrationNote {
         let note = StoredRegistration {
             broker_epoch: written.broker_epoch,
             incarnation_ids: written.incarnation_ids.clone(),
-            synced_topics: replicas.topics().filter(|it| is_synced(it)).map(|it| it.id()).collect(),
+            synced_topics: replicas
+                .topics()
+                .filter(|it| flushes_every_record(it))
+                .map(|it| it.id())
+                .collect(),
         };
         if note != *written {
             self.write(&mut state, note);
@@ -120,7 +124,7 @@ impl RegistrationNote {
 }
 
 /// Whether the topic has replicas here, and all of them are online and flush each record.
-fn is_synced(topic: &TopicPartitions) -> bool {
+fn flushes_every_record(topic: &TopicPartitions) -> bool {
     let mut partitions = topic.states().map(|(_, state)| state.partition()).peekable();
     partitions.peek().is_some()
         && partitions.all(|it| it.is_some_and(|it| it.log().config().flush_messages == 1))

@@ -102,7 +102,7 @@ impl Relocations {
             earlier.is_cancelled.store(true, Ordering::Release);
             underway.remove(&key);
         }
-        if Arc::ptr_eq(&partition.home().directory, &to) {
+        if Arc::ptr_eq(&partition.location().directory, &to) {
             return None;
         }
         let relocation = Arc::new(Relocation {
@@ -119,7 +119,7 @@ impl Relocations {
     /// Whether `to` has room for the replica, in addition to the bytes that other moves still have to copy to its file system. True if no
     /// copy would begin.
     pub(super) fn has_room(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
-        if Arc::ptr_eq(&partition.home().directory, to) {
+        if Arc::ptr_eq(&partition.location().directory, to) {
             return true;
         }
         let mut size = partition.log().size();
@@ -222,7 +222,7 @@ impl Relocations {
         let _no_compaction = original.keep_from_compaction();
         to.set_topic_id(&log.name(), partition.name().topic_id)?;
         start_copy(&original, log, clock())?;
-        let check = || {
+        let check_may_continue = || {
             if is_cancelled.load(Ordering::Acquire) {
                 Err(RelocationError::Cancelled)
             } else if to.fits(WritePurpose::Move, relocation.remaining_bytes()) {
@@ -235,10 +235,10 @@ impl Relocations {
             let before = log.size();
             let has_more = copy_chunk(&original, log, clock())?;
             let copied = log.size().saturating_sub(before);
-            self.throttle.record_and_wait(copied, clock, check)?;
+            self.throttle.record_and_wait(copied, clock, check_may_continue)?;
             Ok(has_more)
         };
-        check()?;
+        check_may_continue()?;
         while log.size() + FIRST_FLUSH_LAG_BYTES < original.size() && copy_next()? {}
         to.flush(log, log.end_offset())?;
         for _ in 0..CATCH_UP_CHUNKS_MAX {
@@ -250,46 +250,46 @@ impl Relocations {
 
         let mut renamed = Ok(String::new());
         is_switching.store(true, Ordering::SeqCst);
-        let switched = partition.replace_log(|home, led_epoch| {
-            check()?;
+        let switched = partition.replace_log(|location, epoch_if_leader| {
+            check_may_continue()?;
             if to.is_hung() {
                 return Err(RelocationError::Cancelled);
             }
-            if home.log.truncations() != truncations {
+            if location.log.truncations() != truncations {
                 return Err(RelocationError::Diverged);
             }
-            while copy_chunk(&home.log, log, clock())? {}
-            log.take_over_from(&home.log, clock())?;
-            log.set_config((*home.log.config()).clone());
-            log.delete_records(home.log.start_offset())?;
-            if let Some(leader_epoch) = led_epoch {
+            while copy_chunk(&location.log, log, clock())? {}
+            log.take_over_from(&location.log, clock())?;
+            log.set_config((*location.log.config()).clone());
+            log.delete_records(location.log.start_offset())?;
+            if let Some(leader_epoch) = epoch_if_leader {
                 log.assign_epoch(leader_epoch)?;
             }
             to.flush(log, log.end_offset())?;
             to.own_topic_id(name, partition.name().topic_id)?;
             to.rename(log, name, FolderState::Live)?;
             // The copy has replaced the original: from here on nothing makes the move fail.
-            let cleaned = home.directory.cleaned_offset(name);
+            let cleaned = location.directory.cleaned_offset(name);
             if let Some(Err(err)) = cleaned.map(|offset| to.set_cleaned_offset(name, offset)) {
                 warn!(partition = name, %err, "cannot record how far the log is compacted; it will be compacted from its start");
             }
-            renamed = home.directory.rename(&home.log, name, FolderState::Deleted);
+            renamed = location.directory.rename(&location.log, name, FolderState::Deleted);
             Ok::<_, RelocationError>(LogLocation {
                 log: Arc::clone(log),
                 directory: Arc::clone(to),
             })
         });
         is_switching.store(false, Ordering::SeqCst);
-        let Some(old_home) = switched? else {
+        let Some(old_location) = switched? else {
             return Err(RelocationError::Cancelled);
         };
         // A repair or a copy that has waited for the move is now the work of the other directory.
         to.wake_repairs();
         if let Err(err) = &renamed {
-            let dir = old_home.directory.path().display();
+            let dir = old_location.directory.path().display();
             error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");
         }
-        on_moved(&old_home, renamed.ok());
+        on_moved(&old_location, renamed.ok());
         Ok(())
     }
 }

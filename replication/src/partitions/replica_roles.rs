@@ -40,7 +40,7 @@ impl ReplicaRoles {
     }
 
     /// Gives the open partitions the roles of `image`, unless they have those of a newer one.
-    pub(super) fn switch(
+    pub(super) fn apply_roles(
         &self,
         table: &ReplicaTable,
         fetchers: &Fetchers,
@@ -54,8 +54,8 @@ impl ReplicaRoles {
         }
     }
 
-    /// Gives the newest roles to partitions that were opened with `image`. They were not in the table during any switch since then.
-    pub(super) fn catch_up(
+    /// Gives the newest roles to partitions that were opened with `image`. They were not in the table when later roles were applied.
+    pub(super) fn apply_newest_roles(
         &self,
         table: &ReplicaTable,
         fetchers: &Fetchers,
@@ -67,7 +67,7 @@ impl ReplicaRoles {
 
     /// Gives all partitions their configs again, after the broker's defaults have changed.
     pub(super) fn reconfigure(&self, table: &ReplicaTable) {
-        self.configure_all(table, &self.image.lock());
+        self.apply_settings_to_all(table, &self.image.lock());
         self.refresh_note(table);
     }
 
@@ -166,11 +166,11 @@ impl ReplicaRoles {
             fetchers.follow(changed);
         }
         if self.configs.default_min_isr(before) != self.configs.default_min_isr(image) {
-            self.configure_all(table, image);
+            self.apply_settings_to_all(table, image);
         }
     }
 
-    fn configure_all(&self, table: &ReplicaTable, image: &ClusterImage) {
+    fn apply_settings_to_all(&self, table: &ReplicaTable, image: &ClusterImage) {
         let mut settings_of = self.configs.for_image(image);
         for local in table.load().topics() {
             let settings = settings_of(local.name());

@@ -35,11 +35,11 @@ pub(super) fn take_offline(
             Some(ReplicaState::Online(partition)) => {
                 partition.close();
                 fetchers.follow([partition]);
-                let home = partition.home();
-                if let Err(err) = home.log.close() {
+                let location = partition.location();
+                if let Err(err) = location.log.close() {
                     error!(partition = name, %err, "cannot close the log");
                 }
-                vec![Arc::clone(&home.directory)]
+                vec![Arc::clone(&location.directory)]
             }
             None => unclaimed.claim(&name),
         };
@@ -59,7 +59,7 @@ pub(super) fn take_offline(
 
 /// Makes the logs of a topic that is no longer tiered unclaimed, so that they are opened as at startup. Returns whether any of its
 /// replicas was offline because of tiering.
-pub(super) fn release(
+pub(super) fn release_untiered(
     topic: &Topic,
     replicas: &mut ReplicaMap,
     unclaimed: &mut UnclaimedLogs,

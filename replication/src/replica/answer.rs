@@ -34,7 +34,7 @@ pub enum PartitionResponse {
 /// The reason why the response for a partition was not applied.
 #[derive(Debug)]
 pub enum FetchError {
-    /// The leader cannot serve the partition at the moment. The text is the reason.
+    /// A retriable error: the leader cannot serve the partition at the moment, so the follower fetches again later. The text is the reason.
     Later(String),
     /// The fetch offset is outside the leader's log.
     OutOfRange,
@@ -44,14 +44,14 @@ pub enum FetchError {
     Unusable(String),
     /// The leader is in a newer epoch than this broker knows.
     Fenced,
-    /// This broker cannot write to its own log of the partition.
+    /// A local error: this broker cannot write to its own log of the partition.
     Here(PartitionError),
 }
 
 impl FetchError {
     /// Pauses the partition in the fetch session, for as long as an error of this kind may last. After a backoff it returns the number of
     /// consecutive errors. It returns 0 if the partition waits for a new leader epoch instead.
-    pub fn settle(
+    pub fn pause_partition(
         &self,
         session: &mut FollowerSession,
         key: PartitionKey,
@@ -71,7 +71,7 @@ impl FetchError {
 
     /// Whether this broker's disk has no room for the records.
     pub(super) fn is_no_room(&self) -> bool {
-        matches!(self, Self::Here(err) if err.kind() == ErrorClass::NoRoom)
+        matches!(self, Self::Here(local_error) if local_error.kind() == ErrorClass::NoRoom)
     }
 }
 
@@ -135,12 +135,13 @@ impl PartitionResponse {
     ) -> Result<FetchPosition, FetchError> {
         let position = match self {
             Self::Records(batches, leader) => {
-                let home = partition.home();
-                if !batches.is_empty() && !home.log.has_room_for(&batches, write_purpose(partition))
+                let location = partition.location();
+                if !batches.is_empty()
+                    && !location.log.has_room_for(&batches, write_purpose(partition))
                 {
                     // The leader's log start offset is still applied, because it may free space.
                     partition.append_fetched(request, &[], leader, now)?;
-                    let no_room = StorageError::no_room(home.directory.path());
+                    let no_room = StorageError::no_room(location.directory.path());
                     return Err(FetchError::Here(no_room.into()));
                 }
                 partition.append_fetched(request, &batches, leader, now)
@@ -148,12 +149,16 @@ impl PartitionResponse {
             Self::Diverged(leader) => {
                 partition.truncate_to(request, partition.truncation_offset(leader), now)
             }
-            Self::Bounds(leader) => match follower::recover(request.position.offset, leader) {
-                OutOfRangeAction::Truncate(to) => partition.truncate_to(request, to, now),
-                OutOfRangeAction::StartOver(start) => partition.start_over(request, start, now),
-                // The leader may refuse the offset again, so the error makes the partition back off.
-                OutOfRangeAction::Retry => return Err(FetchError::OutOfRange),
-            },
+            Self::Bounds(leader) => {
+                match follower::out_of_range_action(request.position.offset, leader) {
+                    OutOfRangeAction::Truncate(to) => partition.truncate_to(request, to, now),
+                    OutOfRangeAction::StartOver(start) => {
+                        partition.truncate_fully_and_start_at(request, start, now)
+                    }
+                    // The leader may refuse the offset again, so the error makes the partition back off.
+                    OutOfRangeAction::Retry => return Err(FetchError::OutOfRange),
+                }
+            }
         };
         Ok(position?)
     }
@@ -202,7 +207,7 @@ mod tests {
         let position = FetchPosition { offset: 0, last_epoch: -1, log_start_offset: 0 };
         session.follow(key, 1, position);
         let wait = |_| {
-            error.settle(&mut session, key, BACKOFF_MAX_MS, 0);
+            error.pause_partition(&mut session, key, BACKOFF_MAX_MS, 0);
             session.next_due().expect("the partition waits")
         };
         (0..100).map(wait).collect()

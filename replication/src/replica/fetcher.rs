@@ -45,7 +45,7 @@ use super::{
     fetchers::{
         FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
     },
-    follower::{FetchPosition, FollowerSession, PartitionKey, PartitionRequest},
+    follower::{FetchPosition, FollowerSession, PartitionKey, PartitionRequest, SessionRequest},
     full_disk::FullDiskBackoff,
     move_budget::MoveProgress,
     requests::{caller, fetch_request, forgotten_topics},
@@ -144,7 +144,7 @@ pub(super) async fn run(
         };
         fetcher.disconnect();
         if fetcher.backoff.is_zero() {
-            fetcher.context.record_loss(broker);
+            fetcher.context.record_lost_connection(broker);
             warn!(broker, err = %with_cause(&err), "cannot fetch from the leader of partitions: trying again");
         }
         fetcher.backoff = (fetcher.backoff * 2)
@@ -267,7 +267,7 @@ impl Fetcher {
                 if self.context.move_rate(&partition).is_some() {
                     self.moves.insert(key, MoveProgress::default());
                     // Without this check, many small partitions would escape the rate limit, since each needs only one Fetch.
-                    if let Some(due) = lock(&self.context.move_budget).due(now) {
+                    if let Some(due) = lock(&self.context.move_budget).throttled_until(now) {
                         self.session.throttle(key, due);
                     }
                     self.wait_for_flush(key, &partition);
@@ -334,7 +334,7 @@ impl Fetcher {
     fn disconnect(&mut self) {
         self.connection = None;
         self.side_connection = None;
-        self.session.lost();
+        self.session.reset();
     }
 
     /// Returns a future that completes when a paused partition is next due. It never completes if none is paused.
@@ -360,11 +360,12 @@ impl Fetcher {
                 self.update_position(key, &partition, partition.position());
             }
         }
-        let next = self.session.next_request(self.resumed_at);
-        let mut request = fetch_request(&self.context.settings, next.wanted)
-            .with_session_id(next.session_id)
-            .with_session_epoch(next.session_epoch)
-            .with_forgotten_topics_data(forgotten_topics(next.forgotten));
+        let SessionRequest { session_id, session_epoch, wanted: listed, forgotten } =
+            self.session.next_request(self.resumed_at);
+        let mut request = fetch_request(&self.context.settings, listed)
+            .with_session_id(session_id)
+            .with_session_epoch(session_epoch)
+            .with_forgotten_topics_data(forgotten_topics(forgotten));
         if self.start_offsets.is_writing() {
             request.max_wait_ms = request.max_wait_ms.min(CHECKPOINT_WAIT_MS);
         }
@@ -413,13 +414,13 @@ impl Fetcher {
             None => self.session.on_response(response.session_id),
             // The next request begins a new session, and lists all partitions.
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
-                self.session.lost();
+                self.session.reset();
             }
             Some(code) => return Err(FetchAbort::Failed(RequestError::Refused(code))),
         }
         if !self.backoff.is_zero() {
             self.backoff = Duration::ZERO;
-            self.context.clear_loss(self.broker);
+            self.context.clear_lost_connection(self.broker);
             info!(broker = self.broker, "fetching from the leader again");
         }
         self.apply_response(&mut peer, response, None).await;
@@ -494,7 +495,7 @@ impl Fetcher {
                         .binary_search_by_key(&key, |(key, _)| *key)
                         .ok()
                         .map(|at| requests[at].1)
-                        .filter(|request| self.session.wants(key, *request)),
+                        .filter(|request| self.session.is_current_request(key, *request)),
                 };
                 let Some(request) = request else { continue };
                 let Some(FetchedPartition { partition, progress }) =
@@ -559,8 +560,8 @@ impl Fetcher {
         partition: &Arc<Partition>,
         position: FetchPosition,
     ) {
-        self.session.moved(key, position);
-        if position.log_start_offset < partition.home().log.start_offset() {
+        self.session.update_position(key, position);
+        if position.log_start_offset < partition.location().log.start_offset() {
             self.start_offsets.add(key, partition);
         }
     }
@@ -621,12 +622,13 @@ impl Fetcher {
         let name = partition.name();
         let broker = self.broker;
         let backoff_max_ms = clock::millis(self.context.settings.backoff_max);
-        let error_count = error.settle(&mut self.session, key, backoff_max_ms, self.context.now());
+        let error_count =
+            error.pause_partition(&mut self.session, key, backoff_max_ms, self.context.now());
         match error {
             // Most of these errors end when both brokers know the new leader.
-            FetchError::Later(why) => {
+            FetchError::Later(retry_reason) => {
                 if error_count == WARN_AFTER_REFUSALS {
-                    warn!(partition = %name, broker, why, "the leader refuses to serve the partition to this follower: trying again");
+                    warn!(partition = %name, broker, why = retry_reason, "the leader refuses to serve the partition to this follower: trying again");
                 }
             }
             FetchError::OutOfRange => {
@@ -646,25 +648,25 @@ impl Fetcher {
                 self.partitions.remove(&key);
             }
             // The partition is followed again when its log directory stops hanging.
-            FetchError::Here(err) if err.kind() == ErrorClass::Hung => (),
-            FetchError::Here(err) => {
-                error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
-                progress.fail();
+            FetchError::Here(local_error) if local_error.kind() == ErrorClass::Hung => (),
+            FetchError::Here(local_error) => {
+                error!(partition = %name, broker, err = %local_error, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
+                progress.mark_failed();
             }
             // In every move and restart, some followers learn of the new epoch later than their leader. An alert fires if this lasts.
             FetchError::Fenced => {
                 info!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
-                progress.fail();
+                progress.mark_failed();
             }
         }
     }
 }
 
 fn has_room(partition: &Partition, size: usize) -> bool {
-    let home = partition.home();
-    let purpose = match home.log.class() {
+    let location = partition.location();
+    let purpose = match location.log.class() {
         LogClass::Records => write_purpose(partition),
         LogClass::State | LogClass::Metadata => WritePurpose::State,
     };
-    home.directory.fits(purpose, size as u64)
+    location.directory.fits(purpose, size as u64)
 }

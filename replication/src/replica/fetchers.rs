@@ -91,7 +91,7 @@ pub(super) struct FetcherContext {
     throttle: Mutex<Throttle>,
     received_bytes: AtomicU64,
     /// The leaders that a fetcher cannot reach, each with the time at which it lost the connection.
-    losses: Mutex<HashMap<i32, Instant>>,
+    lost_connections: Mutex<HashMap<i32, Instant>>,
     clock_start: Instant,
     moved_to_tier: OnceLock<Box<MovedToTierCallback>>,
     move_rate: OnceLock<Box<MoveRateCallback>>,
@@ -116,13 +116,13 @@ impl FetcherContext {
     }
 
     /// Records that the connection to a leader has broken, or that a new one was refused.
-    pub(super) fn record_loss(&self, broker: i32) {
-        lock(&self.losses).insert(broker, Instant::now());
+    pub(super) fn record_lost_connection(&self, broker: i32) {
+        lock(&self.lost_connections).insert(broker, Instant::now());
     }
 
     /// Records that the leader responds again.
-    pub(super) fn clear_loss(&self, broker: i32) {
-        lock(&self.losses).remove(&broker);
+    pub(super) fn clear_lost_connection(&self, broker: i32) {
+        lock(&self.lost_connections).remove(&broker);
     }
 
     /// Counts the bytes that were fetched for a partition. If they exceed the replication quota, returns the time at which the partition
@@ -170,7 +170,7 @@ impl FetchProgress {
         self.lag.store(records, Ordering::Relaxed);
     }
 
-    pub(super) fn fail(&self) {
+    pub(super) fn mark_failed(&self) {
         self.failed.store(true, Ordering::Relaxed);
     }
 }
@@ -303,18 +303,18 @@ impl Fetchers {
 
     /// Sets the callback that recognizes the balancer's moves. It must not block. Only the first callback that is set takes effect.
     #[doc(hidden)]
-    pub fn throttle_moves(&self, rate: Box<MoveRateCallback>) {
+    pub fn set_move_rate_callback(&self, rate: Box<MoveRateCallback>) {
         let _ = self.context.move_rate.set(rate);
     }
 
     pub fn new(settings: FetcherSettings, limits: Limits) -> Self {
-        let (span, spans_max) = settings.quota_window;
+        let (window, window_count) = settings.quota_window;
         let context = FetcherContext {
             settings,
             limits: ArcSwap::from_pointee(limits),
-            throttle: Mutex::new(Throttle::new(clock::millis(span), spans_max)),
+            throttle: Mutex::new(Throttle::new(clock::millis(window), window_count)),
             received_bytes: AtomicU64::new(0),
-            losses: Mutex::default(),
+            lost_connections: Mutex::default(),
             clock_start: Instant::now(),
             moved_to_tier: OnceLock::new(),
             move_rate: OnceLock::new(),
@@ -396,7 +396,7 @@ impl Fetchers {
     }
 
     /// Changes the limits, and reassigns the partitions if the number of fetchers has changed. It must be called within a tokio runtime.
-    pub fn limit(&self, limits: Limits) {
+    pub fn set_limits(&self, limits: Limits) {
         let before = self.context.limits.swap(Arc::new(limits));
         if before.per_broker == limits.per_broker {
             return;
@@ -408,7 +408,7 @@ impl Fetchers {
     }
 
     /// Stops all fetchers, and forgets their partitions. [`Self::follow`] starts new ones.
-    pub(crate) fn abandon(&self) {
+    pub(crate) fn discard_all(&self) {
         if let Some(mut state) = self.lock_if_created() {
             *state = FetchersState { stopped: state.stopped, ..FetchersState::default() };
         }
@@ -460,13 +460,13 @@ impl Fetchers {
     /// Counts the bytes that a repair has fetched for the partition. Returns how long the repair must wait to respect the replication quota
     /// and the rate limit for moves.
     #[doc(hidden)]
-    pub fn count_repair(&self, partition: &Partition, bytes: usize) -> Duration {
+    pub fn record_repair_bytes(&self, partition: &Partition, bytes: usize) -> Duration {
         let context = &self.context;
         let now = context.now();
         let move_due = context.move_rate(partition).and_then(|rate| {
             let mut budget = lock(&context.move_budget);
             budget.spend(bytes as u64, rate, now);
-            budget.due(now)
+            budget.throttled_until(now)
         });
         let due = context.record_received(partition.name(), bytes).max(move_due);
         context.instant(due.unwrap_or(0)).saturating_duration_since(Instant::now())
@@ -478,24 +478,28 @@ impl Fetchers {
     }
 
     /// Forgets the lost connections to the brokers for which `keep` returns `false`.
-    pub(crate) fn retain_losses(&self, keep: impl Fn(i32) -> bool) {
-        lock(&self.context.losses).retain(|broker, _| keep(*broker));
+    pub(crate) fn retain_lost_connections(&self, keep: impl Fn(i32) -> bool) {
+        lock(&self.context.lost_connections).retain(|broker, _| keep(*broker));
     }
 
-    /// Returns the leaders to which a fetcher has lost its connection within the last `time`. A loss is forgotten when the broker is fenced
-    /// or registers again.
-    pub fn lost_within(&self, time: Duration) -> Vec<i32> {
-        let losses = lock(&self.context.losses);
-        losses.iter().filter(|(_, at)| at.elapsed() < time).map(|(broker, _)| *broker).collect()
+    /// Returns the leaders to which a fetcher has lost its connection within the last `period`. A loss is forgotten when the broker is
+    /// fenced or registers again.
+    pub fn disconnected_leaders(&self, period: Duration) -> Vec<i32> {
+        let lost_connections = lock(&self.context.lost_connections);
+        lost_connections
+            .iter()
+            .filter(|(_, at)| at.elapsed() < period)
+            .map(|(broker, _)| *broker)
+            .collect()
     }
 
     /// Whether any partition follows another broker, or ever did.
-    pub fn are_needed(&self) -> bool {
+    pub fn has_ever_followed(&self) -> bool {
         self.state.get().is_some()
     }
 
     /// Returns the number of fetchers that have exited while the broker runs. Only a bug makes one exit.
-    pub fn dead(&self) -> usize {
+    pub fn dead_count(&self) -> usize {
         let Some(state) = self.lock_if_created() else { return 0 };
         state.running.values().filter(|fetcher| fetcher.is_closed()).count()
     }
@@ -529,17 +533,17 @@ impl Fetchers {
 }
 
 impl FetchersState {
-    /// Sends the partition to its fetcher, and starts the fetcher if necessary. `own` is the mutex that holds this state.
+    /// Sends the partition to its fetcher, and starts the fetcher if necessary. `shared_state` is the mutex that holds this state.
     fn assign(
         &mut self,
         key: PartitionKey,
         assignment: Assignment,
         context: &Arc<FetcherContext>,
-        own: &Arc<Mutex<FetchersState>>,
+        shared_state: &Arc<Mutex<FetchersState>>,
     ) {
         self.running.entry(assignment.fetcher).or_insert_with(|| {
             let (sender, commands) = unbounded_channel();
-            let transfer = PartitionTransfer(Arc::downgrade(own));
+            let transfer = PartitionTransfer(Arc::downgrade(shared_state));
             let fetches = Arc::<AtomicU64>::default();
             self.activity.insert(assignment.fetcher, (Instant::now(), Arc::clone(&fetches)));
             network::run_queue::spawn(fetcher::run(

@@ -10,7 +10,7 @@
 //!                             -- fenced, disk error -> Failed -- new leader epoch ----> Fetching
 //! ```
 //!
-//! Leader epochs decide where a log is truncated (KIP-101, KIP-279, KIP-595): see [`truncation_offset`] and [`recover`].
+//! Leader epochs decide where a log is truncated (KIP-101, KIP-279, KIP-595): see [`truncation_offset`] and [`out_of_range_action`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,9 @@ pub struct PartitionRequest {
 pub struct SessionRequest {
     pub session_id: i32,
     pub session_epoch: i32,
+    /// The partitions that the request lists, because they are new in the session or have changed.
     pub wanted: Vec<(PartitionKey, PartitionRequest)>,
+    /// The partitions that the request removes from the session.
     pub forgotten: Vec<PartitionKey>,
 }
 
@@ -162,7 +164,7 @@ impl FollowerSession {
         }
     }
 
-    /// Builds the session's next request. The caller must then call [`Self::on_response`] or [`Self::lost`].
+    /// Builds the session's next request. The caller must then call [`Self::on_response`] or [`Self::reset`].
     pub fn next_request(&mut self, now: i64) -> SessionRequest {
         self.wake(now);
         if self.session_epoch == 0 {
@@ -174,19 +176,19 @@ impl FollowerSession {
                 }
             }
         }
-        let mut wanted = Vec::with_capacity(self.changed.len());
+        let mut listed = Vec::with_capacity(self.changed.len());
         for key in std::mem::take(&mut self.changed) {
             if let Some(partition) = self.partitions.get_mut(&key) {
                 partition.in_session = true;
                 // The leader adds partitions first and removes the forgotten ones afterwards, so a partition must not be in both lists.
                 self.forgotten.remove(&key);
-                wanted.push((key, partition.request));
+                listed.push((key, partition.request));
             }
         }
         SessionRequest {
             session_id: self.session_id,
             session_epoch: self.session_epoch,
-            wanted,
+            wanted: listed,
             forgotten: std::mem::take(&mut self.forgotten).into_iter().collect(),
         }
     }
@@ -202,7 +204,7 @@ impl FollowerSession {
     }
 
     /// Resets the session, because the leader does not know it or may have missed the last request. The next request lists all partitions.
-    pub fn lost(&mut self) {
+    pub fn reset(&mut self) {
         self.session_epoch = 0;
     }
 
@@ -215,7 +217,7 @@ impl FollowerSession {
     }
 
     /// Whether the partition is still to be fetched with this leader epoch and position.
-    pub fn wants(&self, key: PartitionKey, request: PartitionRequest) -> bool {
+    pub fn is_current_request(&self, key: PartitionKey, request: PartitionRequest) -> bool {
         self.partitions.get(&key).is_some_and(|partition| {
             partition.state == FetchState::Fetching && partition.request == request
         })
@@ -230,7 +232,7 @@ impl FollowerSession {
     }
 
     /// Records the partition's new position after a response was applied.
-    pub fn moved(&mut self, key: PartitionKey, position: FetchPosition) {
+    pub fn update_position(&mut self, key: PartitionKey, position: FetchPosition) {
         let Some(partition) = self.partitions.get_mut(&key) else {
             return;
         };
@@ -336,7 +338,7 @@ pub enum OutOfRangeAction {
 }
 
 /// Decides how to recover from OFFSET_OUT_OF_RANGE. `end` is the follower's log end offset, and `leader` the range of the leader's log.
-pub fn recover(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
+pub fn out_of_range_action(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
     if leader.end < end {
         OutOfRangeAction::Truncate(leader.end)
     } else if end < leader.start {
@@ -361,7 +363,7 @@ mod tests {
              follow 1 3 @7    =
              fetch 0          = session 0/0 fetch 0@0 1@7
              response 9       =
-             moved 1 @8       =
+             position 1 @8    =
              fetch 0          = session 9/1 fetch 1@8
              response 9       =
              fetch 0          = session 9/2
@@ -379,7 +381,7 @@ mod tests {
              fetch 0          = session 0/0 fetch 0@0 1@7
              response 9       =
              leave 1          =
-             lost             =
+             reset            =
              fetch 0          = session 9/0 fetch 0@0
              response 0       =
              fetch 0          = session 0/0 fetch 0@0",
@@ -404,7 +406,7 @@ mod tests {
              fetch 160        = session 9/4 fetch 0@0
              response 9       =
              back_off 0 160   = due 210
-             moved 0 @1       =
+             position 0 @1    =
              follow 0 4 @1    =
              fetch 160        = session 9/5 fetch 0@1",
         );
@@ -416,7 +418,7 @@ mod tests {
             "follow 0 3 @0    =
              fetch 0          = session 0/0 fetch 0@0
              response 9       =
-             moved 0 @7       =
+             position 0 @7    =
              throttle 0 100   =
              fetch 99         = session 9/1 forget 0
              response 9       =
@@ -499,10 +501,10 @@ mod tests {
 
     #[test]
     fn a_follower_leaves_an_offset_that_the_leader_does_not_have() {
-        assert_eq!(recover(10, 0..8), OutOfRangeAction::Truncate(8));
-        assert_eq!(recover(10, 11..20), OutOfRangeAction::StartOver(11));
-        assert_eq!(recover(10, 10..20), OutOfRangeAction::Retry);
-        assert_eq!(recover(10, 0..10), OutOfRangeAction::Retry);
+        assert_eq!(out_of_range_action(10, 0..8), OutOfRangeAction::Truncate(8));
+        assert_eq!(out_of_range_action(10, 11..20), OutOfRangeAction::StartOver(11));
+        assert_eq!(out_of_range_action(10, 10..20), OutOfRangeAction::Retry);
+        assert_eq!(out_of_range_action(10, 0..10), OutOfRangeAction::Retry);
     }
 
     /// Runs a script. Each line has a command and its expected result: the next request, or the time at which a partition is due.
@@ -526,11 +528,11 @@ mod tests {
                     got = format!("due {}", session.next_due().expect("it waits"));
                 }
                 ["throttle", partition, until] => session.throttle(key(partition), number(until)),
-                ["moved", partition, position] => {
-                    session.moved(key(partition), at(number(&position[1..])));
+                ["position", partition, position] => {
+                    session.update_position(key(partition), at(number(&position[1..])));
                 }
                 ["response", id] => session.on_response(id.parse().expect("a session")),
-                ["lost"] => session.lost(),
+                ["reset"] => session.reset(),
                 ["fetch", now] => got = show(&session.next_request(number(now))),
                 _ => panic!("unknown command: {command}"),
             }
@@ -543,8 +545,8 @@ mod tests {
         for (at, key) in request.forgotten.iter().enumerate() {
             text += &format!("{}{}", if at == 0 { " forget " } else { " " }, key.1);
         }
-        for (at, (key, wanted)) in request.wanted.iter().enumerate() {
-            let offset = wanted.position.offset;
+        for (at, (key, partition)) in request.wanted.iter().enumerate() {
+            let offset = partition.position.offset;
             text += &format!("{}{}@{offset}", if at == 0 { " fetch " } else { " " }, key.1);
         }
         text

@@ -34,7 +34,7 @@ pub struct FollowerPosition {
 /// The effects of a follower's fetch, besides those on the high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerChanges {
-    /// The follower has caught up, so there is a new proposal to send.
+    /// The follower has caught up, so there is a new proposal to add it to the ISR.
     pub wants_in: bool,
     /// The follower's log start offset has advanced.
     pub has_deleted: bool,
@@ -53,7 +53,7 @@ pub struct FollowerTracker {
     /// The highest offset up to which this leader or an earlier one may have acknowledged a deletion. To join the ISR, a follower's log
     /// start offset must have reached it. The leader's current log start offset would not do: if that keeps moving, the follower may never
     /// catch up with it.
-    pub(crate) deleted_before: i64,
+    pub(crate) acknowledged_start_offset: i64,
     followers: Vec<FollowerState>,
 }
 
@@ -69,8 +69,9 @@ struct FollowerState {
     /// The last caught-up time in ms, or `None` if the follower has never caught up.
     caught_up_at: Option<i64>,
     last_fetch: Option<LastFetch>,
-    /// The follower's disk may have been restored from a snapshot, so it must leave the ISR and catch up again to prove its log.
-    is_doubted: bool,
+    /// The follower has lost power, and its disk may have been restored from a snapshot. It must leave the ISR and catch up again to prove
+    /// its log.
+    has_lost_power: bool,
 }
 
 /// The time of a follower's last fetch, and the leader's log end offset at that time.
@@ -90,7 +91,7 @@ enum IsrState {
     Out,
     /// Not in the ISR, but it has reached the log end offset of its previous fetch. The high watermark waits for it, because under constant
     /// load the follower would never reach the high watermark otherwise.
-    Close,
+    CatchingUp,
     /// Not in the ISR, and the leader has proposed to add it.
     Joining,
 }
@@ -99,9 +100,10 @@ impl FollowerTracker {
     /// Starts tracking for a leader epoch that begins at `epoch_start`, the log end offset. The members of the ISR count as caught up at
     /// `now`.
     pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
-        let mut leader = Self { node_id, epoch_start, deleted_before: 0, followers: Vec::new() };
-        leader.assign(replicas, isr, now);
-        leader
+        let mut tracker =
+            Self { node_id, epoch_start, acknowledged_start_offset: 0, followers: Vec::new() };
+        tracker.update_replicas_and_isr(replicas, isr, now);
+        tracker
     }
 
     /// Begins the next leader epoch of the same leader. The followers' positions stay valid.
@@ -113,7 +115,7 @@ impl FollowerTracker {
     }
 
     /// Applies the replicas and the ISR that the controller has committed. This ends a proposal in flight.
-    pub fn assign(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
+    pub fn update_replicas_and_isr(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
         let mut known = std::mem::take(&mut self.followers);
         let others = replicas.iter().filter(|id| **id != self.node_id);
         let followers = others.map(|&id| {
@@ -125,10 +127,10 @@ impl FollowerTracker {
             let was_in_sync = matches!(follower.state, IsrState::InSync | IsrState::Leaving);
             follower.state = match (isr.contains(&id), follower.state) {
                 (true, _) => IsrState::InSync,
-                (false, IsrState::Close) => IsrState::Close,
+                (false, IsrState::CatchingUp) => IsrState::CatchingUp,
                 (false, _) => IsrState::Out,
             };
-            follower.is_doubted &= follower.state == IsrState::InSync;
+            follower.has_lost_power &= follower.state == IsrState::InSync;
             if follower.state == IsrState::InSync && !was_in_sync {
                 follower.caught_up_at = Some(now);
             }
@@ -138,7 +140,7 @@ impl FollowerTracker {
     }
 
     /// Records a follower's fetch, and proposes to add the follower to the ISR if it has caught up.
-    pub fn fetched(
+    pub fn record_fetch(
         &mut self,
         position: &FollowerPosition,
         log_end: i64,
@@ -181,7 +183,7 @@ impl FollowerTracker {
         } else if has_committed_records && !is_proposing {
             IsrState::Joining
         } else if has_committed_records || caught_up_at.is_some() {
-            IsrState::Close
+            IsrState::CatchingUp
         } else {
             IsrState::Out
         };
@@ -189,7 +191,7 @@ impl FollowerTracker {
     }
 
     /// Records an append at `end_before`. The followers at that offset were caught up until `now`.
-    pub fn appended(&mut self, end_before: i64, now: i64) {
+    pub fn record_append(&mut self, end_before: i64, now: i64) {
         for follower in &mut self.followers {
             if follower.end_offset == Some(end_before) {
                 follower.caught_up_at = follower.caught_up_at.max(Some(now));
@@ -205,11 +207,11 @@ impl FollowerTracker {
             let lags = follower.end_offset != Some(log_end)
                 && follower.caught_up_at.is_none_or(|at| lag_max_ms < now.saturating_sub(at));
             match follower.state {
-                IsrState::InSync if (lags || follower.is_doubted) && !is_proposing => {
+                IsrState::InSync if (lags || follower.has_lost_power) && !is_proposing => {
                     follower.state = IsrState::Leaving;
                     has_new_proposal = true;
                 }
-                IsrState::Close if lags => follower.state = IsrState::Out,
+                IsrState::CatchingUp if lags => follower.state = IsrState::Out,
                 _ => (),
             }
         }
@@ -220,10 +222,10 @@ impl FollowerTracker {
     ///
     /// The controller may have left the broker in the ISR, because it lost no records when it was killed. It then counts as lagging until
     /// it fetches again, since it may need minutes to open its logs.
-    pub fn lose(&mut self, broker_id: i32) {
+    pub fn mark_broker_inactive(&mut self, broker_id: i32) {
         for follower in self.followers.iter_mut().filter(|follower| follower.id == broker_id) {
             match follower.state {
-                IsrState::Close => follower.state = IsrState::Out,
+                IsrState::CatchingUp => follower.state = IsrState::Out,
                 IsrState::InSync => {
                     follower.end_offset = None;
                     follower.last_fetch = None;
@@ -235,29 +237,29 @@ impl FollowerTracker {
     }
 
     /// Marks the members of the ISR that have lost power. They leave the ISR at the next check for lag, and rejoin like any other follower.
-    pub(crate) fn doubt(&mut self, broker_ids: &[i32]) {
+    pub(crate) fn record_power_loss(&mut self, broker_ids: &[i32]) {
         for follower in &mut self.followers {
-            follower.is_doubted =
+            follower.has_lost_power =
                 follower.state == IsrState::InSync && broker_ids.contains(&follower.id);
         }
     }
 
     /// Returns the lowest log end offset of the replicas that the high watermark waits for, or `None` if one of them has not fetched yet.
-    pub fn committed(&self, log_end: i64) -> Option<i64> {
+    pub fn replicated_end_offset(&self, log_end: i64) -> Option<i64> {
         self.followers
             .iter()
             .filter(|follower| follower.state != IsrState::Out)
             .try_fold(log_end, |lowest, follower| Some(lowest.min(follower.end_offset?)))
     }
 
-    /// Returns the lowest log start offset among the live replicas and the maximal ISR, whose fenced members may lead next. `own` is the
-    /// leader's log start offset.
-    pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+    /// Returns the lowest log start offset among the live replicas and the maximal ISR, whose fenced members may lead next.
+    /// `log_start_offset` is the leader's.
+    pub fn low_watermark(&self, log_start_offset: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         self.followers
             .iter()
             .filter(|follower| follower.is_in_maximal_isr() || is_alive(follower.id))
             .map(|follower| follower.start_offset)
-            .fold(own, i64::min)
+            .fold(log_start_offset, i64::min)
     }
 
     /// Picks the broker with the highest log end offset among the `brokers` whose logs contain `offset`. Ties go to the latest caught-up
@@ -281,14 +283,14 @@ impl FollowerTracker {
     }
 
     /// Returns the size of the ISR including the followers that are joining or leaving (Kafka's maximal ISR).
-    pub fn in_sync_max(&self) -> usize {
+    pub fn maximal_isr_size(&self) -> usize {
         1 + self.followers.iter().filter(|follower| follower.is_in_maximal_isr()).count()
     }
 
     /// Returns the ISR that the leader proposes, or `None` if it proposes no change.
     pub fn proposed_isr(&self) -> Option<Vec<Member>> {
         self.has_proposal().then(|| {
-            let own = Member { broker_id: self.node_id, broker_epoch: -1 };
+            let leader = Member { broker_id: self.node_id, broker_epoch: -1 };
             let members = self
                 .followers
                 .iter()
@@ -297,12 +299,12 @@ impl FollowerTracker {
                     broker_id: follower.id,
                     broker_epoch: follower.broker_epoch,
                 });
-            std::iter::once(own).chain(members).collect()
+            std::iter::once(leader).chain(members).collect()
         })
     }
 
     /// Drops a proposal that the controller has rejected. Later fetches and lag checks may propose the same change again.
-    pub fn refused(&mut self) {
+    pub fn reject_proposal(&mut self) {
         for follower in &mut self.followers {
             follower.state = match follower.state {
                 IsrState::Joining => IsrState::Out,
@@ -336,8 +338,8 @@ impl FollowerTracker {
                 "{follower:?} contradicts the ISR {isr:?}"
             );
             debug_assert!(
-                is_member || !follower.is_doubted,
-                "{follower:?} is doubted outside the ISR"
+                is_member || !follower.has_lost_power,
+                "{follower:?} is marked for a power loss outside the ISR"
             );
             debug_assert!(
                 is_member || follower.state == IsrState::Out || follower.end_offset.is_some(),
@@ -367,12 +369,12 @@ impl FollowerState {
             start_offset: -1,
             caught_up_at: None,
             last_fetch: None,
-            is_doubted: false,
+            has_lost_power: false,
         }
     }
 
     fn is_in_maximal_isr(&self) -> bool {
-        !matches!(self.state, IsrState::Out | IsrState::Close)
+        !matches!(self.state, IsrState::Out | IsrState::CatchingUp)
     }
 }
 
@@ -416,8 +418,8 @@ mod tests {
              at 1000          = 5: 2 InSync 5
              append 6         = 5: 2 InSync 5
              at 1030          = 5: 2 InSync 5
-             at 1031          = 5: 2 Leaving 5 wants 1
-             append 7         = 5: 2 Leaving 5 wants 1
+             at 1031          = 5: 2 Leaving 5 proposes 1
+             append 7         = 5: 2 Leaving 5 proposes 1
              isr 1            = 7: 2 Out 5",
         );
     }
@@ -438,9 +440,9 @@ mod tests {
         check(
             "lead 1,2 isr=1,2 = 0: 2 InSync -
              at 30            = 0: 2 InSync -
-             at 31            = 0: 2 Leaving - wants 1
+             at 31            = 0: 2 Leaving - proposes 1
              refused          = 0: 2 InSync -
-             at 32            = 0: 2 Leaving - wants 1",
+             at 32            = 0: 2 Leaving - proposes 1",
         );
     }
 
@@ -450,14 +452,14 @@ mod tests {
             "lead 1,2 isr=1 = 0: 2 Out -
              append 5       = 5: 2 Out -
              fetch 2 3      = 5: 2 Out 3
-             fetch 2 5      = 5: 2 Joining 5 wants 1,2
-             append 6       = 5: 2 Joining 5 wants 1,2
+             fetch 2 5      = 5: 2 Joining 5 proposes 1,2
+             append 6       = 5: 2 Joining 5 proposes 1,2
              isr 1,2        = 5: 2 InSync 5
              fetch 2 6      = 6: 2 InSync 6",
         );
     }
 
-    /// There is an append between any two fetches. The high watermark must wait for a close follower, or it would stay ahead.
+    /// There is an append between any two fetches. The high watermark must wait for a follower that catches up, or it would stay ahead.
     #[test]
     fn a_follower_returns_under_constant_load() {
         check(
@@ -465,31 +467,31 @@ mod tests {
              append 5       = 5: 2 Out -
              fetch 2 0      = 5: 2 Out 0
              append 10      = 10: 2 Out 0
-             fetch 2 5      = 10: 2 Close 5
-             append 15      = 10: 2 Close 5
-             fetch 2 10     = 10: 2 Joining 10 wants 1,2",
+             fetch 2 5      = 10: 2 CatchingUp 5
+             append 15      = 10: 2 CatchingUp 5
+             fetch 2 10     = 10: 2 Joining 10 proposes 1,2",
         );
     }
 
     #[test]
-    fn the_watermark_does_not_wait_for_one_that_was_close_and_is_gone() {
-        let close = "lead 1,2 isr=1 = 0: 2 Out -
+    fn the_watermark_does_not_wait_for_a_follower_that_stops_catching_up() {
+        let catching_up = "lead 1,2 isr=1 = 0: 2 Out -
              append 5       = 5: 2 Out -
              fetch 2 0      = 5: 2 Out 0
              append 10      = 10: 2 Out 0
-             fetch 2 5      = 10: 2 Close 5
-             append 15      = 10: 2 Close 5";
-        check(&format!("{close}\n lose 2 = 15: 2 Out 5"));
-        check(&format!("{close}\n at 31 = 15: 2 Out 5"));
+             fetch 2 5      = 10: 2 CatchingUp 5
+             append 15      = 10: 2 CatchingUp 5";
+        check(&format!("{catching_up}\n inactive 2 = 15: 2 Out 5"));
+        check(&format!("{catching_up}\n at 31 = 15: 2 Out 5"));
     }
 
     #[test]
     fn a_member_of_the_isr_that_has_restarted_lags_until_it_fetches() {
-        let lost = "lead 1,2 isr=1,2 = 0: 2 InSync -
+        let restarted = "lead 1,2 isr=1,2 = 0: 2 InSync -
              fetch 2 0        = 0: 2 InSync 0
-             lose 2           = 0: 2 InSync -";
-        check(&format!("{lost}\n at 1 = 0: 2 Leaving - wants 1"));
-        check(&format!("{lost}\n fetch 2 0 = 0: 2 InSync 0\n at 1 = 0: 2 InSync 0"));
+             inactive 2       = 0: 2 InSync -";
+        check(&format!("{restarted}\n at 1 = 0: 2 Leaving - proposes 1"));
+        check(&format!("{restarted}\n fetch 2 0 = 0: 2 InSync 0\n at 1 = 0: 2 InSync 0"));
     }
 
     #[test]
@@ -498,9 +500,9 @@ mod tests {
             "lead 1,2 isr=1   = 0: 2 Out -
              fenced fetch 2 0 = 0: 2 Out 0
              fetch 3 0        = no replica
-             fetch 2 0        = 0: 2 Joining 0 wants 1,2
+             fetch 2 0        = 0: 2 Joining 0 proposes 1,2
              refused          = 0: 2 Out 0
-             fetch 2 0        = 0: 2 Joining 0 wants 1,2",
+             fetch 2 0        = 0: 2 Joining 0 proposes 1,2",
         );
     }
 
@@ -510,9 +512,9 @@ mod tests {
         check(
             "lead 1,2 isr=1        = 0: 2 Out -
              append 5              = 5: 2 Out -
-             fetch 2 5             = 5: 2 Joining 5 wants 1,2
+             fetch 2 5             = 5: 2 Joining 5 proposes 1,2
              restarted fetch 2 0   = 5: 2 Out 0
-             restarted fetch 2 5   = 5: 2 Joining 5 wants 1,2",
+             restarted fetch 2 5   = 5: 2 Joining 5 proposes 1,2",
         );
     }
 
@@ -523,7 +525,7 @@ mod tests {
             "append 5        = 0:
              lead 1,2,3 isr=1,3 = 0: 2 Out -, 3 InSync -
              fetch 2 4       = 0: 2 Out 4, 3 InSync -
-             fetch 2 5       = 0: 2 Joining 5, 3 InSync - wants 1,2,3",
+             fetch 2 5       = 0: 2 Joining 5, 3 InSync - proposes 1,2,3",
         );
     }
 
@@ -531,10 +533,10 @@ mod tests {
     fn one_proposal_is_in_flight_at_a_time() {
         check(
             "lead 1,2,3 isr=1 = 0: 2 Out -, 3 Out -
-             fetch 2 0        = 0: 2 Joining 0, 3 Out - wants 1,2
-             fetch 3 0        = 0: 2 Joining 0, 3 Close 0 wants 1,2
-             isr 1,2          = 0: 2 InSync 0, 3 Close 0
-             fetch 3 0        = 0: 2 InSync 0, 3 Joining 0 wants 1,2,3",
+             fetch 2 0        = 0: 2 Joining 0, 3 Out - proposes 1,2
+             fetch 3 0        = 0: 2 Joining 0, 3 CatchingUp 0 proposes 1,2
+             isr 1,2          = 0: 2 InSync 0, 3 CatchingUp 0
+             fetch 3 0        = 0: 2 InSync 0, 3 Joining 0 proposes 1,2,3",
         );
     }
 
@@ -562,7 +564,7 @@ mod tests {
         let mut log_end = 0;
         let mut watermark = 0;
         let mut replicas = Vec::new();
-        let mut leader = FollowerTracker::new(NODE, &[], &[], 0, 0);
+        let mut tracker = FollowerTracker::new(NODE, &[], &[], 0, 0);
         for line in script.lines().map(str::trim) {
             let (event, want) = line.rsplit_once(" = ").expect("event = state");
             let words: Vec<&str> = event.split_whitespace().collect();
@@ -571,15 +573,15 @@ mod tests {
             match words[..] {
                 ["lead", all, isr] => {
                     replicas = ids(all);
-                    leader = FollowerTracker::new(NODE, &replicas, &ids(isr), log_end, now);
+                    tracker = FollowerTracker::new(NODE, &replicas, &ids(isr), log_end, now);
                 }
                 ["replicas", all, isr] => {
                     replicas = ids(all);
-                    leader.assign(&replicas, &ids(isr), now);
+                    tracker.update_replicas_and_isr(&replicas, &ids(isr), now);
                 }
-                ["isr", isr] => leader.assign(&replicas, &ids(isr), now),
+                ["isr", isr] => tracker.update_replicas_and_isr(&replicas, &ids(isr), now),
                 ["append", end] => {
-                    leader.appended(log_end, now);
+                    tracker.record_append(log_end, now);
                     log_end = number(end);
                 }
                 ["fetch", id, end] | ["fenced" | "restarted", "fetch", id, end] => {
@@ -590,12 +592,12 @@ mod tests {
                         start_offset: 0,
                         may_join: words[0] != "fenced",
                     };
-                    let had_proposal = leader.proposed_isr().is_some();
-                    match leader.fetched(&position, log_end, watermark, now) {
+                    let had_proposal = tracker.proposed_isr().is_some();
+                    match tracker.record_fetch(&position, log_end, watermark, now) {
                         Ok(changes) => {
                             assert_eq!(
                                 changes.wants_in,
-                                !had_proposal && leader.proposed_isr().is_some()
+                                !had_proposal && tracker.proposed_isr().is_some()
                             );
                         }
                         Err(NotAReplica) => is_known = false,
@@ -603,22 +605,22 @@ mod tests {
                 }
                 ["at", time] => {
                     now = number(time);
-                    leader.look_for_laggards(log_end, LAG_MAX_MS, now);
+                    tracker.look_for_laggards(log_end, LAG_MAX_MS, now);
                 }
-                ["lose", id] => leader.lose(id.parse().expect("an id")),
-                ["refused"] => leader.refused(),
+                ["inactive", id] => tracker.mark_broker_inactive(id.parse().expect("an id")),
+                ["refused"] => tracker.reject_proposal(),
                 _ => panic!("unknown event: {event}"),
             }
             if !replicas.is_empty() {
-                watermark = watermark.max(leader.committed(log_end).unwrap_or(0));
+                watermark = watermark.max(tracker.replicated_end_offset(log_end).unwrap_or(0));
             }
-            let isr = leader.proposed_isr().map(|isr| {
+            let isr = tracker.proposed_isr().map(|isr| {
                 let ids: Vec<String> =
                     isr.iter().map(|member| member.broker_id.to_string()).collect();
-                format!(" wants {}", ids.join(","))
+                format!(" proposes {}", ids.join(","))
             });
             let got = if is_known {
-                format!("{watermark}: {leader}{}", isr.unwrap_or_default())
+                format!("{watermark}: {tracker}{}", isr.unwrap_or_default())
             } else {
                 "no replica".to_owned()
             };

@@ -30,20 +30,20 @@ impl MoveBudget {
     }
 
     /// Returns the time, in ms, at which the next records may be fetched, or `None` if they may be fetched now.
-    pub(super) fn due(&self, now: i64) -> Option<i64> {
+    pub(super) fn throttled_until(&self, now: i64) -> Option<i64> {
         Some(self.within_rate_at_us / 1000).filter(|due| now < *due)
     }
 }
 
 impl MoveProgress {
-    /// Returns how many of a response's `size_bytes` have reduced the lag. The response has advanced the log by `offsets`, and left it
+    /// Returns how many of a response's `size_bytes` have reduced the lag. The response has advanced the log by `offset_count`, and left it
     /// `lag` records behind.
-    pub(super) fn record_response(&mut self, size_bytes: u64, offsets: i64, lag: i64) -> u64 {
-        let gained = self.lag_min.map_or(offsets, |lowest| lowest.saturating_sub(lag));
+    pub(super) fn record_response(&mut self, size_bytes: u64, offset_count: i64, lag: i64) -> u64 {
+        let gained = self.lag_min.map_or(offset_count, |lowest| lowest.saturating_sub(lag));
         self.lag_min = Some(self.lag_min.map_or(lag, |lowest| lowest.min(lag)));
-        match u64::try_from(offsets) {
+        match u64::try_from(offset_count) {
             Ok(all @ 1..) => {
-                size_bytes.saturating_mul(gained.clamp(0, offsets).unsigned_abs()) / all
+                size_bytes.saturating_mul(gained.clamp(0, offset_count).unsigned_abs()) / all
             }
             _ => 0,
         }
@@ -67,7 +67,7 @@ mod tests {
         let mut now = 0;
         let mut offset = 0;
         while !replica.has_caught_up() {
-            now = budget.due(now).unwrap_or(now) + 1;
+            now = budget.throttled_until(now).unwrap_or(now) + 1;
             let lag = 10_000 + now * written_per_ms - offset;
             let count = lag.min(100);
             offset += count;
@@ -96,6 +96,6 @@ mod tests {
         let mut budget = MoveBudget::default();
         let now = 3_600_000;
         budget.spend(RATE, RATE, now);
-        assert_eq!(budget.due(now), Some(now + 750));
+        assert_eq!(budget.throttled_until(now), Some(now + 750));
     }
 }

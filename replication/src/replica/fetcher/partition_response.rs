@@ -25,7 +25,7 @@ use crate::{
     replica::{
         answer::{FetchError, PartitionResponse}, // A released name.
         fetchers::FetcherKind,
-        follower::{FetchPosition, OutOfRangeAction, PartitionRequest, recover},
+        follower::{FetchPosition, OutOfRangeAction, PartitionRequest, out_of_range_action},
     },
 };
 
@@ -69,16 +69,17 @@ impl Fetcher {
                 let start = self.list_offset(peer, partition, request, EARLIEST_TIMESTAMP).await?;
                 let end = self.list_offset(peer, partition, request, LATEST_TIMESTAMP).await?;
                 if let OutOfRangeAction::StartOver(start) =
-                    recover(request.position.offset, start..end)
+                    out_of_range_action(request.position.offset, start..end)
                 {
                     let producers = self
                         .request_producer_state(peer, partition, request)
                         .await?
                         .unwrap_or_default();
-                    let start_over = move |partition: &Partition| {
-                        Ok(partition.start_over_with(&request, start, producers, now)?)
+                    let truncate = move |partition: &Partition| {
+                        Ok(partition
+                            .truncate_fully_with_producers(&request, start, producers, now)?)
                     };
-                    return run_blocking(partition, start_over).await;
+                    return run_blocking(partition, truncate).await;
                 }
                 PartitionResponse::Bounds(start..end)
             }
@@ -104,7 +105,7 @@ impl Fetcher {
             // may make the copy shorter.
             let position = partition.append_fetched(&request, &[], *leader, now)?;
             if with_log(partition, move |log| log.copy_if_empty(purge.purges)).await? {
-                partition.note_copied_after(purge);
+                partition.record_copy_after_purge(purge);
             } else {
                 partition.request_copy(purge);
             }
@@ -116,7 +117,7 @@ impl Fetcher {
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
         if let PartitionResponse::Records(batches, leader) = &response
-            && partition.home().log.is_new_backlog(batches, leader.high_watermark, now)
+            && partition.location().log.is_new_backlog(batches, leader.high_watermark, now)
         {
             let producers = self.request_producer_state(peer, partition, request).await?;
             partition.begin_backlog(&request, producers.as_ref(), leader.high_watermark)?;
@@ -152,7 +153,7 @@ impl Fetcher {
         let purge = field.and_then(|bytes| LeaderPurge::decode(&bytes));
         let purges = purge.map(|purge| purge.purges);
         let batches = batches.to_vec();
-        let is_copied = purge.is_some_and(|purge| partition.is_copied_after(purge));
+        let is_copied = purge.is_some_and(|purge| partition.was_copied_after_purge(purge));
         let check = move |log: &Log| {
             if let Some((purges, gap)) = purges.zip(gap)
                 && !is_copied

@@ -69,11 +69,11 @@ impl Fetcher {
         key: PartitionKey,
         partition: &Partition,
         size: usize,
-        offsets: i64,
+        offset_count: i64,
         lag: i64,
     ) -> Option<i64> {
         let progress = self.moves.get_mut(&key).filter(|progress| !progress.has_caught_up())?;
-        let charged_bytes = progress.record_response(size as u64, offsets, lag);
+        let charged_bytes = progress.record_response(size as u64, offset_count, lag);
         if lag == 0 {
             self.wait_for_flush(key, partition);
         }
@@ -81,7 +81,7 @@ impl Fetcher {
         let now = self.context.now();
         let mut budget = lock(&self.context.move_budget);
         budget.spend(charged_bytes, rate, now);
-        budget.due(now)
+        budget.throttled_until(now)
     }
 
     /// Pauses a moved partition until its log is on disk, or for ever if the flush fails. Its next Fetch may complete the move, after which
