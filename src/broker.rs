@@ -160,7 +160,7 @@ impl Broker {
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }
-        self.partitions().keep_deleted_for(self.config().deleted_topic_retention_ms());
+        self.partitions().set_deleted_topic_retention(self.config().deleted_topic_retention_ms());
         self.partitions().apply(image, clock::now());
         // These come last, because they work with the partitions.
         if before.is_some_and(|it| it.brokers != image.brokers) {
@@ -192,7 +192,7 @@ impl Broker {
     /// Waits until this broker's partitions have applied the current image, or until the request times out. A timeout is no error, because
     /// the controller's decision stands.
     pub(crate) async fn catch_up(&self, ctx: &Context, timeout_ms: i32) {
-        let applied = self.partitions().applied(self.image().offset);
+        let applied = self.partitions().wait_for_metadata_offset(self.image().offset);
         let _ = ctx.within(timeout_ms, applied).await;
     }
 

@@ -70,8 +70,8 @@ pub mod config {
         Entry, Error, FirstTopic, Groups, HttpListener, IgnoredValue, Key, Kind, Layer, Listener,
         MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows,
         RegistryConfig, ReplicaFetchConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source,
-        Sources, StateTopic, StreamsGroupConfig, StreamsGroups, Synonym, TopicConfig, Transactions,
-        Update, Users, Value, Voter, is_throttled, java_property,
+        Sources, StateTopic, StreamsGroupConfig, StreamsGroups, Synonym, Transactions, Update,
+        Users, Value, Voter, is_throttled, java_property,
     };
 
     pub use crate::released::config::*;

@@ -17,5 +17,6 @@ impl crate::metrics::Metrics {
 pub(crate) mod config {
     pub use config::{
         ConfigRefusal as Refused, IgnoredValue as Ignored, ReplicaFetchConfig as Fetching,
+        TopicConfig,
     };
 }

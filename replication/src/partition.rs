@@ -48,7 +48,7 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 use cluster::NO_LEADER;
 use storage::{
-    config::Config as LogConfig,
+    config::LogSettings,
     directory::Directory,
     error::Error as StorageError,
     lock_order::{RankedMutex, ranks},
@@ -100,7 +100,7 @@ impl std::fmt::Display for PartitionName {
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct PartitionSettings {
-    pub log: LogConfig,
+    pub log: LogSettings,
     pub rules: AdmissionRules,
     pub min_insync_replicas: usize,
 }
@@ -150,7 +150,7 @@ impl Partition {
             watermarks: Watermarks::new(&location.log),
             rules: ArcSwap::from_pointee(rules),
             durable_start: DurableStart::new(location.log.start_offset()),
-            flush_policy: FlushPolicy::new(location.log.config().flush_messages),
+            flush_policy: FlushPolicy::new(location.log.settings().flush_messages),
             early_acks: EarlyAcks::default(),
             tiered_end: TieredEnd::default(),
             repairs: RepairState::default(),
@@ -206,7 +206,8 @@ impl Partition {
         if location.directory.shutdown() != ShutdownKind::Clean {
             self.early_acks.set_recovered_end(location.log.end_offset());
         }
-        if let Some(offset) = location.directory.committed_offset(&self.name.to_string()) {
+        if let Some(offset) = location.directory.checkpointed_high_watermark(&self.name.to_string())
+        {
             self.watermarks.restore_high(offset.min(location.log.end_offset()));
         }
     }
@@ -375,7 +376,7 @@ impl Partition {
 
     fn apply_settings(&self, role: &RoleGuard<'_>, settings: &PartitionSettings) {
         self.rules.store(Arc::new(settings.rules.clone()));
-        self.log().set_config(settings.log.clone());
+        self.log().set_settings(settings.log.clone());
         if settings.log.tiering.is_none() {
             self.tiered_end.confirm();
         }
@@ -482,8 +483,9 @@ impl Partition {
     /// Returns whether a reader should retry after this error, because the log is about to be repaired.
     pub fn awaits_repair(&self, err: &StorageError) -> bool {
         let StorageError::Corrupt { path, .. } = err else { return false };
-        let has_source =
-            err.is_derivable() || !self.is_only_replica() || self.log().config().tiering.is_some();
+        let has_source = err.is_repairable_locally()
+            || !self.is_only_replica()
+            || self.log().settings().tiering.is_some();
         has_source && !self.repairs.has_failed(path)
     }
 
@@ -572,7 +574,7 @@ pub(crate) mod tests {
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
         partition.set_settings(&PartitionSettings {
-            log: LogConfig { flush_messages: 1, ..LogConfig::default() },
+            log: LogSettings { flush_messages: 1, ..LogSettings::default() },
             rules: AdmissionRules::clone(&partition.rules()),
             min_insync_replicas: 1,
         });
@@ -637,7 +639,7 @@ pub(crate) mod tests {
         let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: NODE };
         let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
         let location = LogLocation {
-            log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
+            log: directory.load_log("t-0", LogSettings::default(), 0).unwrap(),
             directory: Arc::new(directory),
         };
         let rules = AdmissionRules {

@@ -490,9 +490,7 @@ mod tests {
             RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
         },
     };
-    use storage::{
-        checkpoint::OffsetsByLog, config::Config as LogConfig, disk, properties::NodeIdentity,
-    };
+    use storage::{checkpoint::OffsetsByLog, config::LogSettings, disk, properties::NodeIdentity};
 
     use super::*;
     use crate::{
@@ -551,17 +549,17 @@ mod tests {
         partitions.apply(&Arc::new(image), 0);
         partitions.write_high_watermarks();
         let directory = &partitions.directories()[0];
-        assert_eq!(directory.committed_offset("t-1"), Some(0));
+        assert_eq!(directory.checkpointed_high_watermark("t-1"), Some(0));
 
         // Only a checkpoint that is built anew has the entry again.
-        directory.write_committed(OffsetsByLog::new).unwrap();
+        directory.checkpoint_high_watermarks(OffsetsByLog::new).unwrap();
         partitions.write_high_watermarks();
-        assert_eq!(directory.committed_offset("t-1"), None);
+        assert_eq!(directory.checkpointed_high_watermark("t-1"), None);
 
         let partition = partitions.partition("t", 1).expect("it is here");
         partition.append_marker(&MARKER, 0).unwrap();
         partitions.write_high_watermarks();
-        assert_eq!(directory.committed_offset("t-1"), Some(1));
+        assert_eq!(directory.checkpointed_high_watermark("t-1"), Some(1));
     }
 
     #[tokio::test]
@@ -600,7 +598,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = partitions(dir.path());
         let many = || (0..1000).map(|index| (format!("u-{index}"), 0)).collect();
-        first.directories()[0].write_committed(many).unwrap();
+        first.directories()[0].checkpoint_high_watermarks(many).unwrap();
         let checkpoint = dir.path().join("replication-offset-checkpoint");
         let before = std::fs::read(&checkpoint).unwrap();
         first.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
@@ -1063,7 +1061,7 @@ mod tests {
             value.map_or(1, |value| value.parse().expect("a number"))
         };
         let settings_of = move |overrides: &BTreeMap<String, String>| PartitionSettings {
-            log: LogConfig::default(),
+            log: LogSettings::default(),
             rules: AdmissionRules {
                 max_message_bytes: 1 << 20,
                 max_decompressed_bytes: 1 << 20,

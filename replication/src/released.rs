@@ -260,6 +260,16 @@ impl Partition {
         self.verification_guard(producer_id, epoch, bumps, now)
     }
 
+    #[deprecated = "use `start_verification`"]
+    pub fn announce(
+        &self,
+        header: &protocol::batch::BatchHeader,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
+        self.start_verification(header, bumps, now)
+    }
+
     #[deprecated = "use `proposed_isr`"]
     pub fn in_sync_wish(&self) -> Option<IsrProposal> {
         self.proposed_isr()

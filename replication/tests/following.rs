@@ -35,7 +35,7 @@ use sordini_replication::{
     watermark::Waiter,
 };
 use storage::{
-    config::Config as LogConfig, directory::Directory, disk, log::Log, properties::NodeIdentity,
+    config::LogSettings, directory::Directory, disk, log::Log, properties::NodeIdentity,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -92,7 +92,10 @@ async fn records_that_the_new_leader_lacks_are_truncated() {
 async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     let cluster = Cluster::new("1@0 3@4 20", "1@0 9").await;
     let location = cluster.follower.location();
-    location.directory.write_committed(|| [("t-0".to_owned(), 7)].into()).expect("it is written");
+    location
+        .directory
+        .checkpoint_high_watermarks(|| [("t-0".to_owned(), 7)].into())
+        .expect("it is written");
     cluster.follower.restore_high_watermark();
     assert_eq!(cluster.follower.high_watermark(), 7);
     // After an unclean election the new leader does not have them all, and is the only member of the ISR.
@@ -102,7 +105,7 @@ async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     cluster.fetchers.follow([&cluster.follower]);
     cluster.wait_for_high_watermark(20).await;
     assert_eq!(bytes(&location.log), bytes(&cluster.leader.log));
-    assert_eq!(location.directory.committed_offset("t-0"), Some(4));
+    assert_eq!(location.directory.checkpointed_high_watermark("t-0"), Some(4));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -358,7 +361,7 @@ fn open(dir: &Path, node_id: i32) -> LogLocation {
     let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id };
     let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
     LogLocation {
-        log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
+        log: directory.load_log("t-0", LogSettings::default(), 0).unwrap(),
         directory: Arc::new(directory),
     }
 }

@@ -139,7 +139,7 @@ fn delete(
     if guarded.get(topic) == Some(&true) {
         return Err(Error::InternalTopic);
     }
-    if !partition.log().config().delete {
+    if !partition.log().settings().delete {
         return Err(Error::NoDeletePolicy);
     }
     let start = partition.delete_records(requested.offset)?;

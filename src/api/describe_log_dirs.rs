@@ -66,7 +66,7 @@ pub(crate) fn handle(
         is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
         ..describe(directory, &replicas)
     });
-    let unusable = partitions.unusable().iter().map(|path| failed(path));
+    let unusable = partitions.unusable_directories().iter().map(|path| failed(path));
     DescribeLogDirsResponse {
         results: results.chain(unusable).collect(),
         ..DescribeLogDirsResponse::default()
@@ -84,7 +84,7 @@ struct ReplicaInDirectory {
 
 impl ReplicaInDirectory {
     fn current(partition: &Partition) -> ReplicaInDirectory {
-        let home = partition.home();
+        let home = partition.location();
         ReplicaInDirectory {
             name: partition.name().clone(),
             directory: Arc::clone(&home.directory),
@@ -119,7 +119,7 @@ fn describe(directory: &Arc<Directory>, replicas: &[ReplicaInDirectory]) -> Desc
     if directory.is_offline() {
         return failed(directory.path());
     }
-    let space = directory.known_space();
+    let space = directory.estimated_space();
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for replica in replicas.iter().filter(|it| Arc::ptr_eq(&it.directory, directory)) {
         let partition = DescribeLogDirsPartition {

@@ -195,7 +195,7 @@ impl DelayedFetch {
     async fn wait_in_session(&mut self, changes: &Arc<ChangedPartitions>) {
         let mut is_due = self.progress == ReadProgress::NotRead && self.load_and_read().await;
         while !is_due {
-            let was_woken = self.wait_for_wakeup(changes.arrived()).await;
+            let was_woken = self.wait_for_wakeup(changes.wait_for_wake_up()).await;
             self.add_changed(changes);
             is_due = self.load_and_read().await || !was_woken;
         }
@@ -272,7 +272,7 @@ impl DelayedFetch {
     /// Adds the partitions that have changed during the wait, and marks those that are in `reads` already for another read.
     fn add_changed(&mut self, changes: &ChangedPartitions) {
         if let [read] = &mut self.reads[..]
-            && changes.take_of(read.entry.number)
+            && changes.clear_if_only(read.entry.number)
         {
             read.is_listening = false;
             return;
@@ -324,7 +324,7 @@ impl DelayedFetch {
 
     /// Whether all partitions have their producer state in memory, so that their last stable offsets are known without a disk read.
     fn has_producer_state(&self) -> bool {
-        self.partitions().all(|partition| partition.home().log.knows_producers())
+        self.partitions().all(|partition| partition.location().log.knows_producers())
     }
 
     /// Whether the response can be sent without a disk read.
@@ -352,7 +352,7 @@ impl DelayedFetch {
         }
         for (disk, slices) in cold {
             let copies = Vec::from_iter(slices.iter().map(|slice| LogSlice::clone(slice)));
-            let check = move || Vec::from_iter(copies.into_iter().map(LogSlice::sound));
+            let check = move || Vec::from_iter(copies.into_iter().map(LogSlice::valid_prefix));
             // The task fails only during shutdown. This thread then waits for the disk itself.
             let checked = disk_reads.run(disk, check).await.unwrap_or_default();
             for (slice, checked) in slices.into_iter().zip(checked) {

@@ -225,7 +225,7 @@ impl OffsetLookup {
 
     fn source(&self, broker: &Broker, requested_ms: i32) -> LookupSource {
         let is_tiered =
-            || self.partition.log().config().tiering.is_some() || self.may_need_bucket();
+            || self.partition.log().settings().tiering.is_some() || self.may_need_bucket();
         match (self.timestamp, broker.tiering()) {
             (LATEST_TIERED | EARLIEST_PENDING_UPLOAD | 0.., Some(tiering)) if is_tiered() => {
                 let default = tiering.setting(|it| it.list_offsets_timeout);
@@ -300,12 +300,16 @@ impl OffsetLookup {
     }
 
     fn end(&self) -> Result<i64, Error> {
-        Ok(self.partition.end_for(self.isolation, self.now)?)
+        Ok(self.partition.readable_end_offset(self.isolation, self.now)?)
     }
 
     fn check_end(&self) -> Result<(), Error> {
         match self.version {
-            _ if self.isolation == FetchIsolation::LogEnd || self.partition.knows_end() => Ok(()),
+            _ if self.isolation == FetchIsolation::LogEnd
+                || self.partition.is_high_watermark_current() =>
+            {
+                Ok(())
+            }
             NOT_AVAILABLE.. => Err(Error::OffsetNotAvailable),
             _ => Err(Error::LeaderNotAvailable),
         }

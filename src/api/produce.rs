@@ -366,7 +366,7 @@ impl PartitionWrite {
 
     async fn wait_for_commit(&mut self, awaits_replicas: bool, deadline: Instant) {
         if let (Some(partition), Ok(appended)) = (&self.partition, &self.outcome)
-            && let Err(err) = partition.committed(appended, awaits_replicas, deadline).await
+            && let Err(err) = partition.wait_for_commit(appended, awaits_replicas, deadline).await
         {
             self.outcome = Err(Error::Partition(err));
         }

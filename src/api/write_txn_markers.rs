@@ -114,10 +114,12 @@ impl MarkerWrite {
 
 async fn code(outcome: Outcome, deadline: Instant) -> i16 {
     match outcome {
-        Ok((partition, appended)) => match partition.committed(&appended, true, deadline).await {
-            Ok(()) => 0,
-            Err(err) => Error::from(err).code().code(),
-        },
+        Ok((partition, appended)) => {
+            match partition.wait_for_commit(&appended, true, deadline).await {
+                Ok(()) => 0,
+                Err(err) => Error::from(err).code().code(),
+            }
+        }
         Err(Error::NotCoordinator) => ErrorCode::NotLeaderOrFollower.code(),
         Err(err) => err.code().code(),
     }

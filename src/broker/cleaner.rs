@@ -230,8 +230,8 @@ impl Cleaner {
         let mut dirtiest: Option<CompactionJob> = None;
         let moving = broker.partitions().relocations();
         for partition in broker.partitions().all() {
-            let home = Arc::clone(&partition.home());
-            let config = home.log.config();
+            let home = Arc::clone(&partition.location());
+            let config = home.log.settings();
             if !config.compact {
                 continue;
             }
@@ -305,7 +305,7 @@ impl Cleaner {
         let started = Instant::now();
         let uncleanable = (job.dirty.dirty_bytes, job.home.log.repair_count());
         job.home.log.set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
-        let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
+        let free_bytes = job.home.directory.estimated_space().map_or(0, |it| it.usable);
         let mut has_run_out = false;
         let mut pace = |bytes| {
             has_run_out = !has_room(&job.home, 0);
@@ -435,7 +435,7 @@ impl Cleaner {
     pub(crate) fn is_uncleanable(&self, partition: &Partition) -> bool {
         let state = self.state();
         !state.uncleanable.is_empty()
-            && (state.uncleanable).contains_key(&LogId::of(partition, &partition.home()))
+            && (state.uncleanable).contains_key(&LogId::of(partition, &partition.location()))
     }
 
     /// Returns the number of uncleanable logs in a directory, and their uncompacted bytes.

@@ -59,7 +59,7 @@ impl Broker {
         self.keys.follow(config.issuers());
         self.listeners.follow(&config, &self.certificates);
         self.partitions().reconfigure();
-        self.partitions().fetchers().limit(config.fetching.limits);
+        self.partitions().fetchers().set_limits(config.fetching.limits);
         self.partitions().limit_relocations(relocation_rate(&config));
         *applied = overrides;
     }

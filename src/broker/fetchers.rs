@@ -57,7 +57,7 @@ pub(super) fn fetchers(
     let fetchers = Fetchers::new(settings, fetching.limits);
     let dynamic = Arc::clone(dynamic);
     let images = router.watch_image();
-    fetchers.throttle_moves(Box::new(move |partition| {
+    fetchers.set_move_rate_callback(Box::new(move |partition| {
         let own =
             balancer::tasks::own_move(&images.borrow(), (partition.topic_id, partition.index))?;
         (own.target == node_id).then(|| dynamic.load().balancer().throttled_rate)

@@ -57,7 +57,7 @@ async fn hand_over(broker: &Broker) {
     {
         if !drained.is_subset(&pending.partitions) {
             // A write that went ahead now would be acknowledged by a leader that has been replaced.
-            let applied = broker.partitions().applied(pending.metadata_offset);
+            let applied = broker.partitions().wait_for_metadata_offset(pending.metadata_offset);
             let _ = timeout(TIMEOUT, applied).await;
             handovers.retain(|id, _| pending.partitions.contains(id));
         }

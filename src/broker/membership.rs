@@ -146,7 +146,7 @@ impl Broker {
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
         let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
-        may_block(|| self.partitions().note_incarnation(registration.incarnation_id));
+        may_block(|| self.partitions().write_incarnation_id(registration.incarnation_id));
         let registered = if self.link().is_alone() {
             let controller = self.link().decisions()?;
             // If there are other brokers, lost logs must be reported before any leader is elected.
@@ -236,7 +236,7 @@ impl Broker {
         if self.link().is_alone() && self.is_fenced() {
             let controller = self.link().decisions()?;
             let unfenced = controller.unfence_broker(self.node_id(), self.epoch()).await?;
-            self.partitions().applied(self.image().offset).await;
+            self.partitions().wait_for_metadata_offset(self.image().offset).await;
             return Ok(unfenced);
         }
         self.wait_for_registration(|own| !own.fenced).await;
@@ -354,7 +354,7 @@ impl Broker {
                 Ok(()) = states.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
                 // Once the broker has applied an image, the controller may unfence it.
-                () = self.partitions().applied(0), if !has_applied => (),
+                () = self.partitions().wait_for_metadata_offset(0), if !has_applied => (),
                 // A broker in controlled shutdown waits until the heartbeats of all others show that they know of it.
                 () = self.partitions().wait_for_image(another_leaves) => (),
             }
@@ -373,7 +373,7 @@ impl Broker {
         let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
         self.contact().with_lease(|lease| {
             lease.grant(grant, sent, clock::steady_now());
-            lease.apply(applied);
+            lease.record_applied_offset(applied);
         });
         true
     }
@@ -381,8 +381,8 @@ impl Broker {
     /// Renews a lease that waits for the metadata, and returns when only another heartbeat can extend it.
     async fn lease_is_ending(&self) {
         if let Some(offset) = self.contact().with_lease(|lease| lease.awaited_offset()) {
-            self.partitions().applied(offset).await;
-            self.contact().with_lease(|lease| lease.apply(offset));
+            self.partitions().wait_for_metadata_offset(offset).await;
+            self.contact().with_lease(|lease| lease.record_applied_offset(offset));
         }
         self.lease_is_short().await;
     }

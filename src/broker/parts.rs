@@ -7,7 +7,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use config::{Compression, Config, TopicConfig};
+use config::{Compression, Config, TopicSettings};
 use network::oauth::jwks;
 use replication::{partition, partitions::Partitions};
 use storage::directory::Directory;
@@ -64,11 +64,11 @@ impl Broker {
         let config_of = {
             let config = Arc::clone(&parts.config);
             move |overrides: &BTreeMap<String, String>| {
-                partition_config(config.load().topic(overrides))
+                partition_settings(config.load().topic_settings(overrides))
             }
         };
         let epoch = Arc::new(AtomicI64::new(-1));
-        let partitions = Partitions::new(
+        let partitions = Partitions::load(
             config.node_id,
             parts.directories,
             parts.unusable,
@@ -113,8 +113,8 @@ impl Broker {
 }
 
 /// The part of a topic's configuration that partitions need.
-fn partition_config(config: TopicConfig) -> partition::PartitionConfig {
-    partition::PartitionConfig {
+fn partition_settings(config: TopicSettings) -> partition::PartitionSettings {
+    partition::PartitionSettings {
         rules: replication::admission::AdmissionRules {
             max_message_bytes: config.max_message_bytes,
             max_decompressed_bytes: config.max_decompressed_message_bytes,

@@ -84,7 +84,7 @@ fn of_state_log_min_isr(config: &Config, image: &ClusterImage) -> Option<String>
 /// Topics that have fewer replicas than their `min.insync.replicas`. A partition requires no more replicas than it has.
 fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     const KEY: &str = "min.insync.replicas";
-    let inherited = config.topic(&BTreeMap::new()).min_insync_replicas;
+    let inherited = config.topic_settings(&BTreeMap::new()).min_insync_replicas;
     let is_short = |name: &str, replicas: usize| {
         let own = image.config(ResourceKind::Topic, name);
         let own = own.and_then(|configs| configs.get(KEY)?.trim().parse().ok());
@@ -113,7 +113,7 @@ fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
         return Vec::new();
     }
     let overrides = image.config(ResourceKind::Topic, TOPIC).cloned();
-    let topic = config.topic(&overrides.unwrap_or_default());
+    let topic = config.topic_settings(&overrides.unwrap_or_default());
     let unsynced = (topic.log.flush_messages != 1).then(|| {
         format!(
             "{TOPIC} lacks flush.messages=1, so a power cut can lose the metadata of segments that are only in remote storage. \
@@ -131,7 +131,8 @@ fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
 
 /// A node was started with a higher `min.insync.replicas` than holds. The cluster's value is written down when it begins (KIP-966).
 pub(crate) fn of_overridden_min_isr(fixed: &Config, current: &Config) -> Option<String> {
-    let [wanted, holds] = [fixed, current].map(|it| it.topic(&BTreeMap::new()).min_insync_replicas);
+    let [wanted, holds] =
+        [fixed, current].map(|it| it.topic_settings(&BTreeMap::new()).min_insync_replicas);
     (holds < wanted).then(|| {
         format!(
             "min.insync.replicas={wanted} ({}) has no effect, because the cluster's own value is {holds}. `sordini configs \

@@ -53,7 +53,7 @@ impl Contact {
     pub(crate) fn with_lease<T>(&self, change: impl FnOnce(&mut Lease) -> T) -> T {
         let mut lease = lock(&self.lease);
         let result = change(&mut lease);
-        self.lease_end.store(lease.end(), Relaxed);
+        self.lease_end.store(lease.expires_at(), Relaxed);
         result
     }
 

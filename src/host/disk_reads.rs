@@ -27,7 +27,7 @@ impl DiskReads {
 
     /// The index of the partition's directory, for [`Self::run`].
     pub(crate) fn disk_of(&self, partition: &Partition) -> Option<usize> {
-        let home = partition.home();
+        let home = partition.location();
         self.0.iter().position(|(it, _)| Arc::ptr_eq(it, &home.directory))
     }
 

@@ -200,7 +200,7 @@ impl Leader<'_> {
             return self.list_offset(CONSUMER, LATEST).await;
         };
         partition.check_epoch(self.leader_epoch).map_err(code_of)?;
-        if partition.knows_end() {
+        if partition.is_high_watermark_current() {
             Ok(partition.high_watermark())
         } else {
             Err(ErrorCode::OffsetNotAvailable)
@@ -331,7 +331,7 @@ impl Leader<'_> {
             .metrics()
             .count(&self.topic, |counts| counts.appended(u64::from(records.unsigned_abs()), size));
         let deadline = Instant::now() + ProduceRequest::TIMEOUT;
-        partition.committed(&appended, true, deadline).await
+        partition.wait_for_commit(&appended, true, deadline).await
     }
 
     fn name(&self) -> TopicName {

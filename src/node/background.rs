@@ -103,7 +103,7 @@ async fn follow(
             let image = Arc::clone(&images.borrow_and_update());
             // Alone, this broker leads all it has.
             if 1 < image.brokers.len() {
-                let switch = move |it: &Broker| it.partitions().switch(&image, clock::now());
+                let switch = move |it: &Broker| it.partitions().apply_roles(&image, clock::now());
                 blocking(&broker, switch).await;
             }
             is_newer = true;
@@ -183,7 +183,7 @@ async fn tier(broker: Arc<Broker>) {
 }
 
 async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
-    while let Some(()) = broker.until_stop(broker.partitions().attention()).await {
+    while let Some(()) = broker.until_stop(broker.partitions().wait_for_directory_change()).await {
         blocking(&broker, |broker| broker.partitions().take_offline()).await;
         broker.report_failed_directories().await;
         to_tell.notify_one();
@@ -304,7 +304,7 @@ fn retain(broker: &Broker) {
         }
         let log = partition.log();
         let now = clock::now();
-        let retained = partition.retain(now).and_then(|_| log.postponed(now));
+        let retained = partition.apply_retention(now).and_then(|_| log.take_postponed_segment(now));
         match retained {
             Ok(segment) => postponed.extend(segment.map(|segment| (partition, segment))),
             // A topic may be deleted, with all its files, before its turn comes.

@@ -163,7 +163,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
 
     let opened = broker.partitions().directories().iter();
     let opened = opened.map(|directory| (directory.path(), directory.is_offline()));
-    let unusable = broker.partitions().unusable().iter();
+    let unusable = broker.partitions().unusable_directories().iter();
     let mut offline = 0;
     for (path, is_offline) in opened.chain(unusable.map(|path| (&**path, true))) {
         offline += usize::from(is_offline);
@@ -209,7 +209,7 @@ fn scrape_led(partition: &Partition, leadership: &Leadership, to: &mut Scrape<'_
 }
 
 fn is_at_min_isr(leadership: &Leadership) -> bool {
-    leadership.isr.len() == leadership.required()
+    leadership.isr.len() == leadership.effective_min_isr()
 }
 
 fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {

@@ -146,7 +146,7 @@ impl Scrub {
 impl Scrubber {
     fn resume(&self) {
         let wanted = [&self.repair_wanted, &self.copy_wanted].map(Arc::clone);
-        self.directory.when_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
+        self.directory.when_segment_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
         let note = self.directory.scrub_note().and_then(|it| serde_json::from_slice(&it).ok());
         let note: Note = note.unwrap_or_default();
         for &id in &note.damaged {
@@ -214,7 +214,7 @@ impl Scrubber {
     }
 
     fn has(&self, partition: &Partition) -> bool {
-        Arc::ptr_eq(&partition.home().directory, &self.directory)
+        Arc::ptr_eq(&partition.location().directory, &self.directory)
     }
 
     fn flow(&self) -> PaceDecision {

@@ -239,7 +239,7 @@ impl Tiering {
         let partitions = self.host.partitions();
         let mut before = Arc::new(ClusterImage::empty(""));
         loop {
-            partitions.applied(before.offset + 1).await;
+            partitions.wait_for_metadata_offset(before.offset + 1).await;
             let Some(image) = partitions.applied_image() else {
                 return;
             };
@@ -248,7 +248,7 @@ impl Tiering {
             }
             let changed = image.topics_changed_since(&before);
             for topic in changed.iter().filter_map(|it| partitions.topic_by_id(it.id)) {
-                for partition in topic.iter().filter(|it| it.is_held()) {
+                for partition in topic.iter().filter(|it| it.is_held_for_remote_check()) {
                     self.resume_if_due(partition);
                 }
             }
@@ -265,7 +265,7 @@ impl Tiering {
     }
 
     pub(crate) fn leads_tiered(&self, partition: &Partition) -> bool {
-        partition.check_epoch(-1).is_ok() && partition.log().config().tiering.is_some()
+        partition.check_epoch(-1).is_ok() && partition.log().settings().tiering.is_some()
     }
 
     /// At most `max` remote segments that end at or after `offset`. The index may be behind its topic, so they must decide nothing.

@@ -5,7 +5,7 @@
 //! - A batch with the sequences of one of the producer's last five is a duplicate, and gets the offsets of the original.
 //! - Any other batch must continue the last sequence (0 follows `i32::MAX`). An unknown producer may begin at any sequence, because its
 //!   earlier records may have been deleted.
-//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`ProducerTable::announce`]).
+//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`ProducerTable::note_pending_batch`]).
 //! - A new epoch begins at sequence 0. An older epoch is fenced.
 //!
 //! Two rules go further:
@@ -234,22 +234,22 @@ pub struct OngoingTxn {
 
 /// The first batch of an unknown producer, while its verification is pending or after it was refused for lack of space.
 #[derive(Debug, Clone, Copy)]
-struct AnnouncedBatch {
+struct PendingBatch {
     epoch: i16,
     /// The lowest sequence that the producer has sent in this epoch.
     first_sequence: i32,
-    announced_at_ms: i64,
+    noted_at_ms: i64,
 }
 
-/// The limit on producers whose first batch is announced and not yet written. It bounds the memory for invented producer ids. One more
+/// The limit on producers whose first batch is being verified and not yet written. It bounds the memory for invented producer ids. One more
 /// producer clears the table.
-const ANNOUNCED_MAX: usize = 10_000;
+const PENDING_BATCHES_MAX: usize = 10_000;
 
 /// The state that requests in flight depend on. No snapshot has it and no replay restores it, so a log passes it on whenever its producer
 /// state is replaced.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InFlightState {
-    announced: HashMap<i64, AnnouncedBatch>,
+    pending_batches: HashMap<i64, PendingBatch>,
     /// The number of each producer's markers, for [`VerificationGuard`]. Only a change of the number has a meaning.
     marker_counts: HashMap<i64, u32>,
 }
@@ -306,33 +306,32 @@ impl ProducerTable {
     /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
     /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump
     /// their epoch in each transaction do not need this, because they begin with sequence 0.
-    pub fn announce(&mut self, header: &BatchHeader, now: i64) {
+    pub fn note_pending_batch(&mut self, header: &BatchHeader, now: i64) {
         let id = header.producer_id;
         if self.by_id.contains_key(&id) {
             return;
         }
-        let announced = &mut self.in_flight.announced;
-        if ANNOUNCED_MAX <= announced.len() && !announced.contains_key(&id) {
-            announced.clear();
+        let batches = &mut self.in_flight.pending_batches;
+        if PENDING_BATCHES_MAX <= batches.len() && !batches.contains_key(&id) {
+            batches.clear();
         }
-        let announced = announced.entry(id).or_insert(AnnouncedBatch {
+        let pending = batches.entry(id).or_insert(PendingBatch {
             epoch: header.producer_epoch,
             first_sequence: header.base_sequence,
-            announced_at_ms: now,
+            noted_at_ms: now,
         });
-        if announced.epoch < header.producer_epoch {
-            announced.epoch = header.producer_epoch;
-            announced.first_sequence = header.base_sequence;
-        } else if announced.epoch == header.producer_epoch {
-            announced.first_sequence = announced.first_sequence.min(header.base_sequence);
+        if pending.epoch < header.producer_epoch {
+            pending.epoch = header.producer_epoch;
+            pending.first_sequence = header.base_sequence;
+        } else if pending.epoch == header.producer_epoch {
+            pending.first_sequence = pending.first_sequence.min(header.base_sequence);
         }
     }
 
     /// Whether the batch would be written before one that its producer has sent earlier.
-    fn overtakes_announced_batch(&self, header: &BatchHeader) -> bool {
-        self.in_flight.announced.get(&header.producer_id).is_some_and(|announced| {
-            announced.epoch == header.producer_epoch
-                && announced.first_sequence < header.base_sequence
+    fn overtakes_pending_batch(&self, header: &BatchHeader) -> bool {
+        self.in_flight.pending_batches.get(&header.producer_id).is_some_and(|pending| {
+            pending.epoch == header.producer_epoch && pending.first_sequence < header.base_sequence
         })
     }
 
@@ -403,7 +402,7 @@ impl ProducerTable {
         }
         if has_sequences
             && (!is_in_sequence(producer, header, begins_at_zero)
-                || self.overtakes_announced_batch(header))
+                || self.overtakes_pending_batch(header))
         {
             return Err(Error::OutOfOrderSequence {
                 producer_id: header.producer_id,
@@ -427,8 +426,8 @@ impl ProducerTable {
         now: i64,
     ) -> Option<CompletedTxn> {
         let last_offset = base_offset + i64::from(header.last_offset_delta);
-        if !self.in_flight.announced.is_empty() {
-            self.in_flight.announced.remove(&header.producer_id);
+        if !self.in_flight.pending_batches.is_empty() {
+            self.in_flight.pending_batches.remove(&header.producer_id);
         }
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
@@ -493,9 +492,9 @@ impl ProducerTable {
             let last = producer.last_timestamp.max(producer.last_seen);
             producer.current_txn_first_offset.is_some() || now.saturating_sub(last) < expiration_ms
         });
-        let InFlightState { announced, marker_counts } = &mut self.in_flight;
+        let InFlightState { pending_batches, marker_counts } = &mut self.in_flight;
         marker_counts.retain(|id, _| self.by_id.contains_key(id));
-        announced.retain(|_, batch| now.saturating_sub(batch.announced_at_ms) < expiration_ms);
+        pending_batches.retain(|_, batch| now.saturating_sub(batch.noted_at_ms) < expiration_ms);
     }
 
     /// Forgets all producers without an open transaction. The others keep their transactions, but lose their epochs and sequences.
@@ -674,8 +673,8 @@ mod tests {
     #[test]
     fn a_batch_does_not_overtake_the_first_one_of_its_producer() {
         let mut producers = ProducerTable::default();
-        producers.announce(&header(ID, 0, 5), NOW);
-        producers.announce(&header(ID, 0, 8), NOW);
+        producers.note_pending_batch(&header(ID, 0, 5), NOW);
+        producers.note_pending_batch(&header(ID, 0, 8), NOW);
         assert!(!may_write(&producers, &header(ID, 0, 8)));
         write(&mut producers, &header(ID, 0, 5));
         write(&mut producers, &header(ID, 0, 6));
@@ -684,8 +683,8 @@ mod tests {
     #[test]
     fn the_lowest_sequence_begins_in_whatever_order_batches_come() {
         let mut producers = ProducerTable::default();
-        producers.announce(&header(ID, 0, 8), NOW);
-        producers.announce(&header(ID, 0, 5), NOW);
+        producers.note_pending_batch(&header(ID, 0, 8), NOW);
+        producers.note_pending_batch(&header(ID, 0, 5), NOW);
         assert!(!may_write(&producers, &header(ID, 0, 8)));
         assert!(may_write(&producers, &header(ID, 0, 5)));
     }
@@ -708,9 +707,9 @@ mod tests {
     #[test]
     fn a_later_epoch_begins_anew() {
         let mut producers = ProducerTable::default();
-        producers.announce(&header(ID, 0, 5), NOW);
-        producers.announce(&header(ID, 1, 9), NOW);
-        producers.announce(&header(ID, 0, 2), NOW);
+        producers.note_pending_batch(&header(ID, 0, 5), NOW);
+        producers.note_pending_batch(&header(ID, 1, 9), NOW);
+        producers.note_pending_batch(&header(ID, 0, 2), NOW);
         assert!(may_write(&producers, &header(ID, 1, 9)));
         assert!(!may_write(&producers, &header(ID, 1, 10)));
     }
@@ -718,7 +717,7 @@ mod tests {
     #[test]
     fn a_producer_that_has_given_up_is_forgotten_in_time() {
         let mut producers = ProducerTable::default();
-        producers.announce(&header(ID, 0, 5), NOW);
+        producers.note_pending_batch(&header(ID, 0, 5), NOW);
         producers.expire(1000, NOW + 999);
         assert!(!may_write(&producers, &header(ID, 0, 6)));
         producers.expire(1000, NOW + 1000);
@@ -729,8 +728,8 @@ mod tests {
     fn made_up_producers_do_not_fill_the_memory() {
         let mut producers = ProducerTable::default();
         for id in 0..50_000 {
-            producers.announce(&header(id, 0, 0), NOW);
-            assert!(producers.in_flight.announced.len() <= ANNOUNCED_MAX);
+            producers.note_pending_batch(&header(id, 0, 0), NOW);
+            assert!(producers.in_flight.pending_batches.len() <= PENDING_BATCHES_MAX);
         }
         assert!(!may_write(&producers, &header(49_999, 0, 1)));
     }

@@ -2,6 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
+use protocol::batch::BatchHeader;
+
 use self::config::Config;
 use crate::{
     checkpoint::OffsetsByLog,
@@ -125,6 +127,16 @@ pub(crate) mod producers {
 }
 
 impl Log {
+    #[deprecated = "use `start_verification`"]
+    pub fn announce(
+        &self,
+        header: &BatchHeader,
+        bumps: bool,
+        now: i64,
+    ) -> Result<VerificationGuard, Error> {
+        self.start_verification(header, bumps, now)
+    }
+
     /// Opens the log in `dir`, or creates it. This is for a log outside a [`Directory`].
     #[deprecated = "`Config` gets no new settings, so sordini itself uses `load`"]
     pub fn open(
@@ -179,6 +191,11 @@ impl Journal {
 }
 
 impl ProducerTable {
+    #[deprecated = "use `note_pending_batch`"]
+    pub fn announce(&mut self, header: &BatchHeader, now: i64) {
+        self.note_pending_batch(header, now);
+    }
+
     #[deprecated = "use `verification_guard`"]
     pub fn standing(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
         self.verification_guard(producer_id, epoch)

@@ -15,7 +15,7 @@ use protocol::{
     error::ErrorCode::{self, *},
 };
 use storage::{
-    config::Config,
+    config::LogSettings,
     disk,
     log::{Log, RecoveryInput},
 };
@@ -347,7 +347,8 @@ fn a_log_has_the_same_producers_in_another_directory() {
 /// Thirty producers a day have written one batch each, and the last one has an old timestamp. Returns those that have not expired.
 fn write_a_hundred_days(dir: &Path) -> Vec<i64> {
     let now = clock::now();
-    let log = Log::open(disk::real(), dir, Config::default(), RecoveryInput::clean(), now).unwrap();
+    let log =
+        Log::load(disk::real(), dir, LogSettings::default(), RecoveryInput::clean(), now).unwrap();
     for id in 0..3000 {
         let then = now - (99 - id / 30) * DAY_MS;
         log.append(&batch(id, 0, then), 0, then).unwrap();

@@ -73,7 +73,7 @@ impl Config {
             }
         }
         parse_all(table::TOPIC, proposed)?;
-        let topic = self.topic(proposed).log;
+        let topic = self.topic_settings(proposed).log;
         if topic.min_compaction_lag_ms > topic.max_compaction_lag_ms {
             return invalid(format!(
                 "conflict topic config setting min.compaction.lag.ms ({}) > max.compaction.lag.ms ({})",

@@ -157,7 +157,7 @@ mod tests {
             "log.segment.bytes=524288 log.retention.ms=-1 message.max.bytes=2000 no.such.key=1",
             "message.max.bytes=x log.cleaner.threads=2",
         );
-        let topic = config.topic(&BTreeMap::new());
+        let topic = config.topic_settings(&BTreeMap::new());
         assert_eq!(topic.log.retention_ms, -1);
         assert_eq!(topic.log.segment_bytes, 1 << 30);
         assert_eq!(topic.max_message_bytes, 2000, "what is set for all holds");
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn values_that_contradict_the_static_configuration_are_ignored_too() {
         let (config, ignored) = following("log.roll.ms=0 log.retention.ms=-1", "");
-        assert_eq!(config.topic(&BTreeMap::new()).log.retention_ms, -1);
+        assert_eq!(config.topic_settings(&BTreeMap::new()).log.retention_ms, -1);
         assert_eq!(ignored.len(), 1, "{ignored:?}");
     }
 

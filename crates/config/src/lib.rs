@@ -92,7 +92,7 @@ pub use sources::client_properties;
 pub use streams::{StreamsGroupConfig, StreamsGroups};
 pub use tiering::{RemoteQuota, TieringConfig};
 pub use tokens::DelegationTokens;
-pub use topic::{Compression, TopicConfig};
+pub use topic::{Compression, TopicSettings};
 pub use transaction::Transactions;
 
 use ::cluster::ResourceKind;

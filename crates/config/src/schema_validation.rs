@@ -131,7 +131,7 @@ mod tests {
         config.check_topic(&overrides).ok()?;
         let described = config.describe_topic(&overrides);
         assert_eq!(described.len(), 37 + overrides.len(), "{settings}");
-        Some(config.topic(&overrides).schema_validation)
+        Some(config.topic_settings(&overrides).schema_validation)
     }
 
     #[test]

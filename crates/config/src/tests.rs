@@ -125,7 +125,7 @@ fn older_names_and_units_are_understood() {
     let config = config.expect("a configuration");
     assert_eq!(config.node_id, 3);
     assert_eq!(config.log_dirs, [PathBuf::from("/a")]);
-    let topic = config.topic(&BTreeMap::new());
+    let topic = config.topic_settings(&BTreeMap::new());
     assert_eq!(topic.log.retention_ms, 120_000);
     assert_eq!(topic.log.segment_ms, 3_600_000);
 }
@@ -135,7 +135,7 @@ fn older_names_and_units_are_understood() {
 fn any_negative_retention_of_the_broker_is_no_limit() {
     for line in ["log.retention.ms=-2", "log.retention.hours=-5"] {
         let config = load(line, &[], &[]).expect("a configuration");
-        assert_eq!(config.topic(&BTreeMap::new()).log.retention_ms, -1);
+        assert_eq!(config.topic_settings(&BTreeMap::new()).log.retention_ms, -1);
     }
 }
 
@@ -321,17 +321,19 @@ fn dynamic_values_go_over_static_ones_and_a_brokers_own_over_the_clusters() {
     let cluster = map(&[("message.max.bytes", "2000"), ("log.retention.ms", "6000")]);
     let broker = map(&[("message.max.bytes", "3000")]);
     let config = config.with_dynamic(&cluster, &broker).expect("a configuration");
-    let topic = config.topic(&BTreeMap::new());
+    let topic = config.topic_settings(&BTreeMap::new());
     assert_eq!((topic.max_message_bytes, topic.log.retention_ms), (3000, 6000));
 
-    let own =
-        config.topic(&map(&[("max.message.bytes", "4000"), ("cleanup.policy", "compact,delete")]));
+    let own = config.topic_settings(&map(&[
+        ("max.message.bytes", "4000"),
+        ("cleanup.policy", "compact,delete"),
+    ]));
     assert_eq!(own.max_message_bytes, 4000);
     assert!(own.log.compact && own.log.delete);
-    assert!(!config.topic(&map(&[("cleanup.policy", "")])).log.delete);
+    assert!(!config.topic_settings(&map(&[("cleanup.policy", "")])).log.delete);
 
     let back = config.with_dynamic(&BTreeMap::new(), &BTreeMap::new()).expect("a configuration");
-    assert_eq!(back.topic(&BTreeMap::new()).max_message_bytes, 1000);
+    assert_eq!(back.topic_settings(&BTreeMap::new()).max_message_bytes, 1000);
 }
 
 #[test]
@@ -381,7 +383,10 @@ fn a_value_for_one_listener_is_checked_like_any_other() {
 #[test]
 fn the_defaults_of_topics_are_those_of_the_log() {
     let config = load("", &[], &[]).expect("a configuration");
-    assert_eq!(config.topic(&BTreeMap::new()).log, storage::config::Config::default());
+    assert_eq!(
+        config.topic_settings(&BTreeMap::new()).log,
+        storage::config::LogSettings::default()
+    );
 }
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {

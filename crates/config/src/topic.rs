@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::{batch::TimestampType, schema_validation::Validation};
+use storage::config::LogSettings;
 
 use crate::{
     Config,
@@ -13,11 +14,12 @@ use crate::{
     tiering,
 };
 
-/// The configuration of a topic. A field is named after its key, dots as underscores.
+/// The effective settings of a topic. A field is named after its key, with underscores for dots.
+#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
-pub struct TopicConfig {
+pub struct TopicSettings {
     /// The settings that the storage layer needs.
-    pub log: storage::config::Config,
+    pub log: LogSettings,
     pub compression_type: Compression,
     pub max_message_bytes: usize,
     pub max_decompressed_message_bytes: usize,
@@ -44,13 +46,14 @@ pub enum Compression {
 impl Config {
     /// The effective settings of a topic with these overrides. An override that cannot be parsed counts as unset: it was checked
     /// when it was set, so only a newer version could have accepted it.
-    pub fn topic(&self, overrides: &BTreeMap<String, String>) -> TopicConfig {
+    #[doc(hidden)]
+    pub fn topic_settings(&self, overrides: &BTreeMap<String, String>) -> TopicSettings {
         let topic = self.resolve(overrides);
         let policy = topic.list(topic_key!("cleanup.policy"));
         let has = |name: &str| policy.iter().any(|item| item == name);
         let tiering = tiering::topics::resolve(&topic);
-        TopicConfig {
-            log: storage::config::Config {
+        TopicSettings {
+            log: LogSettings {
                 segment_bytes: topic.segment_bytes(),
                 segment_ms: topic.long(topic_key!("segment.ms")),
                 segment_jitter_ms: topic.long(topic_key!("segment.jitter.ms")),

@@ -106,8 +106,8 @@ impl Partition {
     }
 
     /// Returns the guard as [`Self::verification_guard`] does, and keeps the producer's later batches from overtaking this one. See
-    /// [`storage::log::Log::announce`].
-    pub fn announce(
+    /// [`storage::log::Log::start_verification`].
+    pub fn start_verification(
         &self,
         header: &BatchHeader,
         supports_epoch_bump: bool,
@@ -115,7 +115,7 @@ impl Partition {
     ) -> Result<VerificationGuard, Error> {
         let _role = self.lock()?;
         self.check_leader()?;
-        Ok(self.log().announce(header, supports_epoch_bump, now)?)
+        Ok(self.log().start_verification(header, supports_epoch_bump, now)?)
     }
 
     #[doc(hidden)]

@@ -284,7 +284,7 @@ impl Partition {
     /// Makes the partition refuse requests as the leader if its log is tiered, until the log's end is confirmed. `is_replacement` means
     /// that the log has been created in place of one that is gone.
     pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
-        if self.log().config().tiering.is_some() {
+        if self.log().settings().tiering.is_some() {
             self.tiered_end.hold(is_replacement);
         }
     }

@@ -59,7 +59,7 @@ mod tests {
 
     fn settings(partition: &Partition) -> PartitionSettings {
         PartitionSettings {
-            log: storage::config::Config::default(),
+            log: storage::config::LogSettings::default(),
             rules: (*partition.rules()).clone(),
             min_insync_replicas: 1,
         }

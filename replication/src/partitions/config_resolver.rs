@@ -43,13 +43,13 @@ impl ConfigResolver {
         }
     }
 
-    pub(super) fn log_config(&self, overrides: &Configs) -> storage::config::Config {
+    pub(super) fn log_settings(&self, overrides: &Configs) -> storage::config::LogSettings {
         (self.settings_of)(overrides).log
     }
 
     /// Returns the `file.delete.delay.ms` of a topic without overrides.
     pub(super) fn default_delete_delay_ms(&self) -> i64 {
-        self.log_config(&Configs::new()).file_delete_delay_ms
+        self.log_settings(&Configs::new()).file_delete_delay_ms
     }
 
     /// Returns the dynamic `min.insync.replicas` of this broker, or else that of all brokers.
@@ -63,13 +63,14 @@ impl ConfigResolver {
     /// Whether this broker can serve tiered topics.
     pub(super) fn has_remote_storage(&self) -> bool {
         let tiered = [(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned())].into();
-        self.log_config(&tiered).tiering.is_some()
+        self.log_settings(&tiered).tiering.is_some()
     }
 
     /// Whether the topic is [tiered](super::tiered), and this broker has no tiered storage.
     pub(super) fn lacks_tiering_for(&self, image: &ClusterImage, topic: &Topic) -> bool {
         let overrides = image.config(ResourceKind::Topic, &topic.name);
-        is_tiered(image, topic) && overrides.is_some_and(|it| self.log_config(it).tiering.is_none())
+        is_tiered(image, topic)
+            && overrides.is_some_and(|it| self.log_settings(it).tiering.is_none())
     }
 
     fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> PartitionSettings {

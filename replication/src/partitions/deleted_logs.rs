@@ -327,7 +327,7 @@ impl PendingRemoval {
 
     /// Returns the removal of an open log that was renamed to `folder`.
     pub(super) fn of_open_log(location: &LogLocation, folder: String, now: i64) -> Self {
-        let delay_ms = location.log.config().file_delete_delay_ms;
+        let delay_ms = location.log.settings().file_delete_delay_ms;
         Self::new(&location.directory, folder, now, delay_ms).with_size(location.log.size())
     }
 

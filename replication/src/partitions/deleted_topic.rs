@@ -94,7 +94,7 @@ impl DeletionNote {
 /// Describes a log for a note. A compacted log is not compacted any more afterwards.
 pub(super) fn describe_log(log: &Log, high_watermark: i64) -> LogCopy {
     // Only its size shows that a compacted log has lost a segment, so compaction must not change that size any more.
-    if log.config().compact {
+    if log.settings().compact {
         log.end_compaction();
     }
     let end_offset = log.end_offset();

@@ -59,7 +59,7 @@ impl HighWatermarkCheckpoint {
             .topics()
             .flat_map(|topic| topic.offline())
             .filter_map(|(_, name)| {
-                self.directory.committed_offset(&name).map(|offset| (name, offset))
+                self.directory.checkpointed_high_watermark(&name).map(|offset| (name, offset))
             })
             .collect();
         let current_offsets = || {
@@ -68,7 +68,7 @@ impl HighWatermarkCheckpoint {
             offsets.extend(partitions.map(|it| (it.name().to_string(), it.high_watermark())));
             offsets
         };
-        if let Err(err) = self.directory.write_committed(current_offsets) {
+        if let Err(err) = self.directory.checkpoint_high_watermarks(current_offsets) {
             error!(target: LOG, %err, "cannot write the high watermarks");
         }
     }
@@ -85,7 +85,7 @@ impl HighWatermarkCheckpoint {
         }
         let mut written = self.written.lock();
         *written = CheckpointSource::default();
-        self.directory.remember(&names)
+        self.directory.add_to_checkpoints(&names)
     }
 
     /// Makes the next write build the checkpoint again, unless the directory hangs.

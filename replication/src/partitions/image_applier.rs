@@ -280,7 +280,7 @@ impl<'a> ImageApplication<'a> {
     fn set_aside_offline_log(&self, name: &str) {
         for directory in self.parts.directories.online() {
             let dir = directory.path().display();
-            match directory.give_up(name) {
+            match directory.set_aside_as_stray(name) {
                 Ok(None) => (),
                 Ok(Some(renamed)) => {
                     warn!(target: LOG, name, %dir, renamed, "the files of an offline replica were renamed and kept")
@@ -334,7 +334,7 @@ impl<'a> ImageApplication<'a> {
         for directory in
             self.parts.directories.online().filter(|it| !it.is_hung() || has_closed_log(it))
         {
-            if let Err(err) = directory.forget(&names) {
+            if let Err(err) = directory.remove_from_checkpoints(&names) {
                 error!(target: LOG, %err, "cannot write a checkpoint");
             }
         }
@@ -517,7 +517,7 @@ impl<'a> ImageApplication<'a> {
             return;
         }
         for directory in self.parts.directories.all() {
-            if let Err(err) = directory.recovered() {
+            if let Err(err) = directory.mark_recovered() {
                 error!(target: LOG, %err, "cannot record that all logs are recovered; the next start will check them again");
             }
         }

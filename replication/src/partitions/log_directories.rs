@@ -73,7 +73,7 @@ impl LogDirectories {
             // A partition that was created after this broker had registered has not changed yet, and its ISR lacks the broker.
             let had_replica = 0 < info.partition_epoch || is_in_isr;
             let had_log = |directory: Arc<Directory>| {
-                directory.remembers(name)
+                directory.has_checkpoint_entry(name)
                     || directory.may_be_replacement() && had_replica
                     // An eligible leader replica is elected without a comparison of the logs. After a crash, its log may just not have been
                     // created yet.
@@ -136,7 +136,7 @@ impl LogDirectories {
                 is_hung: directory.is_hung(),
                 is_cordoned: image.has_cordoned(self.node_id, directory.id()),
                 is_full: !directory.fits(WritePurpose::Produce, 0),
-                space: directory.known_space(),
+                space: directory.estimated_space(),
                 log_count: log_counts[position],
             });
             best_candidate(&candidates.collect::<Vec<_>>())

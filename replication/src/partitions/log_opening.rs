@@ -130,11 +130,11 @@ impl LogOpening {
         let (directory, stored_id) = match (same_topic_logs.next(), &self.new_directory) {
             (Some(found), _) => found,
             (None, Some(directory)) => {
-                (directory, directory.own_topic_id(&name, self.name.topic_id)?)
+                (directory, directory.checked_topic_id(&name, self.name.topic_id)?)
             }
             (None, None) => return Ok(None),
         };
-        let log = directory.open_log(&name, self.settings.log.clone(), now)?;
+        let log = directory.load_log(&name, self.settings.log.clone(), now)?;
         if stored_id.is_none() {
             set_topic_id(directory, &name, self.name.topic_id)?;
         }
@@ -161,7 +161,7 @@ impl LogOpening {
     ) -> Option<PendingRemoval> {
         let name = self.name.to_string();
         let dir = other.path().display();
-        let renamed = other.open_log(&name, self.settings.log.clone(), now).and_then(|second| {
+        let renamed = other.load_log(&name, self.settings.log.clone(), now).and_then(|second| {
             let state = if second.end_offset() <= log.end_offset() {
                 FolderState::Deleted
             } else {
@@ -195,7 +195,7 @@ impl LogOpening {
 pub(super) fn set_aside_as_stray(directory: &Directory, name: &str, now: i64) {
     let dir = directory.path().display();
     let renamed = directory
-        .open_log(name, storage::config::Config::default(), now)
+        .load_log(name, storage::config::LogSettings::default(), now)
         .and_then(|log| directory.rename(&log, name, FolderState::Stray));
     match renamed {
         Ok(renamed) => {

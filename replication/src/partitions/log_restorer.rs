@@ -71,7 +71,7 @@ impl LogRestorer {
             if !deleted_topic.directory.is_offline() {
                 deleted_topic
                     .directory
-                    .sync_note(&deleted_topic.note.key(), &deleted_topic.note.encode())?;
+                    .write_note_durably(&deleted_topic.note.key(), &deleted_topic.note.encode())?;
             }
         }
         Ok(())
@@ -143,7 +143,11 @@ impl LogRestorer {
             let is_found = replicas.state(topic.id, index).is_some() || unclaimed.contains(&name);
             // A log that was restored and has been lost since is a lost log like any other.
             let is_lost = self.directories.is_assigned_offline(info)
-                || self.directories.all().iter().any(|directory| directory.remembers(&name));
+                || self
+                    .directories
+                    .all()
+                    .iter()
+                    .any(|directory| directory.has_checkpoint_entry(&name));
             if is_found
                 || is_lost
                 || !self.counts_as_complete(info)
@@ -215,7 +219,10 @@ impl LogRestorer {
         }
         let topic = &*topic.name;
         let dir = directory.path().display();
-        let logs = match directory.forget(&names).and_then(|()| directory.restore(logs)) {
+        let logs = match directory
+            .remove_from_checkpoints(&names)
+            .and_then(|()| directory.restore_logs(logs))
+        {
             Ok(logs) => logs,
             Err(err) => {
                 error!(target: LOG, topic, %dir, %err, "cannot restore the logs of an undeleted topic");
@@ -246,7 +253,7 @@ impl LogRestorer {
         }
         let directory = &deleted_topic.directory;
         let deletion = &deleted_topic.note.deletion;
-        let config = self.configs.log_config(&deletion.configs);
+        let config = self.configs.log_settings(&deletion.configs);
         for copy in deleted_topic.note.copies.values_mut().filter(|copy| copy.remains.is_none()) {
             let Some(folder) = copy.folder.clone() else {
                 continue;
@@ -259,7 +266,7 @@ impl LogRestorer {
             let checked = match directory.topic_id(&folder) {
                 _ if deletion.is_tiered() && config.tiering.is_none() => Ok(Some(LACKS_TIERING)),
                 Ok(Some(id)) if id == deletion.topic_id => {
-                    directory.inspect(&folder, config.clone(), start, now, |log| {
+                    directory.inspect_deleted_log(&folder, config.clone(), start, now, |log| {
                         check_copy(log, copy, now)
                     })
                 }

@@ -100,12 +100,12 @@ impl LogRetirement<'_> {
                 }
                 let may_lack_records = directory.has_lost_segments(&name)
                     || directory.shutdown() == ShutdownKind::PowerLost && 1 < info.replicas.len();
-                let config = self.configs.log_config(&removal.configs);
-                let Ok(log) = directory.open_log(&name, config, self.now) else {
+                let config = self.configs.log_settings(&removal.configs);
+                let Ok(log) = directory.load_log(&name, config, self.now) else {
                     return true;
                 };
                 let high_watermark =
-                    directory.committed_offset(&name).unwrap_or(0).min(log.end_offset());
+                    directory.checkpointed_high_watermark(&name).unwrap_or(0).min(log.end_offset());
                 let copy = LogCopy {
                     flaw: may_lack_records
                         .then(|| "may have lost records before the broker's start".to_owned()),
@@ -146,8 +146,10 @@ impl LogRetirement<'_> {
                         deletion: Deletion::of(removal),
                         deleted_at,
                         delay_ms: match local_logs.first() {
-                            Some(first) => first.location.log.config().file_delete_delay_ms,
-                            None => self.configs.log_config(&removal.configs).file_delete_delay_ms,
+                            Some(first) => first.location.log.settings().file_delete_delay_ms,
+                            None => {
+                                self.configs.log_settings(&removal.configs).file_delete_delay_ms
+                            }
                         },
                         held_until: None,
                         keeps_remote: status.keeps_remote,

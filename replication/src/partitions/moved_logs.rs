@@ -63,7 +63,7 @@ impl MovedLogs {
         };
         self.remote_partition(image, &name).filter(|_| name.topic_id == topic.id)?;
         let location = LogLocation {
-            log: directory.open_log(folder, Default::default(), now).ok()?,
+            log: directory.load_log(folder, Default::default(), now).ok()?,
             directory: Arc::clone(directory),
         };
         self.set_aside(image, &name, &location)

@@ -127,5 +127,5 @@ impl RegistrationNote {
 fn flushes_every_record(topic: &TopicPartitions) -> bool {
     let mut partitions = topic.states().map(|(_, state)| state.partition()).peekable();
     partitions.peek().is_some()
-        && partitions.all(|it| it.is_some_and(|it| it.log().config().flush_messages == 1))
+        && partitions.all(|it| it.is_some_and(|it| it.log().settings().flush_messages == 1))
 }

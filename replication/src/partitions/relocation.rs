@@ -211,11 +211,11 @@ impl Relocations {
     ) -> Result<(), RelocationError> {
         let Relocation { partition, to, copy, is_cancelled, is_switching } = relocation;
         let original = partition.log();
-        let config = (*original.config()).clone();
+        let config = (*original.settings()).clone();
         let log = match copy.get() {
             Some(log) => log,
             None => {
-                let log = to.open_log(&FolderState::Future.name_of(name), config, clock())?;
+                let log = to.load_log(&FolderState::Future.name_of(name), config, clock())?;
                 copy.get_or_init(|| log)
             }
         };
@@ -260,13 +260,13 @@ impl Relocations {
             }
             while copy_chunk(&location.log, log, clock())? {}
             log.take_over_from(&location.log, clock())?;
-            log.set_config((*location.log.config()).clone());
+            log.set_settings((*location.log.settings()).clone());
             log.delete_records(location.log.start_offset())?;
             if let Some(leader_epoch) = epoch_if_leader {
                 log.assign_epoch(leader_epoch)?;
             }
             to.flush(log, log.end_offset())?;
-            to.own_topic_id(name, partition.name().topic_id)?;
+            to.checked_topic_id(name, partition.name().topic_id)?;
             to.rename(log, name, FolderState::Live)?;
             // The copy has replaced the original: from here on nothing makes the move fail.
             let cleaned = location.directory.cleaned_offset(name);
@@ -328,7 +328,7 @@ fn key(partition: &Partition) -> PartitionKey {
 fn start_copy(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
     let start = original.start_offset();
     let local_start = original.local_start_offset();
-    copy.set_config((*original.config()).clone());
+    copy.set_settings((*original.settings()).clone());
     if start < local_start {
         return copy.begin_at(start, &original.state_at(local_start, now)?, now);
     }
@@ -359,7 +359,7 @@ fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         Err(err) => Err(err),
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {
-            if copy.is_new_backlog(&batches, end, now) {
+            if copy.needs_backlog(&batches, end, now) {
                 copy.begin_backlog(Some(&original.producer_state(now)?), end)?;
             }
             copy.append_assigned(&batches, now).map(|_| true)

@@ -45,7 +45,7 @@ impl CacheReleaser {
         unreleased.0.store(0, Relaxed);
         let log = partition.log();
         // A compacted log stays cached: the log cleaner reads it, and so does a coordinator that takes over.
-        if !log.config().compact {
+        if !log.settings().compact {
             self.running = Some(spawn_blocking(move || log.release_cache(cached_bytes)));
         }
     }

@@ -666,7 +666,7 @@ fn has_room(partition: &Partition, size: usize) -> bool {
     let location = partition.location();
     let purpose = match location.log.class() {
         LogClass::Records => write_purpose(partition),
-        LogClass::State | LogClass::Metadata => WritePurpose::State,
+        LogClass::Internal | LogClass::Metadata => WritePurpose::Internal,
     };
     location.directory.fits(purpose, size as u64)
 }

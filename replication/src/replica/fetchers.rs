@@ -353,7 +353,7 @@ impl Fetchers {
             kind: match self.context.move_rate(partition) {
                 Some(_) => FetcherKind::Backlog,
                 // The first gap in its offsets would send the partition to the backlog fetcher anyway, and waste a response.
-                None if !partition.is_in_isr() && partition.log().config().compact => {
+                None if !partition.is_in_isr() && partition.log().settings().compact => {
                     FetcherKind::Backlog
                 }
                 None => FetcherKind::for_isr_member(partition),

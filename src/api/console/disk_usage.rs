@@ -10,9 +10,9 @@ use console::reports::{
 use network::clock;
 use replication::partition::Partition;
 use storage::{
-    config::Config,
+    config::LogSettings,
     log::LocalSegment,
-    retention::{RetentionCandidate, is_postponed},
+    retention::{RetentionCandidate, is_postponed_by_timestamp},
 };
 
 use super::{
@@ -84,7 +84,7 @@ pub(super) fn obstacles(broker: &Broker, topic: &str) -> Vec<Obstacle> {
 
 fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<Cause> {
     let log = partition.log();
-    let config = log.config();
+    let config = log.settings();
     // A log that cannot be read is in a directory that has failed, which has a finding of its own.
     let segments = log.local_segments(0).unwrap_or_default();
     let open_from = log.oldest_transaction().map(|it| it.first_offset);
@@ -101,7 +101,7 @@ fn causes(broker: &Broker, partition: &Partition, now: i64) -> Vec<Cause> {
 
 /// `open_from` is the first offset of the oldest open transaction.
 fn causes_in_log(
-    config: &Config,
+    config: &LogSettings,
     segments: &[LocalSegment],
     open_from: Option<i64>,
     now: i64,
@@ -130,7 +130,7 @@ fn causes_in_log(
         largest_timestamp: oldest.largest_timestamp,
         end_offset: oldest.next_offset,
     };
-    if copied.is_none() && is_postponed(&candidate, config, now) {
+    if copied.is_none() && is_postponed_by_timestamp(&candidate, config, now) {
         let timestamp = oldest.largest_timestamp;
         causes.push(Cause::FutureTimestamp { timestamp });
     }
@@ -149,8 +149,12 @@ mod tests {
     const NOW: i64 = 1_000_000;
 
     /// A log with segments of 10 records and 100 bytes, which have these timestamps.
-    fn causes(change: fn(&mut Config), timestamps: &[i64], open_from: Option<i64>) -> Vec<Cause> {
-        let mut config = Config { segment_bytes: 4096, ..Config::default() };
+    fn causes(
+        change: fn(&mut LogSettings),
+        timestamps: &[i64],
+        open_from: Option<i64>,
+    ) -> Vec<Cause> {
+        let mut config = LogSettings { segment_bytes: 4096, ..LogSettings::default() };
         change(&mut config);
         let segment = |(at, largest_timestamp): (i64, &i64)| LocalSegment {
             base_offset: 10 * at,
@@ -164,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_cause_is_named_only_where_it_holds_back_the_topics_policy() {
-        let compact: fn(&mut Config) = |it| (it.compact, it.delete) = (true, false);
+        let compact: fn(&mut LogSettings) = |it| (it.compact, it.delete) = (true, false);
         let active = Cause::ActiveSegment { segment_bytes: 4096 };
         let future = Cause::FutureTimestamp { timestamp: 2 * NOW };
         let open = Cause::OpenTransaction { first_offset: 5 };

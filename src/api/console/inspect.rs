@@ -42,13 +42,13 @@ fn inspect(broker: &Broker, access: &Access, at: &Position, deadline: Instant) -
         return None;
     }
     // A new leader's high watermark may be below a valid commit.
-    if !partition.knows_end() {
+    if !partition.is_high_watermark_current() {
         return None;
     }
     let log = partition.log();
     let high_watermark = partition.high_watermark();
     let start_offset = log.start_offset();
-    let config = log.config();
+    let config = log.settings();
     let has_retention = config.delete && access.sees_configs(&at.topic);
     let limit = |limit: i64| (has_retention && 0 <= limit).then_some(limit);
     let retention_records = limit(config.retention_bytes).and_then(|bytes| {

@@ -89,7 +89,7 @@ pub(super) async fn bounds(
     for index in query.partitions {
         let span = async {
             let partition = led(broker, &query.topic, index)?;
-            if !partition.knows_end() {
+            if !partition.is_high_watermark_current() {
                 return Err(Error::OffsetNotAvailable);
             }
             let end = partition.high_watermark();
@@ -220,7 +220,7 @@ impl SearchStep {
         // Retention may have passed the search.
         span.start = span.start.max(log.start_offset());
         if self.query.surplus == Surplus::Keep && high_watermark < span.end {
-            if !partition.knows_end() {
+            if !partition.is_high_watermark_current() {
                 return Ok(None);
             }
             span.end = high_watermark;
@@ -435,7 +435,7 @@ fn mark_transactions(
     let now = clock::now();
     // The open ones come first, so that a transaction that is aborted meanwhile is never taken for committed.
     let mut open = Vec::new();
-    if partition.end_for(FetchIsolation::ReadCommitted, now)? <= last {
+    if partition.readable_end_offset(FetchIsolation::ReadCommitted, now)? <= last {
         let producers = log.producers(now)?.into_iter();
         open.extend(producers.filter_map(|(id, it)| Some((id, it.current_txn_first_offset?))));
     }

@@ -130,9 +130,9 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
 fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory> {
     let image = broker.image();
     let opened = broker.partitions().directories().iter().map(|directory| {
-        let homes = partitions.iter().map(|partition| partition.home());
+        let homes = partitions.iter().map(|partition| partition.location());
         let here = homes.filter(|home| Arc::ptr_eq(&home.directory, directory));
-        let space = directory.known_space();
+        let space = directory.estimated_space();
         Directory {
             path: directory.path().to_string_lossy().into_owned(),
             space: (!directory.is_offline()).then_some(Space {
@@ -143,7 +143,7 @@ fn directories(broker: &Broker, partitions: &[Arc<Partition>]) -> Vec<Directory>
             is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
         }
     });
-    let unusable = broker.partitions().unusable().iter().map(|path| Directory {
+    let unusable = broker.partitions().unusable_directories().iter().map(|path| Directory {
         path: path.to_string_lossy().into_owned(),
         ..Directory::default()
     });

@@ -82,7 +82,7 @@ pub(super) async fn logs(
                 start_offset: log.start_offset(),
                 high_watermark: partition.high_watermark(),
                 size_bytes: sees_sizes.then_some(size),
-                tiered: log.config().tiering.map(|_| TieringStatus {
+                tiered: log.settings().tiering.map(|_| TieringStatus {
                     local_start_offset: log.local_start_offset(),
                     remote_bytes: gauges.map(|it| it.remote_bytes),
                     copy_lag_bytes: gauges.map(|it| it.copy_lag_bytes),

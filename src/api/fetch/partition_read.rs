@@ -90,7 +90,7 @@ impl PartitionRead {
             .filter(|interest| interest.is_for(partition, params.isolation))
             .unwrap_or_else(|| {
                 Arc::new(if params.follower_serves_consumers {
-                    ReadSubscription::of_serving_follower(partition, changes, number)
+                    ReadSubscription::for_serving_follower(partition, changes, number)
                 } else {
                     ReadSubscription::new(partition, params.isolation, changes, number)
                 })
@@ -131,7 +131,11 @@ impl PartitionRead {
         let position = &self.entry.position;
         self.preferred_replica = match params.brokers_in_rack[..] {
             [] => None,
-            _ => partition.follower_to_read(&params.brokers_in_rack, position.offset, params.now),
+            _ => partition.preferred_read_replica(
+                &params.brokers_in_rack,
+                position.offset,
+                params.now,
+            ),
         };
         let is_held_back = replication_throttle::holds_back(broker, partition, params);
         let limit = if self.preferred_replica.is_some() || is_held_back {
@@ -293,7 +297,7 @@ impl PartitionRead {
             (Some(slice), None) if slice.size() < sendfile_min_bytes => {
                 Records::Bytes(slice.read().map_err(storage_error)?)
             }
-            (Some(slice), None) => from_file(slice.sound().map_err(storage_error)?),
+            (Some(slice), None) => from_file(slice.valid_prefix().map_err(storage_error)?),
         };
         let transaction = |aborted: AbortedTxn| AbortedTransaction {
             producer_id: aborted.producer_id,
@@ -333,7 +337,7 @@ fn read_local(
         follower.check(partition, position.leader_epoch)?;
     }
     if params.is_repair {
-        partition.note_repair_read(params.now);
+        partition.record_repair_read(params.now);
     }
     let reader = (params.isolation, source);
     let now = params.now;
@@ -348,7 +352,7 @@ fn read_local(
     }
     let mut read = partition.read(position.offset, max_bytes, min_one_batch, reader, now)?;
     if let Some(end) = params.repair_end_offset {
-        let wanted = read.slice.take().map(|slice| slice.before(end)).transpose();
+        let wanted = read.slice.take().map(|slice| slice.ending_before(end)).transpose();
         read.slice = wanted.map_err(PartitionError::Storage)?;
     }
     for _ in 0..EMPTY_RUNS_MAX {

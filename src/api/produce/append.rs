@@ -161,7 +161,7 @@ fn has_handover(topics: &[TopicWrites]) -> bool {
         .iter()
         .flat_map(|topic| &topic.writes)
         .filter_map(PartitionWrite::appended)
-        .any(|(partition, _)| partition.is_handed_over())
+        .any(|(partition, _)| partition.is_handing_over())
 }
 
 /// Adds the appends of one topic to its metrics.

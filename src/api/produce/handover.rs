@@ -15,7 +15,7 @@ impl ResolvedRequest {
         if self.acks != Acks::Leader {
             return None;
         }
-        self.target_partitions().find(|partition| partition.is_handed_over())
+        self.target_partitions().find(|partition| partition.is_handing_over())
     }
 
     /// Waits until no partition of the request is being handed over, or until the request times out.

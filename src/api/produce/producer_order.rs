@@ -70,7 +70,7 @@ impl<'a> ProducerOrder<'a> {
                 Some(earlier) if earlier.code == ErrorCode::UnknownProducerId => {
                     return Err(Error::SequenceReused);
                 }
-                Some(earlier) if earlier.may_return => return Err(Error::Overtaking),
+                Some(earlier) if earlier.may_be_resent => return Err(Error::Overtaking),
                 _ => (),
             }
         }
@@ -86,7 +86,7 @@ impl<'a> ProducerOrder<'a> {
             return Err(Error::MayBeReplaced);
         }
         let may_still_arrive = match refused.or_else(|| self.take_refused(partition, header)) {
-            Some(refused) => refused.may_return,
+            Some(refused) => refused.may_be_resent,
             // A gap only makes a known transactional producer abort, which loses and repeats nothing.
             None if is_known && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
@@ -118,13 +118,13 @@ impl<'a> ProducerOrder<'a> {
             producer_epoch: header.producer_epoch,
             last_sequence: header.last_sequence(),
             code,
-            may_return: code.is_retriable() || may_be_split,
+            may_be_resent: code.is_retriable() || may_be_split,
             retries: self.retries,
             refused_at: now,
         };
         if let Some(partition) = partition {
             partition.lock_refused_batches().insert(header.producer_id, refused);
-        } else if let Some(connection) = self.connection.filter(|_| refused.may_return) {
+        } else if let Some(connection) = self.connection.filter(|_| refused.may_be_resent) {
             connection.has_missed_partition.store(true, Relaxed);
         }
     }

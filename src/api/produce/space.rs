@@ -16,7 +16,7 @@ impl ResolvedRequest {
     /// log directory.
     pub(super) fn awaits_space(&self, broker: &Broker) -> bool {
         broker.partitions().directories().iter().any(|directory| is_freeing(directory))
-            && self.target_partitions().any(|partition| is_freeing(&partition.home().directory))
+            && self.target_partitions().any(|partition| is_freeing(&partition.location().directory))
     }
 
     pub(super) async fn wait_for_space(&mut self, broker: &Broker) {
@@ -28,5 +28,5 @@ impl ResolvedRequest {
 }
 
 fn is_freeing(directory: &Directory) -> bool {
-    directory.file_system().is_some_and(|file_system| file_system.is_freeing())
+    directory.file_system().is_some_and(|file_system| file_system.is_reclaim_pending())
 }

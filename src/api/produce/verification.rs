@@ -55,7 +55,7 @@ impl ResolvedRequest {
                     *origin = AppendOrigin::Transaction { standing, bumps };
                     continue;
                 }
-                match partition.announce(&header, bumps, self.now) {
+                match partition.start_verification(&header, bumps, self.now) {
                     Ok(guard) => {
                         *origin = AppendOrigin::Transaction { standing: guard, bumps };
                         if let VerificationGuard::Verified { .. } = guard {

@@ -60,12 +60,12 @@ impl Broker {
     /// Waits until the leaders that this broker has just lost its connections to are fenced, and their partitions have new leaders.
     pub(crate) async fn elections(&self) {
         let fetchers = self.partitions().fetchers();
-        if !fetchers.are_needed() {
+        if !fetchers.has_ever_followed() {
             return;
         }
         // The fetcher may notice the crash at the same moment as the client.
         tokio::task::yield_now().await;
-        let lost = || fetchers.lost_within(ELECTION_MAX);
+        let lost = || fetchers.disconnected_leaders(ELECTION_MAX);
         if lost().is_empty() {
             return;
         }

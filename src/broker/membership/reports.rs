@@ -15,7 +15,7 @@ impl Broker {
     /// Reports the directories of replicas whose assignment in the image is missing or wrong. Returns `false` if the caller must retry
     /// soon. Otherwise a refused report is repeated with the next image.
     pub(crate) async fn report_directories(&self) -> bool {
-        let places = self.partitions().misplaced(&self.image());
+        let places = self.partitions().unreported_assignments(&self.image());
         if places.is_empty() {
             return true;
         }

@@ -193,8 +193,9 @@ impl Witness {
             }
             let sent = clock::steady_now();
             let throttle_ms = self.probe(&mut peer, neighbour).await?;
-            (self.contact)
-                .with_lease(|lease| lease.probed(neighbour.id, sent, clock::steady_now()));
+            (self.contact).with_lease(|lease| {
+                lease.record_probe_response(neighbour.id, sent, clock::steady_now())
+            });
             // A broker does not read from a throttled client, which would look like silence.
             let throttle = Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0));
             pause = throttle.max(PROBE_INTERVAL);

@@ -53,6 +53,6 @@ pub(super) fn scrape(broker: &Broker, rates: &FetchRates, to: &mut Scrape<'_>) {
     to.gauge(&list::FETCHERS_MAX_LAG, &ALL_IN_BOTH_SPELLINGS, max_lag as f64);
     to.gauge(&list::FETCHERS_MIN_RATE, &ALL_IN_BOTH_SPELLINGS, min_rate);
     to.gauge(&list::FETCHERS_FAILED_PARTITIONS, &ALL, failed as f64);
-    to.gauge(&list::FETCHERS_DEAD, &ALL, fetchers.dead() as f64);
+    to.gauge(&list::FETCHERS_DEAD, &ALL, fetchers.dead_count() as f64);
     to.counter(&list::REPLICATION_BYTES_IN, &[], fetchers.received_bytes() as f64);
 }

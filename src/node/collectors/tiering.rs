@@ -22,7 +22,7 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
     let remote = tiering.remote_storage();
     let mut topics: BTreeMap<Arc<str>, Vec<Gauges>> = BTreeMap::new();
     for partition in broker.partitions().all() {
-        if partition.log().config().tiering.is_some() {
+        if partition.log().settings().tiering.is_some() {
             let gauges = remote.stats().gauges(id_of(&partition));
             let gauges = gauges.filter(|_| tiering.leads_tiered(&partition));
             if let Some(gauges) = &gauges {
@@ -46,7 +46,7 @@ fn scrape_retention(partition: &Partition, gauges: &Gauges, to: &mut Scrape<'_>)
     let name = partition.name();
     let log = partition.log();
     let index = name.index.to_string();
-    let config = log.config();
+    let config = log.settings();
     let local_limit = config.tiering.map_or(-1, |it| it.local_retention_bytes);
     for (metric, size, limit) in [
         (&list::REMOTE_RETENTION_PERCENT, gauges.log_bytes, config.retention_bytes),

@@ -27,7 +27,7 @@ impl ExpiredBatches {
         if !(0..now - AGE_MIN_MS).contains(&timestamp) {
             return;
         }
-        let config = partition.log().config();
+        let config = partition.log().settings();
         if !config.delete || !(0..now - timestamp).contains(&config.retention_ms) {
             return;
         }

@@ -92,7 +92,7 @@ fn state(services: &Services, failure: Option<String>) -> LastState {
     };
     for directory in services.host.partitions().directories() {
         let path = directory.path().to_string_lossy().into_owned();
-        let space = directory.known_space();
+        let space = directory.estimated_space();
         let is_full = directory.file_system().is_some_and(|it| it.is_full());
         state.full_directories.extend(is_full.then(|| path.clone()));
         state.hung_directories.extend(directory.is_hung().then(|| path.clone()));

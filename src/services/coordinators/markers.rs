@@ -100,7 +100,7 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
             .wait()
             .await;
         for (topic, index, partition, appended) in written {
-            if let Err(err) = partition.committed(&appended, true, deadline).await {
+            if let Err(err) = partition.wait_for_commit(&appended, true, deadline).await {
                 failed.push((topic, index, err.into()));
             }
         }

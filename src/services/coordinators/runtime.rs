@@ -97,7 +97,7 @@ impl<M: Machine> Job<M> {
             return true;
         }
         let deadline = Instant::now() + timeout;
-        let committed = self.partition.committed(after, true, deadline).await;
+        let committed = self.partition.wait_for_commit(after, true, deadline).await;
         committed.is_ok()
     }
 }
@@ -210,14 +210,14 @@ impl<M: Machine> Runtime<M> {
             biased;
             // An unloaded shard drops the sender.
             reply = response => reply.map_err(|_| ErrorCode::NotCoordinator)?,
-            _ = shard.partition.suspended() => return Err(ErrorCode::NotCoordinator),
+            _ = shard.partition.wait_for_suspension() => return Err(ErrorCode::NotCoordinator),
         };
         if let Some(appended) = reply.after.filter(|_| reply.response.is_ok())
             && !shard.partition.is_committed(&appended, true)
         {
             let timeout = self.host.config().groups.offsets_commit_timeout;
             let deadline = Instant::now() + timeout;
-            let committed = shard.partition.committed(&appended, true, deadline).await;
+            let committed = shard.partition.wait_for_commit(&appended, true, deadline).await;
             committed.map_err(|err| client_code(ApiError::from(err).code()))?;
         }
         reply.response

@@ -53,7 +53,7 @@ impl Disks {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let mut states = Vec::new();
             for (directory, stall, room) in &mut stalls {
-                let state = stall.sample(directory.progress());
+                let state = stall.sample(directory.call_progress());
                 self.follow_state(directory, state, &resume);
                 states.push((*directory, state.max(room.sample(&self.host, directory))));
                 let directory = Arc::clone(directory);

@@ -193,7 +193,7 @@ impl Samples {
                 directories.iter().any(|it| Arc::ptr_eq(it, directory))
             };
             let replicas =
-                all.iter().filter(|it| is_here(&it.home().directory)).map(|it| Replica {
+                all.iter().filter(|it| is_here(&it.location().directory)).map(|it| Replica {
                     key: key(it),
                     size_bytes: it.log().size(),
                     write_rate: self.logs.get(&key(it)).map(|it| it.write_rate).unwrap_or_default(),
@@ -203,7 +203,7 @@ impl Samples {
             let copies =
                 relocations.iter().filter(|it| is_here(it.directory())).map(|it| it.progress().0);
             let (total_bytes, free_bytes) =
-                directories[0].known_space().map_or((0, 0), |it| (it.total, it.usable));
+                directories[0].estimated_space().map_or((0, 0), |it| (it.total, it.usable));
             let known = replicas.iter().map(|it| it.size_bytes).chain(deleted).chain(copies);
             let other_bytes =
                 known.fold(total_bytes.saturating_sub(free_bytes), u64::saturating_sub);

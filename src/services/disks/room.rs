@@ -30,9 +30,9 @@ impl Room {
         self.full_samples = self.full_samples.saturating_add(1);
         // Records that were acknowledged with `acks=1` must reach the followers first.
         let is_ahead = |it: &Arc<Partition>| {
-            Arc::ptr_eq(&it.home().directory, directory)
+            Arc::ptr_eq(&it.location().directory, directory)
                 && !it.leadership().is_under_min_isr()
-                && it.has_acknowledged_ahead()
+                && it.has_unreplicated_acks()
         };
         if self.full_samples <= SAMPLES_BEFORE_FULL || host.partitions().all().iter().any(is_ahead)
         {

@@ -55,7 +55,7 @@ pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<MeteredDisk> {
     let topics = config.clone();
     let classify = move |log: &str| match log.rsplit_once('-') {
         Some((controller::metadata::log::TOPIC, _)) => LogClass::Metadata,
-        Some((topic, _)) if topics.internal_topic(topic).is_some() => LogClass::State,
+        Some((topic, _)) if topics.internal_topic(topic).is_some() => LogClass::Internal,
         _ => LogClass::Records,
     };
     let roots = config.all_dirs().cloned();
@@ -86,7 +86,7 @@ pub(crate) fn watch(host: &Arc<Host>, spaces: &MeteredDisk) -> Vec<JoinHandle<()
 fn partitions_in(host: &Host, directories: &[Arc<Directory>]) -> Vec<Arc<Partition>> {
     let mut partitions = host.partitions().all();
     partitions.retain(|partition| {
-        let directory = &partition.home().directory;
+        let directory = &partition.location().directory;
         !directory.is_offline() && directories.iter().any(|it| Arc::ptr_eq(it, directory))
     });
     partitions
@@ -132,15 +132,15 @@ impl Keeper {
             self.remove_deleted_segments();
             self.remove_deleted_topics();
         }
-        self.file_system.note_freed();
+        self.file_system.note_reclaimed();
         if self.file_system.is_low() {
             self.apply_retention();
         }
         let logs = self.directories.iter().map(|it| it.open_logs_except(""));
         let ballast = BALLAST_BYTES + BALLAST_BYTES_PER_LOG * logs.sum::<usize>() as u64;
-        self.file_system.keep_ballast(ballast);
+        self.file_system.resize_ballast(ballast);
         self.log_changes();
-        if self.file_system.may_begin_postponed() {
+        if self.file_system.should_retry_new_logs() {
             // On another thread, because it may wait for another disk.
             let host = Arc::clone(&self.host);
             let begin = move || host.partitions().create_postponed_logs(clock::now());
@@ -191,7 +191,7 @@ impl Keeper {
                 && !self.host.is_stopping()
             {
                 // The periodic run logs the errors that last.
-                deleted += partition.retain(clock::now()).unwrap_or(0);
+                deleted += partition.apply_retention(clock::now()).unwrap_or(0);
             }
         }
         let pause = RETENTION_INTERVAL.max(started.elapsed() * RETENTION_PAUSE_FACTOR);
@@ -205,7 +205,7 @@ impl Keeper {
     fn log_changes(&mut self) {
         let file_system = &self.file_system;
         let is_full = file_system.is_full();
-        let is_exhausted = file_system.is_exhausted();
+        let is_exhausted = file_system.is_refusing_internal_writes();
         if (is_full, is_exhausted) == (self.was_full, self.was_exhausted) {
             return;
         }

@@ -22,7 +22,7 @@ impl Disks {
         let mut unconfirmed = Vec::new();
         let mut named = BTreeSet::new();
         loop {
-            unconfirmed.extend(self.host.partitions().take_moved());
+            unconfirmed.extend(self.host.partitions().take_moved_logs());
             unconfirmed = self.delete_confirmed(unconfirmed).await;
             let waiting: BTreeSet<PathBuf> = unconfirmed.iter().map(MovedLog::path).collect();
             let mut strays = Vec::new();
@@ -47,7 +47,7 @@ impl Disks {
                     let host = Arc::clone(&self.host);
                     // A panic has been printed.
                     let _ = task::spawn_blocking(move || {
-                        host.partitions().delete_moved(&log, clock::now())
+                        host.partitions().delete_moved_log(&log, clock::now())
                     })
                     .await;
                 }

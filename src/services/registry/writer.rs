@@ -145,7 +145,7 @@ impl Registry {
         let batch = batch.build().ok_or(ErrorCode::MessageTooLarge)?;
         let appended = partition.append_own(&batch, leader.leader_epoch, AppendOrigin::Client, now);
         let appended = appended.map_err(code_of)?;
-        let committed = partition.committed(&appended, true, Instant::now() + WRITE_TIMEOUT);
+        let committed = partition.wait_for_commit(&appended, true, Instant::now() + WRITE_TIMEOUT);
         let on_disk = partition.flush(appended.end_offset);
         let uncertain = |err| Failure::Uncertain(unavailable(&self.host, code_of(err)));
         committed.await.and(on_disk.await).map_err(uncertain)?;
@@ -165,7 +165,7 @@ fn unsafe_topic(host: &Host, partition: &Partition) -> Option<String> {
              with one, and name that in sordini.registry.topic."
         ));
     }
-    partition.log().config().delete.then(|| {
+    partition.log().settings().delete.then(|| {
         format!(
             "The topic {topic} needs cleanup.policy=compact, because a node without sordini.registry.listener would delete its old schemas."
         )

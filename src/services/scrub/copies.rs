@@ -119,13 +119,13 @@ impl Scrubber {
             }
         };
         self.state().copying = Some(id);
-        let outcome = log.copy_in_place(&leader, purge.purges, clock::now(), &mut pace);
+        let outcome = log.download_from_leader(&leader, purge.purges, clock::now(), &mut pace);
         let mut state = self.state();
         state.copying = None;
         let Err(err) = outcome else {
             state.failed_copies.remove(&id);
             info!(target: LOG, partition = %name, "the replica may have missed tombstones, so it has copied its records anew");
-            return partition.note_copied_after(purge);
+            return partition.record_copy_after_purge(purge);
         };
         let obstacle = match &err {
             RepairError::Storage(err) if err.kind() == ErrorClass::NoRoom => Obstacle::NoRoom,

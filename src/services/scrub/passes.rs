@@ -47,7 +47,7 @@ impl Scrubber {
             // A log that grows faster than it is checked must not hold up the others.
             let end = partition.log().end_offset();
             while let Some(base_offset) =
-                partition.log().next_segment(offset..end, clock::now() - QUIET_MS)
+                partition.log().next_segment_to_scrub(offset..end, clock::now() - QUIET_MS)
             {
                 self.state().note.position = Some(id_of(&partition, base_offset));
                 if MINUTE < saved.elapsed() {

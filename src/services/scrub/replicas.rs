@@ -40,7 +40,7 @@ impl Scrubber {
         let leadership = partition.leadership();
         let brokers =
             leadership.replicas.iter().filter(|id| **id != self.host.node_id()).map(|id| Some(*id));
-        let bucket = partition.log().config().tiering.is_some().then_some(None);
+        let bucket = partition.log().settings().tiering.is_some().then_some(None);
         let mut all = Vec::from_iter(brokers.chain(bucket).map(|it| self.replica(partition, it)));
         all.sort_by_key(|it| !it.is_in_sync());
         all
@@ -77,7 +77,7 @@ impl Remote {
         let size: usize = batches.iter().map(|it| it.bytes().len()).sum();
         self.fetched_bytes.fetch_add(size as u64, Ordering::Relaxed);
         let fetchers = self.host.partitions().fetchers();
-        let wait = fetchers.count_repair(&self.partition, size);
+        let wait = fetchers.record_repair_bytes(&self.partition, size);
         if !wait.is_zero() {
             let waited = self.host.until_stop(tokio::time::sleep(wait)).await;
             waited.ok_or(ErrorCode::BrokerNotAvailable)?;

@@ -70,7 +70,9 @@ impl Scrubber {
             PaceDecision::Continue
         };
         while self.flow() == PaceDecision::Continue {
-            let Some(base_offset) = partition.log().next_segment(offsets.clone(), i64::MAX) else {
+            let Some(base_offset) =
+                partition.log().next_segment_to_scrub(offsets.clone(), i64::MAX)
+            else {
                 return true;
             };
             let Ok(findings) = self.check(partition, base_offset, &mut pace) else {

@@ -70,7 +70,7 @@ impl Batches {
 
     /// `None` if anything is wrong with the file. Reading the whole slice then finds the error.
     fn in_file(slice: &LogSlice) -> Option<Self> {
-        let slice = slice.clone().sound().ok()?;
+        let slice = slice.clone().valid_prefix().ok()?;
         let mut headers: Vec<BatchHeader> = Vec::new();
         let mut buffer = [0; CHUNK];
         let mut buffered = 0..0;

@@ -147,8 +147,8 @@ async fn target<'a>(
         return Err(create(shares, name).await);
     };
     let topic_config = match image.config(ResourceKind::Topic, name) {
-        Some(overrides) => broker_config.topic(overrides),
-        None => broker_config.topic(&std::collections::BTreeMap::new()),
+        Some(overrides) => broker_config.topic_settings(overrides),
+        None => broker_config.topic_settings(&std::collections::BTreeMap::new()),
     };
     if !topic_config.takes_dead_letters {
         return permanent("errors.deadletterqueue.group.enable of the topic is false");

@@ -50,7 +50,7 @@ impl Tiering {
         let leader = self.host.leader(&name.topic, name.index).map_err(leader_error)?;
         // The leader may know before this broker that the topic is tiered.
         if (leader.topic_id, leader.leader_epoch) != (name.topic_id, fetched.leader_epoch)
-            || log.config().tiering.is_none()
+            || log.settings().tiering.is_none()
         {
             return Err(Error::Superseded);
         }

@@ -124,8 +124,8 @@ impl Backlog {
     fn of(index: &Index, partition: &Partition, log: &Log) -> Result<Self, Error> {
         let id = id_of(partition);
         let now = clock::now();
-        let tiering = log.config().tiering.ok_or(Error::Superseded)?;
-        let stable = partition.end_for(FetchIsolation::ReadCommitted, now)?;
+        let tiering = log.settings().tiering.ok_or(Error::Superseded)?;
+        let stable = partition.readable_end_offset(FetchIsolation::ReadCommitted, now)?;
         let lineage = lineage_of(log);
         let copied_end = copied_end(index, id, &lineage, log.local_start_offset())?;
         let uncopied = log.local_segments(copied_end)?;
@@ -156,7 +156,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
     let log = partition.log();
     let backlog = Backlog::of(index, partition, &log)?;
     let lineage = &backlog.lineage;
-    let config = log.config();
+    let config = log.settings();
     let start_offset = log.start_offset();
 
     let mut to_delete = Vec::new();
@@ -180,7 +180,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
     };
     let mut retention = Retention {
         lineage,
-        config: &config,
+        config: &(&*config).into(),
         start_offset,
         high_watermark: partition.high_watermark(),
         size_bytes: remote_bytes + backlog.uncopied_bytes,

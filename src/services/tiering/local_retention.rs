@@ -24,7 +24,7 @@ impl Tiering {
         loop {
             tokio::time::sleep(interval).await;
             let mut tiered = self.host.partitions().all();
-            tiered.retain(|it| it.log().config().tiering.is_some());
+            tiered.retain(|it| it.log().settings().tiering.is_some());
             let ids: HashSet<_> = tiered.iter().map(|it| id_of(it)).collect();
             lock(&self.remote.found_ends).retain(|id, _| ids.contains(id));
             for partition in tiered {
@@ -106,7 +106,7 @@ impl Tiering {
         let retain = move || {
             let log = partition.log();
             let end = copied_end(&index, id, &lineage_of(&log), log.local_start_offset())?;
-            Ok(partition.retain_copied(end.min(found_end), clock::now())?)
+            Ok(partition.apply_tiered_retention(end.min(found_end), clock::now())?)
         };
         self.blocking(retain).await
     }

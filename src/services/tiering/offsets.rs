@@ -87,7 +87,7 @@ impl Tiering {
             // Retention may have deleted segments meanwhile.
             next = next.max(log.start_offset());
             if next == from && is_at_gap {
-                return match log.config().tiering {
+                return match log.settings().tiering {
                     // Clients retry this error, and the metadata may be rebuilt.
                     Some(_) => Err(Error::Unavailable(Error::NoSegment(from).to_string())),
                     None => Ok(None),

@@ -89,7 +89,7 @@ impl Tiering {
         wanted: RemoteRead,
     ) -> Result<RemoteRecords, Error> {
         let max_bytes = wanted.max_bytes.min(READ_MAX_BYTES);
-        let end = partition.end_for(wanted.isolation, clock::now())?;
+        let end = partition.readable_end_offset(wanted.isolation, clock::now())?;
         let mut offset = wanted.offset;
         while offset < end.min(partition.log().local_start_offset()) {
             let (segment, shared_end) = self.segment_at(partition, offset).await?;

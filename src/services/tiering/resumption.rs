@@ -62,8 +62,8 @@ struct Comparison<'a> {
 /// Whether this broker leads the partition, and remote storage may have records beyond its end.
 pub(super) fn is_due(partition: &Partition) -> bool {
     let is_empty =
-        |end: LeaderEnd| end.end_offset == 0 && partition.log().config().tiering.is_some();
-    partition.leader_end().is_some_and(|end| partition.is_end_unconfirmed() || is_empty(end))
+        |end: LeaderEnd| end.end_offset == 0 && partition.log().settings().tiering.is_some();
+    partition.leader_end().is_some_and(|end| partition.is_tiered_end_unconfirmed() || is_empty(end))
 }
 
 impl Tiering {
@@ -72,7 +72,7 @@ impl Tiering {
         let comparison =
             Comparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
         let mut attempts = pin!(comparison.repeat());
-        let hold_timeout = if partition.is_replacement() {
+        let hold_timeout = if partition.has_replacement_log() {
             self.remote.fixed_config.metadata_timeout
         } else {
             HOLD_TIMEOUT
@@ -80,7 +80,10 @@ impl Tiering {
         let mut count = self.remote.comparison_count.load(Relaxed);
         while timeout(hold_timeout, &mut attempts).await.is_err() {
             let before = std::mem::replace(&mut count, self.remote.comparison_count.load(Relaxed));
-            if before == count && partition.is_held() && !comparison.is_behind.load(Relaxed) {
+            if before == count
+                && partition.is_held_for_remote_check()
+                && !comparison.is_behind.load(Relaxed)
+            {
                 partition.release_hold();
                 if self.remote.log_throttle.should_log("unconfirmed") {
                     warn!(
@@ -101,19 +104,24 @@ impl Comparison<'_> {
         let partition = self.partition;
         while let Some(end) = partition.leader_end() {
             // The tool writes metadata for its segments, so a log that only waits for those needs no listing.
-            let is_unconfirmed = partition.is_end_unconfirmed();
+            let is_unconfirmed = partition.is_tiered_end_unconfirmed();
             let compared = self.attempt(end, is_unconfirmed).await;
             if tiering.check("compare the log with remote storage", partition, compared).is_some()
                 && is_unconfirmed
             {
                 tiering.remote.comparison_count.fetch_add(1, Relaxed);
             }
-            if !partition.is_end_unconfirmed() {
+            if !partition.is_tiered_end_unconfirmed() {
                 return;
             }
             if partition.leader_end().is_some_and(|it| it.leader_epoch == end.leader_epoch) {
                 let interval = tiering.remote.fixed_config.task_interval;
-                sleep(if partition.is_held() { interval.min(BACKOFF_MAX) } else { interval }).await;
+                sleep(if partition.is_held_for_remote_check() {
+                    interval.min(BACKOFF_MAX)
+                } else {
+                    interval
+                })
+                .await;
             }
         }
     }
@@ -135,7 +143,7 @@ impl Comparison<'_> {
                 && self.is_beginning_of(&history, &lineage).await?
             {
                 // A record that is written from now on would have the offset of one that gets metadata.
-                partition.hold_at(end)?;
+                partition.hold_for_remote_check(end)?;
                 let is_unrecorded: HashSet<_> = unrecorded.iter().map(|it| it.id).collect();
                 let missing = history.whole().filter(|it| is_unrecorded.contains(&it.id));
                 tiering.record_found(&Vec::from_iter(missing)).await?;
@@ -279,7 +287,7 @@ impl Comparison<'_> {
         let state = match self.state_after(last).await {
             Err(Error::Damaged(why)) => {
                 error!(target: LOG, partition = %self.partition.name(), "the log cannot go on after its remote segments, and begins another history: {why}");
-                self.partition.confirm_end();
+                self.partition.confirm_tiered_end();
                 return Ok(());
             }
             state => state?,
@@ -354,7 +362,7 @@ impl Comparison<'_> {
     /// Another leader may have written since the comparison began.
     fn confirm(&self, end: LeaderEnd) {
         if self.partition.leader_end().is_some_and(|it| it.leader_epoch == end.leader_epoch) {
-            self.partition.confirm_end();
+            self.partition.confirm_tiered_end();
         }
     }
 }

@@ -50,7 +50,7 @@ impl Tiering {
     ) -> Result<(), Error> {
         let check_wanted = || {
             partition.check_epoch(leader_epoch)?;
-            let tiering = partition.log().config().tiering;
+            let tiering = partition.log().settings().tiering;
             tiering.filter(|it| !it.copy_disable).map(drop).ok_or(Error::Superseded)
         };
         check_wanted()?;

@@ -214,7 +214,7 @@ impl Tiering {
         let image = self.current_image().await?;
         let partitions = self.host.partitions();
         // A topic that was undeleted and deleted again has a new note.
-        partitions.applied(image.offset).await;
+        partitions.wait_for_metadata_offset(image.offset).await;
         if self.recorded_end(&image, id) == Some(end) { Ok(()) } else { Err(Error::Superseded) }
     }
 

@@ -189,12 +189,13 @@ async fn gather(
 }
 
 async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<DeletedCopiesReport>, Refusal> {
-    let applied = timeout(HOLD_TIMEOUT, host.partitions().applied(query.offset)).await;
+    let applied =
+        timeout(HOLD_TIMEOUT, host.partitions().wait_for_metadata_offset(query.offset)).await;
     applied.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
     let host = Arc::clone(host);
     let reports = task::spawn_blocking(move || {
         if let Some(topic_id) = query.hold {
-            let held = host.partitions().hold_deleted(topic_id, clock::now());
+            let held = host.partitions().hold_deleted_topic(topic_id, clock::now());
             held.map_err(|err| Refusal::new(ErrorCode::KafkaStorageError, err.to_string()))?;
         }
         Ok(host.partitions().deleted_topics(query.topic.as_deref(), host.epoch()))

@@ -82,7 +82,7 @@ impl<'a> Appender<'a> {
         let lacks_space = written.as_ref().is_err_and(|err| err.kind() == ErrorClass::NoRoom);
         if lacks_space && header.has_producer() && marker.is_none() {
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
-            writer.producers(self.now)?.announce(&header, self.now);
+            writer.producers(self.now)?.note_pending_batch(&header, self.now);
         }
         written?;
         Ok(LogAppendInfo {

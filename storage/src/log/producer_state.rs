@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct ProducerState {
     loaded: Option<ProducerTable>,
-    /// The verification guards and announced batches of an unloaded state. No file has them, so the next load takes them from here.
+    /// The verification guards and pending batches of an unloaded state. No file has them, so the next load takes them from here.
     in_flight: Option<Box<InFlightState>>,
     backlog: Option<Box<Backlog>>,
 }
@@ -56,7 +56,7 @@ impl ProducerState {
         summary.note_unloaded();
     }
 
-    /// Drops the verification guards and announced batches of an unloaded state, so that the next load does not restore them.
+    /// Drops the verification guards and pending batches of an unloaded state, so that the next load does not restore them.
     pub(super) fn discard_in_flight(&mut self) {
         self.in_flight = None;
     }

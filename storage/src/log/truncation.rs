@@ -202,7 +202,7 @@ impl<'a> Truncation<'a> {
         writer.recount_unflushed_bytes();
         writer.unsynced_mut().note_folder_change();
         writer.unload_producers(new_start)?;
-        // The log may skip a producer's first batch that was announced (`ProducerTable::announce`), and would then refuse that producer's
+        // The log may skip a producer's first batch that is pending (`ProducerTable::note_pending_batch`), and would then refuse that producer's
         // later batches.
         writer.producer_state_mut().discard_in_flight();
         writer.write_epochs()?;

@@ -604,11 +604,11 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
 }
 
 #[test]
-fn a_log_that_starts_over_does_not_wait_for_an_announced_batch() {
+fn a_log_that_starts_over_does_not_wait_for_a_pending_batch() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.load_log("orders-0", small(), NOW).unwrap();
-    log.announce(transactional(1, 0, 2).header(), false, NOW).unwrap();
+    log.start_verification(transactional(1, 0, 2).header(), false, NOW).unwrap();
     log.truncate_fully(2, NOW).unwrap();
     log.append(&transactional(1, 2, 2), 0, NOW).unwrap();
 }

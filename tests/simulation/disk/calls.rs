@@ -170,7 +170,7 @@ impl Disk for Disks {
         Some("simulated".to_owned())
     }
 
-    fn incarnation(&self, path: &Path) -> String {
+    fn file_instance_id(&self, path: &Path) -> String {
         self.volume(path).state().mounts.to_string()
     }
 

@@ -55,7 +55,7 @@ fn a_controller_validates_tiered_topics_without_a_bucket_or_the_feature() {
     assert_eq!(config.tiering, None);
     let topic = values("remote.storage.enable=true");
     assert_eq!(config.check_topic(&topic), Ok(()));
-    assert_eq!(config.topic(&topic).log.tiering, None);
+    assert_eq!(config.topic_settings(&topic).log.tiering, None);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn quotas_follow_dynamic_values_and_the_bucket_does_not() {
 #[test]
 fn values_that_stand_for_other_settings_are_resolved() {
     let config = tiered("log.retention.hours=1\nlog.local.retention.bytes=700");
-    let of = |settings: &str| config.topic(&values(settings)).log.tiering;
+    let of = |settings: &str| config.topic_settings(&values(settings)).log.tiering;
     assert_eq!(of("local.retention.ms=5"), None);
     let inherited = Tiering {
         local_retention_ms: 3_600_000,
@@ -204,7 +204,7 @@ fn values_that_stand_for_other_settings_are_resolved() {
 #[test]
 fn a_tiered_topic_is_not_compacted_when_the_brokers_default_changes() {
     let (config, _) = tiered("").following(&values("log.cleanup.policy=compact"), &BTreeMap::new());
-    let log = config.topic(&values("remote.storage.enable=true")).log;
+    let log = config.topic_settings(&values("remote.storage.enable=true")).log;
     assert!(log.tiering.is_some() && !log.compact && !log.delete);
 }
 

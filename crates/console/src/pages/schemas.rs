@@ -230,7 +230,7 @@ pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Opt
     let config = cx.config();
     let image = cx.image();
     let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
-    let validation = config.topic(&overrides).schema_validation;
+    let validation = config.topic_settings(&overrides).schema_validation;
     let [of_keys, of_values] = config.schema_contracts(&overrides);
     [("Values", "value", validation.value, of_values), ("Keys", "key", validation.key, of_keys)]
         .map(|(title, part, check, is_contract)| {

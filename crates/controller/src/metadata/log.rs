@@ -14,7 +14,11 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use protocol::batch::Batch;
-use storage::{config::Config, disk::Disk, log::Log};
+use storage::{
+    config::{Config, LogSettings},
+    disk::Disk,
+    log::Log,
+};
 
 use super::{
     batches::replay,
@@ -323,7 +327,7 @@ impl MetadataLog {
             && (0 < oldest || is_large)
         {
             self.log.delete_records(snapshot.end_offset)?;
-            // Deletes the segments before the new start offset. See `log_config`.
+            // Deletes the segments before the new start offset. See `log_settings`.
             self.log.retain(self.end_offset(), now)?;
         }
         Ok(())
@@ -331,6 +335,12 @@ impl MetadataLog {
 }
 
 /// Turns off retention by age and size: records are deleted only when a snapshot covers them.
-pub(crate) fn log_config(config: &Config) -> Config {
-    Config { retention_ms: -1, retention_bytes: -1, delete: true, compact: false, ..config.clone() }
+pub(crate) fn log_settings(config: &Config) -> LogSettings {
+    LogSettings {
+        retention_ms: -1,
+        retention_bytes: -1,
+        delete: true,
+        compact: false,
+        ..config.clone().into()
+    }
 }

@@ -88,7 +88,7 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use cluster::ClusterImage;
-    use storage::{config::Config, directory::Directory, properties::NodeIdentity};
+    use storage::{config::LogSettings, directory::Directory, properties::NodeIdentity};
 
     use super::*;
     use crate::{
@@ -175,7 +175,7 @@ mod tests {
     fn open(disk: &FaultyDisk, epochs: &[i32]) -> (Directory, MetadataLog) {
         let identity = NodeIdentity { cluster_id: "Epf03KCDRG26zMUBfbeQpw".to_owned(), node_id: 1 };
         let directory = Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0).unwrap();
-        let log = directory.open_log(LOG_NAME, Config::default(), 0).unwrap();
+        let log = directory.load_log(LOG_NAME, LogSettings::default(), 0).unwrap();
         let dir = log.dir();
         let history = History { bytes: 0, ms: -1 };
         let log = MetadataLog::new(log, disk.disk(), &dir, history).unwrap();

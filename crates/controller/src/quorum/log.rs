@@ -404,7 +404,7 @@ impl RaftLog {
                 return Ok(());
             }
             self.fail_on_error(state.append(vec![Record::Base(base.clone())]))?;
-            state.journal.appended()
+            state.journal.pending_sync()
         };
         self.sync(&appended)?;
         let base_id = &self.shared.base_id;
@@ -417,7 +417,7 @@ impl RaftLog {
         let appended = self.fail_on_error({
             let mut state = self.state();
             let result = state.append(records);
-            result.map(|()| state.journal.appended())
+            result.map(|()| state.journal.pending_sync())
         })?;
         self.sync(&appended)
     }
@@ -545,7 +545,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let appended = may_block(|| {
             let mut state = self.state();
             let result = state.append(records);
-            self.fail_on_error(result.map(|()| state.journal.appended()))
+            self.fail_on_error(result.map(|()| state.journal.pending_sync()))
         });
         let appended =
             appended.map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Write, &err))?;

@@ -43,7 +43,7 @@ use crate::{
     error::Error,
     metadata::{
         batches::{abort_transaction, replay},
-        log::{History, LOG_NAME, MetadataLog, TOPIC_ID, log_config},
+        log::{History, LOG_NAME, MetadataLog, TOPIC_ID, log_settings},
         snapshot::{BOOTSTRAP, SnapshotFile},
     },
 };
@@ -245,7 +245,7 @@ pub(super) fn open_log(
     config: &storage::config::Config,
     history: History,
 ) -> Result<Arc<MetadataLog>, Error> {
-    let log = directory.open_log(LOG_NAME, log_config(config), now())?;
+    let log = directory.load_log(LOG_NAME, log_settings(config), now())?;
     if directory.topic_id(LOG_NAME)?.is_none() {
         directory.set_topic_id(LOG_NAME, TOPIC_ID)?;
     }

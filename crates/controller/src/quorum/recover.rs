@@ -189,7 +189,7 @@ impl Plan {
             let path = dir.join(entry.name);
             disk.remove_file(&path).map_err(|err| Error::io("remove", &path, err))?;
         }
-        directory.forget(&[LOG_NAME.to_owned()])?;
+        directory.remove_from_checkpoints(&[LOG_NAME.to_owned()])?;
         if 1 < self.membership.voter_ids().count() {
             seal(&**disk, &dir)?;
             mark_several_voters(&**disk, log_dir)?;

@@ -547,8 +547,8 @@ fn found(dir: &Path) -> Opening {
 /// Writes to the metadata log without our controller.
 fn write_as_kafka(dir: &Path, write: impl FnOnce(&Log)) {
     let directory = Directory::open(disk::real(), dir, &identity(), 100, now()).unwrap();
-    let config = storage::config::Config::default();
-    let log = directory.open_log("__cluster_metadata-0", config, now()).unwrap();
+    let config = storage::config::LogSettings::default();
+    let log = directory.load_log("__cluster_metadata-0", config, now()).unwrap();
     write(&log);
     directory.close(-1).unwrap();
 }

@@ -14,7 +14,7 @@ use protocol::{
     batch::Batch,
     records::metadata::{BeginTransactionRecord, ConfigRecord, MetadataRecord},
 };
-use storage::{config::Config, disk};
+use storage::{config::LogSettings, disk};
 
 use crate::{
     common::{Cluster, identity, open},
@@ -268,7 +268,7 @@ fn write_as_kafka(cluster: &Cluster, id: i32, log: Log<'_>, epoch: i32) {
 
 fn append(dir: &Path, id: i32, epoch: i32, batch: &[MetadataRecord]) {
     let directory = open(disk::real(), dir, id);
-    let log = directory.open_log(LOG, Config::default(), 0).unwrap();
+    let log = directory.load_log(LOG, LogSettings::default(), 0).unwrap();
     if log.latest_epoch() != Some(epoch) {
         log.append(&leader_change(), epoch, 0).unwrap();
     }

@@ -92,7 +92,7 @@ fn of_metadata_topic(cluster: &Cluster, files: &[NodeFile]) -> Option<Finding> {
     let single = Config::single_node(&[]).ok();
     let mut configs = files.iter().filter_map(|file| file.config.as_ref());
     let config = configs.find(|it| it.is_broker).or(single.as_ref())?;
-    let log = config.following(&defaults, &Values::new()).0.topic(overrides).log;
+    let log = config.following(&defaults, &Values::new()).0.topic_settings(overrides).log;
     let limits = [("retention.ms", log.retention_ms), ("retention.bytes", log.retention_bytes)];
     let finite = limits.into_iter().filter(|(_, limit)| log.delete && 0 <= *limit);
     let finite: Vec<String> = finite.map(|(key, limit)| format!("{key}={limit}")).collect();

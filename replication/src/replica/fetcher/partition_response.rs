@@ -51,8 +51,8 @@ impl Fetcher {
         };
         let log = partition.log();
         let now = (self.context.settings.now)();
-        (log.config().compact && first_gap(request.position.offset, batches).is_some())
-            || log.is_new_backlog(batches, leader.high_watermark, now)
+        (log.settings().compact && first_gap(request.position.offset, batches).is_some())
+            || log.needs_backlog(batches, leader.high_watermark, now)
     }
 
     /// Applies the response for one partition to its log, without a flush. Returns the position for the next fetch.
@@ -96,7 +96,7 @@ impl Fetcher {
         };
         if let PartitionResponse::Records(batches, leader) = &response
             && !batches.is_empty()
-            && partition.log().config().compact
+            && partition.log().settings().compact
             && let Some(purge) = self
                 .check_for_missed_purge(peer, partition, request, batches, leader.high_watermark)
                 .await?
@@ -104,7 +104,8 @@ impl Fetcher {
             // The batches are dropped, because they may be from before the purge. The leader's log start offset is still applied, since it
             // may make the copy shorter.
             let position = partition.append_fetched(&request, &[], *leader, now)?;
-            if with_log(partition, move |log| log.copy_if_empty(purge.purges)).await? {
+            if with_log(partition, move |log| log.mark_complete_copy_if_empty(purge.purges)).await?
+            {
                 partition.record_copy_after_purge(purge);
             } else {
                 partition.request_copy(purge);
@@ -117,7 +118,7 @@ impl Fetcher {
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
         if let PartitionResponse::Records(batches, leader) = &response
-            && partition.location().log.is_new_backlog(batches, leader.high_watermark, now)
+            && partition.location().log.needs_backlog(batches, leader.high_watermark, now)
         {
             let producers = self.request_producer_state(peer, partition, request).await?;
             partition.begin_backlog(&request, producers.as_ref(), leader.high_watermark)?;
@@ -145,7 +146,8 @@ impl Fetcher {
     ) -> Result<Option<LeaderPurge>, FetchError> {
         let gap = first_gap(request.position.offset, batches);
         if gap.is_none()
-            && (partition.is_in_isr() || !with_log(partition, Log::is_behind_its_source).await?)
+            && (partition.is_in_isr()
+                || !with_log(partition, Log::is_below_source_cleaned_end).await?)
         {
             return Ok(None);
         }

@@ -83,7 +83,7 @@ impl Sampler {
         self.totals = totals;
         self.usage = usage;
         let disks = host.partitions().directories().iter().filter_map(|it| {
-            let space = it.known_space()?;
+            let space = it.estimated_space()?;
             let metric = disk_used(&it.path().to_string_lossy());
             Some((metric, space.total.saturating_sub(space.usable)))
         });

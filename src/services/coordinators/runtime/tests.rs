@@ -129,7 +129,7 @@ impl World {
         let created =
             broker.controller().expect("it is here").create_topics(vec![topic], false).await;
         assert!(created.expect("a controller").iter().all(Result::is_ok));
-        broker.partitions().applied(broker.image().offset).await;
+        broker.partitions().wait_for_metadata_offset(broker.image().offset).await;
         let partition = broker.partition(TOPIC, 0).expect("a partition");
         for key in keys {
             let mut batch = BatchBuilder::new();

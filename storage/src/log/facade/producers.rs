@@ -64,7 +64,7 @@ impl Log {
         Ok(())
     }
 
-    /// Takes over the verification guards, announced batches and purges of `original`, which this complete copy is about to replace.
+    /// Takes over the verification guards, pending batches and purges of `original`, which this complete copy is about to replace.
     #[doc(hidden)]
     pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
         let in_flight = original.producer_state(now)?.in_flight;
@@ -118,7 +118,7 @@ impl Log {
 
     /// Returns the [guard](Self::verification_guard) for the producer of a batch that is about to be verified. No later batch of an unknown
     /// producer is appended before this one.
-    pub fn announce(
+    pub fn start_verification(
         &self,
         header: &BatchHeader,
         bumps_epoch: bool,
@@ -127,7 +127,7 @@ impl Log {
         let guard =
             self.verification_guard(header.producer_id, header.producer_epoch, bumps_epoch, now)?;
         if !bumps_epoch && guard != VerificationGuard::Open {
-            self.writer()?.producers(now)?.announce(header, now);
+            self.writer()?.producers(now)?.note_pending_batch(header, now);
         }
         Ok(guard)
     }

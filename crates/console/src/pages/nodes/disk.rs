@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use config::TopicConfig;
+use config::TopicSettings;
 use maud::{Markup, html};
 
 use super::survey::Broker;
@@ -236,7 +236,7 @@ pub(super) fn fastest(usages: &[TopicUsage], connections: &[Connection]) -> Opti
 }
 
 /// `7 d or 10 GiB a partition, compacted`
-pub(crate) fn retention(config: &TopicConfig) -> String {
+pub(crate) fn retention(config: &TopicSettings) -> String {
     let limits = |ms: i64, bytes: i64| {
         let size = u64::try_from(bytes).map(|it| fmt::bytes(it) + " a partition");
         let limits = (0 <= ms).then(|| fmt::duration(ms)).into_iter().chain(size);

@@ -3,7 +3,7 @@
 use std::{cell::LazyCell, collections::BTreeMap};
 
 use cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
-use config::{Config, TopicConfig};
+use config::{Config, TopicSettings};
 use maud::{Markup, html};
 
 use crate::{
@@ -39,10 +39,10 @@ pub(crate) struct Share {
 }
 
 /// A topic's settings in force. Showing one needs DESCRIBE_CONFIGS.
-pub(crate) fn config_of(image: &ClusterImage, config: &Config, topic: &str) -> TopicConfig {
+pub(crate) fn config_of(image: &ClusterImage, config: &Config, topic: &str) -> TopicSettings {
     match image.config(ResourceKind::Topic, topic) {
-        Some(overrides) => config.topic(overrides),
-        None => config.topic(&BTreeMap::new()),
+        Some(overrides) => config.topic_settings(overrides),
+        None => config.topic_settings(&BTreeMap::new()),
     }
 }
 

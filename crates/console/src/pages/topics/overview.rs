@@ -1,6 +1,6 @@
 //! A topic at a glance: its findings, its traffic and its policy.
 
-use config::TopicConfig;
+use config::TopicSettings;
 use maud::{Markup, html};
 
 use super::{
@@ -98,7 +98,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(cx: &Cx, topic: &str, config: &TopicConfig) -> Markup {
+fn policy(cx: &Cx, topic: &str, config: &TopicSettings) -> Markup {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),
