@@ -232,7 +232,7 @@ pub struct OngoingTxn {
     pub last_timestamp: i64,
 }
 
-/// The first batch of an unknown producer, while its verification is pending or after it was refused for lack of space.
+/// The first batch of an unknown producer, while its verification is pending.
 #[derive(Debug, Clone, Copy)]
 struct PendingBatch {
     epoch: i16,
@@ -301,7 +301,7 @@ impl ProducerTable {
         }
     }
 
-    /// Notes a transactional batch before its verification, or any batch that was refused for lack of space.
+    /// Notes a transactional batch before its verification.
     ///
     /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
     /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump

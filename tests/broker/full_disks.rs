@@ -31,6 +31,7 @@ use crate::common::{
 };
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
+const NOT_ENOUGH_REPLICAS: i16 = 19;
 const POLICY_VIOLATION: i16 = 44;
 
 const MIB: u64 = 1 << 20;
@@ -298,7 +299,6 @@ fn neither_commits_nor_new_topics_use_up_the_disk() {
 
 #[test]
 fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
-    const NOT_ENOUGH_REPLICAS: i16 = 19;
     const PRODUCER_IDS: &str = "kafka_server_replicamanager_produceridcount";
     let Some((nodes, disk)) = one_node(&[]) else {
         return;
@@ -306,12 +306,7 @@ fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
     let mut client = nodes.client(1);
     client.create_topic("orders", 1);
     client.create_topic("other", 1);
-    let mut send = |producer, sequence| {
-        let mut builder = BatchBuilder::new().producer(producer, 0, sequence);
-        builder.push(clock::now(), None, Some(b"a"), &[]);
-        let batch = builder.build().unwrap().bytes().clone();
-        send(&mut client, "orders", 0, batch).error_code
-    };
+    let mut send = |producer, sequence| send_in_sequence(&mut client, producer, sequence);
     assert_eq!(send(1, 0), 0);
     assert_eq!(metric(&nodes, PRODUCER_IDS), 1);
     disk.fill_until(MIB);
@@ -322,6 +317,24 @@ fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
     nodes.until_told(&[1], RESUMED);
     assert_eq!([send(2, 1), send(2, 0), send(2, 1)], [NOT_ENOUGH_REPLICAS, 0, 0]);
     assert_eq!(metric(&nodes, PRODUCER_IDS), 2);
+}
+
+/// A producer gives up a batch when its delivery times out, and some clients then go on with the next sequence.
+#[test]
+fn a_producer_goes_on_after_it_has_given_up_its_first_batch() {
+    let Some((nodes, disk)) = one_node(&[]) else {
+        return;
+    };
+    let mut client = nodes.client(1);
+    client.create_topic("orders", 1);
+    until_led(&mut client, "orders");
+    disk.fill_until(MIB);
+    nodes.until_told(&[1], FULL);
+    assert_eq!(send_in_sequence(&mut client, 1, 0), KAFKA_STORAGE_ERROR);
+    disk.unfill();
+    nodes.until_told(&[1], RESUMED);
+    let codes = [1, 1, 2].map(|sequence| send_in_sequence(&mut client, 1, sequence));
+    assert_eq!(codes, [NOT_ENOUGH_REPLICAS, 0, 0]);
 }
 
 #[test]
@@ -578,6 +591,13 @@ fn large(key: Option<u32>) -> Bytes {
 fn send(client: &mut Client, topic: &str, index: i32, batch: Bytes) -> PartitionProduceResponse {
     let request = produce_request(topic, index, batch).with_acks(1);
     client.call(9, &request).responses.remove(0).partition_responses.remove(0)
+}
+
+/// Sends one record of an idempotent producer to `orders`, and returns the error code.
+fn send_in_sequence(client: &mut Client, producer_id: i64, sequence: i32) -> i16 {
+    let mut builder = BatchBuilder::new().producer(producer_id, 0, sequence);
+    builder.push(clock::now(), None, Some(b"a"), &[]);
+    send(client, "orders", 0, builder.build().unwrap().bytes().clone()).error_code
 }
 
 fn is_accepted(client: &mut Client, topic: &str) -> bool {

@@ -8,7 +8,7 @@ use super::{Log, backlog::Backlog, writer::LogWriter};
 use crate::{
     config::LogSettings,
     directory::space::{LogClass, WritePurpose},
-    error::{Error, ErrorClass},
+    error::Error,
     producers::{AppendChecks, AppendVerdict, TransactionMarker},
 };
 
@@ -75,16 +75,9 @@ impl<'a> Appender<'a> {
         }
         let stamped = batch.stamped(base_offset, leader_epoch);
         let mut parts = [IoSlice::new(&stamped), IoSlice::new(&batch.bytes()[HEADER_SIZE..])];
-        let written = admit().and_then(|()| {
-            self.roll_if_full(&mut writer, &header)?;
-            self.write(&mut writer, &mut parts, &[(header, marker)])
-        });
-        let lacks_space = written.as_ref().is_err_and(|err| err.kind() == ErrorClass::NoRoom);
-        if lacks_space && header.has_producer() && marker.is_none() {
-            // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
-            writer.producers(self.now)?.note_pending_batch(&header, self.now);
-        }
-        written?;
+        admit()?;
+        self.roll_if_full(&mut writer, &header)?;
+        self.write(&mut writer, &mut parts, &[(header, marker)])?;
         Ok(LogAppendInfo {
             base_offset,
             last_offset: header.last_offset(),
