@@ -27,15 +27,15 @@ const LOG: &str = "sordini::server::listener";
 /// A provisional connection is closed if it has sent no request within this time.
 const PROVISIONAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-const TOO_MANY: &str = "refusing a connection: max.connections, max.connections.per.ip or the limit of open files is reached";
+const TOO_MANY_CONNECTIONS: &str = "refusing a connection: max.connections, max.connections.per.ip or the limit of open files is reached";
 
 /// An admitted connection's slot within the connection limits.
 pub(super) struct ConnectionAdmission {
     pub(super) permit: ConnectionPermit,
     /// The limit that a provisional connection exceeds.
-    exceeded: Option<ExceededLimit>,
-    /// Dropping this sender cancels the timeout of [`Self::expiry`].
-    cancel_expiry: Option<oneshot::Sender<()>>,
+    exceeded_limit: Option<ExceededLimit>,
+    /// Dropping this sender cancels the timeout of [`Self::start_provisional_timeout`].
+    cancel_timeout: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Copy)]
@@ -54,11 +54,11 @@ pub(super) fn admit(
 ) -> Option<(TcpStream, ConnectionAdmission)> {
     let config = broker.config();
     // In a cluster of one broker, only clients connect to the inter-broker listener.
-    let has_nodes = role == Role::Controller
+    let is_used_by_nodes = role == Role::Controller
         || **listener == *config.inter_broker_listener_name && 1 < broker.image().brokers.len();
     let address_limit = broker.connections.address_limit(&peer.ip());
     let limits = ConnectionLimits {
-        all: if has_nodes && is_for_nodes(&config, listener, role) {
+        all: if is_used_by_nodes && is_only_for_nodes(&config, listener, role) {
             usize::MAX
         } else {
             config.max_connections
@@ -66,20 +66,21 @@ pub(super) fn admit(
         per_ip: address_limit.unwrap_or(config.max_connections_per_ip),
         per_listener: config.limits_of(listener).max_connections.unwrap_or(usize::MAX),
     };
-    let (exceeded, throttled) = match broker.connections.acquire(peer.ip(), listener, limits) {
+    let (exceeded_limit, throttled) = match broker.connections.acquire(peer.ip(), listener, limits)
+    {
         None => (ExceededLimit::Count, None),
         Some(permit) => match broker.quotas.charge_address_connection(peer.ip()) {
             Duration::ZERO => return Some((socket, ConnectionAdmission::new(permit, None))),
             delay => (ExceededLimit::Rate, Some((permit, delay))),
         },
     };
-    if has_nodes
+    if is_used_by_nodes
         && is_node_address(broker, peer.ip())
         && let Some(permit) = broker.connections.acquire_provisional(peer.ip(), listener)
     {
-        return Some((socket, ConnectionAdmission::new(permit, Some(exceeded))));
+        return Some((socket, ConnectionAdmission::new(permit, Some(exceeded_limit))));
     }
-    record_refusal(broker, listener, peer, exceeded);
+    record_refusal(broker, listener, peer, exceeded_limit);
     if let Some((permit, delay)) = throttled {
         // The socket is held open for the throttle time, because a client would reconnect as soon as it is closed.
         task::spawn(async move {
@@ -99,51 +100,58 @@ fn is_node_address(broker: &Broker, ip: IpAddr) -> bool {
 }
 
 /// Whether only nodes use this listener. The broker-wide connection limits do not apply to such a listener (KIP-402, KIP-612).
-pub(super) fn is_for_nodes(config: &Config, listener: &str, role: Role) -> bool {
+pub(super) fn is_only_for_nodes(config: &Config, listener: &str, role: Role) -> bool {
     role == Role::Controller
         || 1 < config.listeners.len() && listener == config.inter_broker_listener_name
 }
 
 impl ConnectionAdmission {
-    fn new(permit: ConnectionPermit, exceeded: Option<ExceededLimit>) -> Self {
-        Self { permit, exceeded, cancel_expiry: None }
+    fn new(permit: ConnectionPermit, exceeded_limit: Option<ExceededLimit>) -> Self {
+        Self { permit, exceeded_limit, cancel_timeout: None }
     }
 
     /// Starts the timeout of a provisional connection, and returns `None` for any other. The future yields `true` if the connection is
     /// still provisional at the timeout.
-    pub(super) fn expiry(&mut self) -> Option<impl Future<Output = bool> + use<>> {
-        self.exceeded?;
-        let (cancel_expiry, cancelled) = oneshot::channel();
-        self.cancel_expiry = Some(cancel_expiry);
+    pub(super) fn start_provisional_timeout(
+        &mut self,
+    ) -> Option<impl Future<Output = bool> + use<>> {
+        self.exceeded_limit?;
+        let (cancel_timeout, cancelled) = oneshot::channel();
+        self.cancel_timeout = Some(cancel_timeout);
         Some(async { timeout(PROVISIONAL_TIMEOUT, cancelled).await.is_err() })
     }
 
     /// Exempts the connection from the limits, because its first request has shown that the peer is a node.
     pub(super) fn accept_node(&mut self, broker: &Broker, peer: SocketAddr) {
-        if self.exceeded.take().is_none() {
+        if self.exceeded_limit.take().is_none() {
             broker.quotas.refund_connection(peer.ip());
         }
-        self.cancel_expiry = None;
+        self.cancel_timeout = None;
         self.permit.exempt();
     }
 
     /// Returns whether a client may keep this connection. If it may not, the refusal is counted and logged.
     pub(super) fn accept_client(&self, broker: &Broker, listener: &str, peer: SocketAddr) -> bool {
-        let Some(exceeded) = self.exceeded else {
+        let Some(exceeded_limit) = self.exceeded_limit else {
             return true;
         };
-        record_refusal(broker, listener, peer, exceeded);
+        record_refusal(broker, listener, peer, exceeded_limit);
         false
     }
 }
 
-fn record_refusal(broker: &Broker, listener: &str, peer: SocketAddr, exceeded: ExceededLimit) {
+fn record_refusal(
+    broker: &Broker,
+    listener: &str,
+    peer: SocketAddr,
+    exceeded_limit: ExceededLimit,
+) {
     broker.metrics().listener(listener).refused.fetch_add(1, Relaxed);
-    match exceeded {
-        ExceededLimit::Count if broker.should_log(peer.ip(), TOO_MANY) => {
-            info!(target: LOG, %peer, "{TOO_MANY}")
+    match exceeded_limit {
+        ExceededLimit::Count if broker.should_log(peer.ip(), TOO_MANY_CONNECTIONS) => {
+            info!(target: LOG, %peer, "{TOO_MANY_CONNECTIONS}")
         }
-        ExceededLimit::Count => debug!(target: LOG, %peer, "{TOO_MANY}"),
+        ExceededLimit::Count => debug!(target: LOG, %peer, "{TOO_MANY_CONNECTIONS}"),
         ExceededLimit::Rate => {
             debug!(target: LOG, %peer, "refusing a connection: connection_creation_rate is reached")
         }

@@ -50,7 +50,7 @@ const READ_SIZE: usize = 4 << 10;
 
 /// The size limit in bytes for an unauthenticated client's requests, apart from SaslAuthenticate. A larger request closes the connection,
 /// because decoding and serving it could take hundreds of times its size in memory.
-const REQUEST_MAX: usize = 4 << 10;
+const REQUEST_SIZE_MAX: usize = 4 << 10;
 
 /// The settings and callbacks with which a listener authenticates a client.
 pub(super) struct SaslAuthenticator<'a> {
@@ -94,9 +94,9 @@ pub(super) async fn authenticate(
     stream: &mut Stream,
     authenticator: &SaslAuthenticator<'_>,
 ) -> Result<AuthenticatedClient, AuthenticationError> {
-    let in_time =
+    let result =
         tokio::time::timeout(authenticator.timeout, run_exchange(stream, authenticator)).await;
-    in_time.map_err(|_| {
+    result.map_err(|_| {
         AuthenticationError::Protocol("the client has not authenticated in time".to_owned())
     })?
 }
@@ -107,35 +107,41 @@ async fn run_exchange(
 ) -> Result<AuthenticatedClient, AuthenticationError> {
     let mut exchange = SaslExchange::Handshake;
     let mut software = Software::default();
-    let mut knows_versions = false;
+    let mut has_negotiated_versions = false;
     loop {
         let DecodedRequest { header, body } = next_request(stream, authenticator).await?;
         match body {
-            RequestBody::ApiVersions(req) if exchange.mechanism().is_none() && !knows_versions => {
+            RequestBody::ApiVersions(req)
+                if exchange.mechanism().is_none() && !has_negotiated_versions =>
+            {
                 software = Software::of(&req);
                 // A client that sends too new a version gets the supported versions, and may send ApiVersions again.
-                knows_versions = protocol::api::versions::served(header.api_key)
+                has_negotiated_versions = protocol::api::versions::served(header.api_key)
                     .is_some_and(|range| range.contains(header.version));
                 let response = (authenticator.api_versions)(&header, req)
-                    .ok_or_else(|| unexpected("ApiVersions"))?;
+                    .ok_or_else(|| unexpected_request("ApiVersions"))?;
                 stream.send(&response).await?;
             }
             RequestBody::Codec(RequestKind::SaslHandshake(req)) => {
                 if exchange.mechanism().is_some() {
-                    let why = "a second handshake came instead of SaslAuthenticate";
+                    let reason = "a second handshake came instead of SaslAuthenticate";
                     let response = handshake_response(Some(ErrorCode::IllegalSaslState), None);
-                    refuse(stream, authenticator, &header, &response.into()).await?;
-                    return Err(AuthenticationError::Refused(exchange.mechanism(), why.to_owned()));
+                    send_delayed_refusal(stream, authenticator, &header, &response.into()).await?;
+                    return Err(AuthenticationError::Refused(
+                        exchange.mechanism(),
+                        reason.to_owned(),
+                    ));
                 }
-                if exchange.choose(&req.mechanism, authenticator.sasl).is_err() {
+                if exchange.choose_mechanism(&req.mechanism, authenticator.sasl).is_err() {
                     let response = handshake_response(
                         Some(ErrorCode::UnsupportedSaslMechanism),
                         Some(authenticator.sasl),
                     );
-                    refuse(stream, authenticator, &header, &response.into()).await?;
+                    send_delayed_refusal(stream, authenticator, &header, &response.into()).await?;
                     let mechanism = security::sasl::shown(&req.mechanism);
-                    let why = format!("the listener does not offer the SASL mechanism {mechanism}");
-                    return Err(AuthenticationError::Refused(None, why));
+                    let reason =
+                        format!("the listener does not offer the SASL mechanism {mechanism}");
+                    return Err(AuthenticationError::Refused(None, reason));
                 }
                 let response = handshake_response(None, Some(authenticator.sasl));
                 stream.send(&encode(&header, &response.into())?).await?;
@@ -146,7 +152,7 @@ async fn run_exchange(
             }
             RequestBody::Codec(RequestKind::SaslAuthenticate(req)) => {
                 let outcome = (authenticator.evaluate)(&mut exchange, &req.auth_bytes)
-                    .ok_or_else(|| unexpected("SaslAuthenticate"))?;
+                    .ok_or_else(|| unexpected_request("SaslAuthenticate"))?;
                 let (response, result) = authenticate_response(outcome, network::clock::now())
                     .map_err(|(mechanism, reason)| {
                         AuthenticationError::Refused(Some(mechanism), reason)
@@ -158,7 +164,8 @@ async fn run_exchange(
                         return Ok(AuthenticatedClient { user, software });
                     }
                     Some(Err((mechanism, reason))) => {
-                        refuse(stream, authenticator, &header, &response.into()).await?;
+                        send_delayed_refusal(stream, authenticator, &header, &response.into())
+                            .await?;
                         return Err(AuthenticationError::Refused(Some(mechanism), reason));
                     }
                 }
@@ -177,16 +184,16 @@ async fn run_exchange(
                     _ => None,
                 };
                 let request = format!("{:?}", header.api_key);
-                let response = response.ok_or_else(|| unexpected(&request))?;
-                refuse(stream, authenticator, &header, &response).await?;
-                let why = format!("{request} came in the middle of the authentication");
-                return Err(AuthenticationError::Refused(exchange.mechanism(), why));
+                let response = response.ok_or_else(|| unexpected_request(&request))?;
+                send_delayed_refusal(stream, authenticator, &header, &response).await?;
+                let reason = format!("{request} came in the middle of the authentication");
+                return Err(AuthenticationError::Refused(exchange.mechanism(), reason));
             }
         }
     }
 }
 
-fn unexpected(request: &str) -> AuthenticationError {
+fn unexpected_request(request: &str) -> AuthenticationError {
     AuthenticationError::Protocol(format!(
         "{request} came before authentication, on a listener that requires it"
     ))
@@ -201,14 +208,14 @@ async fn run_raw_exchange(
     loop {
         let message = read_frame(stream, authenticator).await?;
         let outcome = (authenticator.evaluate)(&mut exchange, &message);
-        let (response, user) = match outcome.ok_or_else(|| unexpected("a SASL message"))? {
+        let (response, user) = match outcome.ok_or_else(|| unexpected_request("a SASL message"))? {
             ExchangeOutcome::Continue(response) => (response, None),
-            ExchangeOutcome::Done(user, response) => (response, Some(user)),
-            ExchangeOutcome::Refused(mechanism, refused) => {
+            ExchangeOutcome::Authenticated(user, response) => (response, Some(user)),
+            ExchangeOutcome::Refused(mechanism, refusal) => {
                 tokio::time::sleep(authenticator.sasl.refusal_delay).await;
-                return Err(AuthenticationError::Refused(Some(mechanism), refused.reason));
+                return Err(AuthenticationError::Refused(Some(mechanism), refusal.reason));
             }
-            ExchangeOutcome::Closed(mechanism, reason) => {
+            ExchangeOutcome::CloseConnection(mechanism, reason) => {
                 return Err(AuthenticationError::Refused(Some(mechanism), reason));
             }
         };
@@ -226,8 +233,8 @@ async fn next_request(
 ) -> Result<DecodedRequest, AuthenticationError> {
     let frame = read_frame(stream, authenticator).await?;
     let is_sasl_message = frame.starts_with(&(ApiKey::SaslAuthenticate as i16).to_be_bytes());
-    if REQUEST_MAX < frame.len() && !is_sasl_message {
-        return Err(unexpected("a large request"));
+    if REQUEST_SIZE_MAX < frame.len() && !is_sasl_message {
+        return Err(unexpected_request("a large request"));
     }
     request::parse(frame).map_err(|err| AuthenticationError::Protocol(err.to_string()))
 }
@@ -264,7 +271,7 @@ async fn read_frame(
 }
 
 /// Sends an error response after `connection.failed.authentication.delay.ms`.
-async fn refuse(
+async fn send_delayed_refusal(
     stream: &mut Stream,
     authenticator: &SaslAuthenticator<'_>,
     header: &RequestHeader,
@@ -279,11 +286,11 @@ fn encode(header: &RequestHeader, response: &ResponseKind) -> Result<Bytes, Auth
         .map_err(|err| AuthenticationError::Protocol(format!("cannot encode the response: {err}")))
 }
 
-fn handshake_response(code: Option<ErrorCode>, offers: Option<&Sasl>) -> SaslHandshakeResponse {
-    let offers = offers.into_iter().flat_map(|sasl| sasl.mechanisms.keys());
+fn handshake_response(code: Option<ErrorCode>, sasl: Option<&Sasl>) -> SaslHandshakeResponse {
+    let mechanisms = sasl.into_iter().flat_map(|sasl| sasl.mechanisms.keys());
     SaslHandshakeResponse::default()
         .with_error_code(code.map_or(0, |code| code.code()))
-        .with_mechanisms(offers.map(|it| StrBytes::from_static_str(it.name())).collect())
+        .with_mechanisms(mechanisms.map(|it| StrBytes::from_static_str(it.name())).collect())
 }
 
 /// The result of a finished exchange: the user, or the mechanism and the reason for the refusal.
@@ -298,18 +305,18 @@ fn authenticate_response(
     let response = SaslAuthenticateResponse::default();
     Ok(match outcome {
         ExchangeOutcome::Continue(message) => (response.with_auth_bytes(message.into()), None),
-        ExchangeOutcome::Done(user, message) => {
-            let lifetime_ms = user.ends_at.map_or(0, |end| (end - now_ms).max(0));
+        ExchangeOutcome::Authenticated(user, message) => {
+            let lifetime_ms = user.session_end_ms.map_or(0, |end| (end - now_ms).max(0));
             let response =
                 response.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime_ms);
             (response, Some(Ok(user)))
         }
-        ExchangeOutcome::Refused(mechanism, refused) => {
+        ExchangeOutcome::Refused(mechanism, refusal) => {
             let response = response
                 .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
-                .with_error_message(Some(refused.message(mechanism).into()));
-            (response, Some(Err((mechanism, refused.reason))))
+                .with_error_message(Some(refusal.message(mechanism).into()));
+            (response, Some(Err((mechanism, refusal.reason))))
         }
-        ExchangeOutcome::Closed(mechanism, reason) => return Err((mechanism, reason)),
+        ExchangeOutcome::CloseConnection(mechanism, reason) => return Err((mechanism, reason)),
     })
 }

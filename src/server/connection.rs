@@ -70,13 +70,13 @@ use crate::{
 
 /// The most responses that may be pending on a connection, such as those of Produce requests that wait for replicas. At this limit the
 /// connection stops reading. Clients keep five requests in flight by default, and may be configured for more.
-const WAITING_MAX: usize = 64;
+const PENDING_RESPONSES_MAX: usize = 64;
 
 /// A connection frees its empty buffer after it has been idle for this time.
-const BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
+const IDLE_BUFFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest time between two idle checks, whatever the idle timeout is.
-const IDLE_CHECK_MAX: Duration = Duration::from_secs(24 * 3600);
+const IDLE_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// A waiting request is dropped this long after the client has closed its side. The client may have shut down only its writes, and still
 /// expect the response.
@@ -130,16 +130,16 @@ pub(super) struct Connection {
     outbox: Outbox,
     memory: ConnectionMemory,
     /// `connections.max.idle.ms`.
-    idle_max: Duration,
+    idle_timeout: Duration,
     /// `socket.request.max.bytes`.
-    frame_max: usize,
+    request_size_max: usize,
     /// The id and the epoch of the broker that sends its heartbeats on this connection.
     heartbeat_sender: Option<(i32, i64)>,
     /// The peer is a [`NodeClient::Witness`]: another node that probes whether this broker is alive.
     is_witness: bool,
     /// The peer is a [`NodeClient::Multiplexer`]: another broker whose requests are served concurrently, with responses in any order.
     is_multiplexed: bool,
-    /// Members of share groups have fetched here.
+    /// The client has sent a ShareFetch on this connection, so its share sessions must be notified when it closes.
     has_share_sessions: bool,
     /// The client is throttled, and no request is read before this time.
     muted_until: Option<Instant>,
@@ -158,8 +158,8 @@ impl Connection {
         activity.set_principal(&pending.principal);
         let config = broker.config();
         Box::new(Self {
-            idle_max: config.connections_max_idle,
-            frame_max: config.socket_request_max_bytes,
+            idle_timeout: config.connections_max_idle,
+            request_size_max: config.socket_request_max_bytes,
             broker,
             stream: pending.stream,
             peer: activity.address,
@@ -204,7 +204,7 @@ impl Connection {
             self.admission.accept_node(broker, self.peer);
         }
         let authorization = voters::VoterAuthorization {
-            ends_at: self.session.as_ref().and_then(|session| session.ends_at()),
+            session_end_ms: self.session.as_ref().and_then(|session| session.session_end_ms()),
             is_authorized: &is_authorized,
         };
         voters::serve(self.stream, self.inbox, voters, authorization).await;
@@ -217,7 +217,7 @@ impl Connection {
         let context = self.context(ApiKey::ApiVersions, 0, None);
         let authenticator = SaslAuthenticator {
             sasl: &sasl,
-            timeout: self.idle_max,
+            timeout: self.idle_timeout,
             api_versions: &|header, body| {
                 self.activity.set_client_id(header.client_id.as_deref());
                 count_software(&broker, &self.activity, &body, &self.software_token);
@@ -232,15 +232,15 @@ impl Connection {
             evaluate: &|exchange, message| {
                 let image = broker.image();
                 let config = broker.config();
-                let tokens = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
-                let accounts = Accounts::Metadata(&image, tokens);
+                let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
+                let accounts = Accounts::Metadata(&image, token_key);
                 exchange.evaluate(message, &sasl, accounts, clock::now())
             },
         };
-        let counts = self.broker.metrics().listener(&self.listener);
+        let listener_metrics = self.broker.metrics().listener(&self.listener);
         match authentication::authenticate(&mut self.stream, &authenticator).await {
             Ok(client) => {
-                counts.logged_in(client.user.mechanism);
+                listener_metrics.logged_in(client.user.mechanism);
                 self.software = client.software;
                 self.principal = client.user.principal.clone();
                 self.activity.set_principal(&self.principal);
@@ -258,7 +258,7 @@ impl Connection {
                         self.log_close(&reason);
                     }
                     AuthenticationError::Refused(mechanism, reason) => {
-                        counts.count_failed_authentication(mechanism);
+                        listener_metrics.count_failed_authentication(mechanism);
                         let mechanism = mechanism.map_or("SASL", |it| it.name());
                         self.activity.record_failed_authentication(mechanism, &reason);
                         self.log_close(&format!(
@@ -278,8 +278,8 @@ impl Connection {
         let session = self.session.as_mut()?;
         let image = self.broker.image();
         let config = self.broker.config();
-        let tokens = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
-        let accounts = Accounts::Metadata(&image, tokens);
+        let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
+        let accounts = Accounts::Metadata(&image, token_key);
         match session.authenticate(&request.body, accounts, Instant::now(), clock::now()) {
             AuthenticationStep::Serve => None,
             other => Some(other),
@@ -293,7 +293,7 @@ impl Connection {
         step: AuthenticationStep,
     ) -> Result<(), CloseReason> {
         self.drain_outbox().await?;
-        let (response, refused) = match step {
+        let (response, refusal_reason) = match step {
             AuthenticationStep::Serve => return Ok(()),
             AuthenticationStep::Respond(response) => (response, None),
             AuthenticationStep::Refused(response, reason) => (response, Some(reason)),
@@ -310,15 +310,15 @@ impl Connection {
                 return Err(CloseReason::Protocol(reason.to_owned()));
             }
         };
-        if let (Some(reason), Some(session)) = (&refused, &self.session) {
+        if let (Some(reason), Some(session)) = (&refusal_reason, &self.session) {
             self.activity.record_failed_authentication("SASL", reason);
             tokio::time::sleep(session.refusal_delay()).await;
         }
         let encoded = response::to_frame(header, &response)
             .map_err(|err| CloseReason::Protocol(err.to_string()))?;
-        let sent = tokio::time::timeout(self.idle_max, self.stream.send(&encoded));
+        let sent = tokio::time::timeout(self.idle_timeout, self.stream.send(&encoded));
         sent.await.map_err(|_| CloseReason::Idle)??;
-        match refused {
+        match refusal_reason {
             None => Ok(()),
             Some(reason) => {
                 Err(CloseReason::Protocol(format!("the re-authentication is refused: {reason}")))
@@ -329,32 +329,32 @@ impl Connection {
     /// Serves the client until it disconnects, breaks the protocol or times out. The reason is logged once, with the peer's address.
     pub(super) async fn serve(mut self: Box<Self>) {
         self.set_close_mode(CloseMode::Reset);
-        let ended = self.run().await;
-        match ended {
+        let result = self.run().await;
+        match result {
             Ok(()) if self.is_witness => {
                 let broker = Arc::clone(&self.broker);
                 broker.probes.serve(Box::pin(self.serve_witness())).await;
             }
-            _ => Box::pin(self.close(ended)).await,
+            _ => Box::pin(self.close(result)).await,
         }
     }
 
     /// Continues a witness's connection on the thread for probes.
     async fn serve_witness(mut self: Box<Self>) {
-        let ended = match self.stream.move_to_current_runtime() {
+        let result = match self.stream.move_to_current_runtime() {
             Ok(()) => self.run().await,
             Err(err) => Err(err.into()),
         };
-        self.close(ended).await;
+        self.close(result).await;
     }
 
     /// Reads requests and writes responses, until the client disconnects, the broker stops or the peer turns out to be a witness.
     async fn run(&mut self) -> Result<(), CloseReason> {
-        let idle = tokio::time::sleep(self.idle_max.min(BUFFER_TIMEOUT));
+        let idle_timer = tokio::time::sleep(self.idle_timeout.min(IDLE_BUFFER_TIMEOUT));
         let stopping = self.broker.stopping();
-        tokio::pin!(idle, stopping);
-        let mut active_at = Instant::now();
-        self.read_at = active_at;
+        tokio::pin!(idle_timer, stopping);
+        let mut last_active_at = Instant::now();
+        self.read_at = last_active_at;
         let mut is_stopping = false;
         let was_witness = self.is_witness;
         loop {
@@ -369,18 +369,18 @@ impl Connection {
                     (meter, reply) = self.outbox.next() => self.write(meter, reply).await?,
                     () = &mut stopping => is_stopping = true,
                     () = tokio::time::sleep_until(until.into()) => self.muted_until = None,
-                    () = half_closed(self.stream.socket()) => return Err(CloseReason::Disconnected),
+                    () = wait_for_half_close(self.stream.socket()) => return Err(CloseReason::Disconnected),
                     () = self.memory.tick_while_muted(&mut self.inbox) => (),
                 }
-                active_at = Instant::now();
+                last_active_at = Instant::now();
                 continue;
             }
             // The kernel may hold back the rest of a frame until it is complete, but not while other requests wait for this connection's
             // memory: the client's pace is then measured by the bytes that have been read.
-            let may_gather = 0 < self.inbox.missing() && !self.memory.is_contended();
-            self.stream.anticipate(if may_gather { self.inbox.missing() } else { 0 })?;
-            let is_reading = !is_stopping && self.outbox.len() < WAITING_MAX;
-            active_at = tokio::select! {
+            let may_await_whole_frame = 0 < self.inbox.missing() && !self.memory.is_contended();
+            self.stream.anticipate(if may_await_whole_frame { self.inbox.missing() } else { 0 })?;
+            let is_reading = !is_stopping && self.outbox.len() < PENDING_RESPONSES_MAX;
+            last_active_at = tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => {
                     self.write(meter, reply).await?;
@@ -393,10 +393,10 @@ impl Connection {
                 }
                 ready = self.stream.readable(), if is_reading => {
                     ready?;
-                    if let Some(size) = self.buffer_needed() {
+                    if let Some(size) = self.buffer_size_to_reserve() {
                         self.reserve_buffer(size).await?;
                         if self.inbox.reserved() < size || self.muted_until.is_some() {
-                            active_at = Instant::now();
+                            last_active_at = Instant::now();
                             continue;
                         }
                     }
@@ -407,31 +407,31 @@ impl Connection {
                     self.read_at
                 }
                 // The timer is not reset for each request. When it fires, this branch measures the real idle time and sets it again.
-                () = &mut idle => {
-                    let idle_for = active_at.elapsed();
-                    if self.idle_max <= idle_for {
+                () = &mut idle_timer => {
+                    let idle_for = last_active_at.elapsed();
+                    if self.idle_timeout <= idle_for {
                         return Err(CloseReason::Idle);
                     }
-                    if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
+                    if IDLE_BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.memory.free_buffer(&mut self.inbox);
                         self.inbox = FrameBuffer::default();
                         self.outbox.shrink();
                     }
-                    let mut next = next_idle_check(active_at, idle_for, self.idle_max);
+                    let mut next = next_idle_check(last_active_at, idle_for, self.idle_timeout);
                     if !self.memory.is_empty() {
-                        next = next.min(active_at + idle_for + TICK);
-                        if self.memory.tick_reading(&mut self.inbox, is_reading) {
+                        next = next.min(last_active_at + idle_for + TICK);
+                        if self.memory.tick_while_reading(&mut self.inbox, is_reading) {
                             let reason = "the client sends a request too slowly";
-                            return Err(memory::evict(&self.broker.budget, reason));
+                            return Err(memory::record_eviction(&self.broker.budget, reason));
                         }
                     }
-                    idle.as_mut().reset(next.into());
+                    idle_timer.as_mut().reset(next.into());
                     continue;
                 }
             };
-            let period = if self.memory.is_empty() { BUFFER_TIMEOUT } else { TICK };
-            if period < idle.deadline().duration_since(active_at.into()) {
-                idle.as_mut().reset((active_at + period.min(self.idle_max)).into());
+            let period = if self.memory.is_empty() { IDLE_BUFFER_TIMEOUT } else { TICK };
+            if period < idle_timer.deadline().duration_since(last_active_at.into()) {
+                idle_timer.as_mut().reset((last_active_at + period.min(self.idle_timeout)).into());
             }
         }
     }
@@ -451,8 +451,8 @@ impl Connection {
 
     /// Serves every whole request in the buffer.
     async fn serve_buffered(&mut self) -> Result<(), CloseReason> {
-        while self.outbox.len() < WAITING_MAX && self.muted_until.is_none() {
-            let next = self.inbox.next(self.frame_max).map_err(|err| {
+        while self.outbox.len() < PENDING_RESPONSES_MAX && self.muted_until.is_none() {
+            let next = self.inbox.next(self.request_size_max).map_err(|err| {
                 self.activity.record_oversized(err, self.inbox.arrived());
                 CloseReason::Protocol(err.to_string())
             })?;
@@ -474,7 +474,7 @@ impl Connection {
             software: self.software,
             node: None,
             principal: self.principal.clone(),
-            by_token: self.session.as_ref().is_some_and(|session| session.is_by_token()),
+            by_token: self.session.as_ref().is_some_and(|session| session.uses_delegation_token()),
             access: access.observed_by(&self.activity),
             peer: self.peer.ip(),
             port: self.peer.port(),
@@ -486,7 +486,7 @@ impl Connection {
     }
 
     /// Gives the header the connection's own copy of the client id. A slice of the frame would keep the whole frame in memory.
-    fn note_client_id(&mut self, header: &mut RequestHeader) {
+    fn update_client_id(&mut self, header: &mut RequestHeader) {
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
             self.activity.set_client_id(self.client_id.as_deref());
@@ -496,7 +496,7 @@ impl Connection {
         header.client_id.clone_from(&self.client_id);
     }
 
-    fn invalid(&self, err: &DecodeError) -> CloseReason {
+    fn reject_invalid_request(&self, err: &DecodeError) -> CloseReason {
         self.activity.record_invalid_request(err);
         CloseReason::Protocol(err.to_string())
     }
@@ -507,19 +507,19 @@ impl Connection {
         // A multiplexed call outlives the reads that follow it, and must not keep their buffer alive.
         let frame = if self.is_multiplexed { bytes::Bytes::copy_from_slice(&frame) } else { frame };
         // In a cluster the request may have to be forwarded to the controller unchanged.
-        let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
-        let checked = request::check(frame).map_err(|err| self.invalid(&err))?;
+        let frame_to_forward = (!self.broker.link().is_alone()).then(|| frame.clone());
+        let checked = request::check(frame).map_err(|err| self.reject_invalid_request(&err))?;
         let api_key = checked.header().api_key;
-        self.memory.begin(api_key);
+        self.memory.begin_request(api_key);
         let grant = self.reserve_decoded(&checked, size).await?;
-        let mut request = checked.decode().map_err(|err| self.invalid(&err))?;
+        let mut request = checked.decode().map_err(|err| self.reject_invalid_request(&err))?;
         if let Some(step) = self.check_session(&request) {
             let header = RequestHeader { client_id: None, ..request.header };
-            drop((request, forwardable, grant));
-            self.memory.finish(&mut self.inbox);
+            drop((request, frame_to_forward, grant));
+            self.memory.finish_request(&mut self.inbox);
             return Box::pin(self.reauthenticate(&header, step)).await;
         }
-        self.note_client_id(&mut request.header);
+        self.update_client_id(&mut request.header);
         if let RequestBody::ApiVersions(body) = &request.body {
             self.software = Software::of(body);
             count_software(&self.broker, &self.activity, body, &self.software_token);
@@ -548,16 +548,16 @@ impl Connection {
                 }
                 _ => false,
             },
-            grant: grant.map(|grant| self.memory.hold(grant)),
+            grant: grant.map(|grant| self.memory.hold_grant(grant)),
             read_at: self.read_at,
-            handled_at: ctx.received_at,
-            parked_at: None,
-            queued_at: None,
+            handler_started_at: ctx.received_at,
+            delayed_at: None,
+            response_queued_at: None,
         };
-        if let RequestBody::Codec(RequestKind::BrokerHeartbeat(beat)) = &request.body
+        if let RequestBody::Codec(RequestKind::BrokerHeartbeat(heartbeat)) = &request.body
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION)
         {
-            self.heartbeat_sender = Some((beat.broker_id.0, beat.broker_epoch));
+            self.heartbeat_sender = Some((heartbeat.broker_id.0, heartbeat.broker_epoch));
         }
         if api_key == ApiKey::ApiVersions {
             self.is_witness |= ctx.node == Some(NodeClient::Witness);
@@ -565,32 +565,32 @@ impl Connection {
         } else if self.is_witness {
             return Err(CloseReason::Protocol(format!("a witness has sent {api_key:?}")));
         } else if self.is_multiplexed {
-            return self.spawn_call(ctx, request, meter);
+            return self.spawn_multiplexed_call(ctx, request, meter);
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
-        self.memory.limit_wait(&mut request);
+        self.memory.limit_share_fetch_wait(&mut request);
         let broker = &self.broker;
         let activity = Some(&self.activity);
         let dispatched =
-            match forwardable.filter(|_| forwarding::applies_to(broker, &ctx, &request)) {
+            match frame_to_forward.filter(|_| forwarding::should_forward(broker, &ctx, &request)) {
                 Some(frame) => forwarding::forward(broker, ctx, request, activity, frame),
                 None => dispatch::dispatch(broker, ctx, request, activity, self.memory.held()),
             };
         if !matches!(dispatched, DispatchOutcome::InOrder(_)) {
-            self.memory.finish(&mut self.inbox);
+            self.memory.finish_request(&mut self.inbox);
         }
-        match dispatched.charged(usage) {
+        match dispatched.charge_to(usage) {
             DispatchOutcome::Ready(reply) if self.outbox.is_empty() => {
                 self.write(meter, reply).await?
             }
             DispatchOutcome::Ready(reply) => {
-                meter.queued_at = Some(Instant::now());
+                meter.response_queued_at = Some(Instant::now());
                 self.outbox.push(meter, reply);
             }
             DispatchOutcome::InOrder(pending) => {
                 // The next request must wait until this one is done, but earlier responses may be sent meanwhile.
                 if meter.api_key == ApiKey::Fetch {
-                    meter.parked_at = Some(Instant::now());
+                    meter.delayed_at = Some(Instant::now());
                 }
                 self.outbox.push_pending(meter, pending);
                 match meter.api_key {
@@ -601,8 +601,8 @@ impl Connection {
                     _ => self.drain_outbox().await?,
                 }
             }
-            DispatchOutcome::Later(pending) => {
-                meter.parked_at = Some(Instant::now());
+            DispatchOutcome::Pipelined(pending) => {
+                meter.delayed_at = Some(Instant::now());
                 self.outbox.push_pending(meter, pending);
             }
         }
@@ -628,19 +628,19 @@ fn count_software(
     }
 }
 
-/// Returns the time of the next idle check, for a connection that has been idle for `idle_for` since `active_at`.
-/// The first check frees the buffer, and later ones enforce `idle_max`.
-fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -> Instant {
-    let next = if idle_for < BUFFER_TIMEOUT {
-        BUFFER_TIMEOUT
+/// Returns the time of the next idle check, for a connection that has been idle for `idle_for` since `last_active_at`.
+/// The first check frees the buffer, and later ones enforce `idle_timeout`.
+fn next_idle_check(last_active_at: Instant, idle_for: Duration, idle_timeout: Duration) -> Instant {
+    let next = if idle_for < IDLE_BUFFER_TIMEOUT {
+        IDLE_BUFFER_TIMEOUT
     } else {
-        idle_for.saturating_add(IDLE_CHECK_MAX)
+        idle_for.saturating_add(IDLE_CHECK_INTERVAL_MAX)
     };
-    active_at + next.min(idle_max)
+    last_active_at + next.min(idle_timeout)
 }
 
 /// Completes [`HALF_CLOSED_TIMEOUT`] after the client has closed its side of the connection.
-async fn half_closed(socket: &TcpStream) {
+async fn wait_for_half_close(socket: &TcpStream) {
     platform::socket::closed(socket).await;
     tokio::time::sleep(HALF_CLOSED_TIMEOUT).await;
 }
@@ -654,12 +654,12 @@ mod tests {
         let now = Instant::now();
         let minute = Duration::from_secs(60);
         let checks = [
-            (Duration::ZERO, minute, BUFFER_TIMEOUT),
-            (BUFFER_TIMEOUT, minute, minute),
-            (Duration::ZERO, BUFFER_TIMEOUT / 2, BUFFER_TIMEOUT / 2),
+            (Duration::ZERO, minute, IDLE_BUFFER_TIMEOUT),
+            (IDLE_BUFFER_TIMEOUT, minute, minute),
+            (Duration::ZERO, IDLE_BUFFER_TIMEOUT / 2, IDLE_BUFFER_TIMEOUT / 2),
         ];
-        for (idle_for, idle_max, after) in checks {
-            assert_eq!(next_idle_check(now, idle_for, idle_max), now + after);
+        for (idle_for, idle_timeout, after) in checks {
+            assert_eq!(next_idle_check(now, idle_for, idle_timeout), now + after);
         }
     }
 
@@ -667,9 +667,9 @@ mod tests {
     #[test]
     fn a_connection_without_an_idle_timeout_is_checked_daily() {
         let now = Instant::now();
-        assert_eq!(next_idle_check(now, Duration::ZERO, Duration::MAX), now + BUFFER_TIMEOUT);
+        assert_eq!(next_idle_check(now, Duration::ZERO, Duration::MAX), now + IDLE_BUFFER_TIMEOUT);
         let day = Duration::from_secs(24 * 3600);
-        for idle_for in [BUFFER_TIMEOUT, day, 365 * day] {
+        for idle_for in [IDLE_BUFFER_TIMEOUT, day, 365 * day] {
             let next = next_idle_check(now, idle_for, Duration::MAX);
             assert!(now + idle_for + day <= next, "{idle_for:?}");
         }

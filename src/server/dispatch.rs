@@ -1,8 +1,8 @@
 //! The table that gives each request its handler.
 //!
 //! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
-//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::api::versions` either,
-//! so it never arrives.
+//! metrics, the record of refusals, encoding and ordering happen around it. An API without a row is not in `protocol::api::versions`
+//! either, so its requests never get here.
 //!
 //! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
 //! other handler authorizes its own request.
@@ -42,19 +42,19 @@ use crate::{
 
 /// Starts to serve a request. Produce and Fetch bypass the table, so that they allocate no future unless they have to wait.
 ///
-/// `activity` belongs to the connection that carried the request, if one did, and `held` is that connection's memory.
+/// `activity` belongs to the connection that carried the request, if one did, and `held_memory` is that connection's memory.
 pub(super) fn dispatch(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
-    held: HeldMemory,
+    held_memory: HeldMemory,
 ) -> DispatchOutcome {
     let DecodedRequest { header, body } = request;
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
-            fetch(broker, &ctx, header, req, activity, held)
+            fetch(broker, &ctx, header, req, activity, held_memory)
         }
         // Clients turn to another broker after a disconnect, but may retry at the same one after an error.
         Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.disks().is_metadata_stale() => {
@@ -88,15 +88,15 @@ macro_rules! table {
                 body => DispatchOutcome::InOrder(Box::pin(async move {
                     let ($broker, $ctx) = (&call.broker, &call.ctx);
                     let (Some($controller), Codec(req)) = ($broker.link().own(), &body) else {
-                        return call.unhandled();
+                        return call.no_handler_reply();
                     };
                     if let Err(forbidden) = $broker.admit_node($ctx) {
                         let refusal = error_response::for_request(req, forbidden.into());
-                        return refusal.map_or_else(|| call.unhandled(), |refusal| call.reply(NodesOnly(refusal)));
+                        return refusal.map_or_else(|| call.no_handler_reply(), |refusal| call.reply(NodesOnly(refusal)));
                     }
                     match body {
                         $($internal => call.reply($internal_response),)*
-                        _ => call.unhandled(),
+                        _ => call.no_handler_reply(),
                     }
                 })),
             }
@@ -189,7 +189,7 @@ table! {
         Codec(Req::DeleteShareGroupOffsets(req)) => delete_share_group_offsets::handle(broker, ctx, req).await,
         RequestBody::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
         RequestBody::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
-        RequestBody::Console(req) => relay::serve_remote(broker, ctx, req).await,
+        RequestBody::Console(req) => relay::serve_from_other_broker(broker, ctx, req).await,
     }
     // Requests from other nodes to this node's controller. The macro authorizes them for all rows, and an inactive controller refuses them.
     controller {
@@ -245,37 +245,43 @@ fn produce(
             usage.as_ref(),
             outcome,
         )),
-        ProduceStage::Preparing(preparing) => {
+        ProduceStage::Preparing(pending_append) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             DispatchOutcome::InOrder(Box::pin(async move {
-                let outcome = preparing.respond(&broker, activity.as_deref()).await;
+                let outcome = pending_append.append_and_respond(&broker, activity.as_deref()).await;
                 produce_reply(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
             }))
         }
-        ProduceStage::Flushing(waiting) => {
+        ProduceStage::Flushing(delayed) => {
             let broker = Arc::clone(broker);
             DispatchOutcome::InOrder(Box::pin(async move {
-                produce_reply(&broker, &header, None, usage.as_ref(), waiting.flush().await)
+                produce_reply(
+                    &broker,
+                    &header,
+                    None,
+                    usage.as_ref(),
+                    delayed.wait_for_flush().await,
+                )
             }))
         }
-        ProduceStage::Waiting(waiting) => {
+        ProduceStage::Waiting(delayed) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             // The quota is charged now, because the records are in the log whether or not the client waits for the response.
             let throttling = usage.map(|usage| usage.charge_produce(true));
             let throttle_time_ms = throttling
                 .as_ref()
-                .map_or(0, |charged| throttle_time::in_ms(charged.throttle_time));
+                .map_or(0, |throttling| throttle_time::in_ms(throttling.throttle_time));
             let pending = Box::pin(async move {
-                let mut response = waiting.respond(&broker).await;
+                let mut response = delayed.wait_and_respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
                 let request = (&header, &Inputs::default());
                 Reply::new(&broker, request, activity.as_deref(), None, response)
-                    .charged(throttling)
+                    .with_throttling(throttling)
             });
             if throttle_time_ms == 0 {
-                DispatchOutcome::Later(pending)
+                DispatchOutcome::Pipelined(pending)
             } else {
                 DispatchOutcome::InOrder(pending)
             }
@@ -296,7 +302,7 @@ fn produce_reply(
             Reply::new(broker, request, activity.map(Arc::as_ref), usage, response)
         }
         ProduceOutcome::NoResponse => {
-            Reply::None.charged(usage.map(|usage| usage.charge_produce(false)))
+            Reply::None.with_throttling(usage.map(|usage| usage.charge_produce(false)))
         }
         ProduceOutcome::Close(reason) => Reply::Close(reason),
     }
@@ -309,7 +315,7 @@ fn fetch(
     header: RequestHeader,
     req: FetchRequest,
     activity: Option<&Arc<Activity>>,
-    held: HeldMemory,
+    held_memory: HeldMemory,
 ) -> DispatchOutcome {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
     let reply =
@@ -330,15 +336,15 @@ fn fetch(
                 });
             }
             let encoded = protocol::response::fetch_to_frame(&header, response);
-            Reply::encoded(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
+            Reply::from_frame(encoded.map(|encoded| (encoded, fetched.slices)), fetched.throttling)
         };
     match fetch::start(broker, ctx, req) {
         FetchStage::Ready(fetched) => DispatchOutcome::Ready(reply(broker, activity, fetched)),
-        FetchStage::Waiting(waiting) => {
+        FetchStage::Waiting(delayed) => {
             let broker = Arc::clone(broker);
             let activity = activity.cloned();
             DispatchOutcome::InOrder(Box::pin(async move {
-                let fetched = waiting.wait(held).await;
+                let fetched = delayed.wait(held_memory).await;
                 reply(&broker, activity.as_ref(), fetched)
             }))
         }

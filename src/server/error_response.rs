@@ -13,15 +13,15 @@ use protocol::error::{ErrorCode, sentence};
 
 /// Builds the response that refuses the whole request with `code`. Returns `None` for an API that is not listed here.
 pub(super) fn for_request(body: &Req, code: ErrorCode) -> Option<Res> {
-    macro_rules! refused {
+    macro_rules! with_top_level_error {
         ($($api:ident)+) => {
             match body {
                 $(Req::$api(req) => Some(Res::$api(empty_response(req).with_error_code(code.code()))),)+
-                _ => for_each_item(body, code),
+                _ => with_error_per_item(body, code),
             }
         };
     }
-    refused! {
+    with_top_level_error! {
         AddOffsetsToTxn AddRaftVoter AllocateProducerIds AlterPartition AlterPartitionReassignments AssignReplicasToDirs
         BeginQuorumEpoch BrokerHeartbeat BrokerRegistration ConsumerGroupHeartbeat ControllerRegistration CreateDelegationToken
         DescribeAcls DescribeClientQuotas DescribeCluster DescribeDelegationToken DescribeQuorum DescribeUserScramCredentials
@@ -36,7 +36,7 @@ fn empty_response<R: kafka_protocol::protocol::Request<Response: Default>>(_: &R
 }
 
 /// Builds the responses that have an error code for each item of the request.
-fn for_each_item(body: &Req, code: ErrorCode) -> Option<Res> {
+fn with_error_per_item(body: &Req, code: ErrorCode) -> Option<Res> {
     let error_code = code.code();
     let message = || sentence(code).map(Into::into);
     Some(match body {

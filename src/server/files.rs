@@ -52,20 +52,20 @@ pub(super) async fn send_bytes(
 }
 
 /// Writes a response whose holes are filled from files. Without TLS, the records go from the page cache to the socket without a copy.
-pub(super) async fn send(
+pub(super) async fn send_with_slices(
     stream: &mut Stream,
     encoded: &EncodedResponse,
     slices: &[LogSlice],
     progress: &SendProgress,
 ) -> io::Result<()> {
     match stream {
-        Stream::Plain(socket) => send_files(socket, encoded, slices, progress).await,
+        Stream::Plain(socket) => send_slices_zero_copy(socket, encoded, slices, progress).await,
         // The future is boxed, because its state would otherwise enlarge every connection.
-        Stream::Tls(_) => Box::pin(copy_files(stream, encoded, slices, progress)).await,
+        Stream::Tls(_) => Box::pin(send_slices_over_tls(stream, encoded, slices, progress)).await,
     }
 }
 
-async fn copy_files(
+async fn send_slices_over_tls(
     stream: &mut Stream,
     encoded: &EncodedResponse,
     slices: &[LogSlice],
@@ -80,9 +80,9 @@ async fn copy_files(
         let slice = &slices[hole.index];
         let mut sent = 0;
         while sent < hole.size {
-            let count = slice.copy(sent, block.room(hole.size - sent))?;
+            let count = slice.copy(sent, block.free_space(hole.size - sent))?;
             if count == 0 {
-                return Err(truncated());
+                return Err(truncated_file_error());
             }
             sent += count;
             block.advance(stream, count).await?;
@@ -101,12 +101,12 @@ struct TlsBlock<'a> {
 
 impl TlsBlock<'_> {
     /// Returns the free part of the block, up to `size` bytes.
-    fn room(&mut self, size: usize) -> &mut [u8] {
+    fn free_space(&mut self, size: usize) -> &mut [u8] {
         let end = self.bytes.len().min(self.filled + size);
         &mut self.bytes[self.filled..end]
     }
 
-    /// Notes that the caller has written `count` bytes into [`Self::room`], and sends the block if it is full.
+    /// Records that the caller has written `count` bytes into [`Self::free_space`], and sends the block if it is full.
     async fn advance(&mut self, stream: &mut Stream, count: usize) -> io::Result<()> {
         self.filled += count;
         if self.filled == self.bytes.len() {
@@ -119,7 +119,7 @@ impl TlsBlock<'_> {
 
     async fn push(&mut self, stream: &mut Stream, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let count = io::Read::read(&mut bytes, self.room(TLS_WRITE_MAX))?;
+            let count = io::Read::read(&mut bytes, self.free_space(TLS_WRITE_MAX))?;
             self.advance(stream, count).await?;
         }
         Ok(())
@@ -128,11 +128,11 @@ impl TlsBlock<'_> {
 
 /// Returns the error for a file that was truncated after the response was built. The frame cannot be completed, so the client must discard
 /// it.
-fn truncated() -> io::Error {
+fn truncated_file_error() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
 }
 
-async fn send_files(
+async fn send_slices_zero_copy(
     socket: &mut TcpStream,
     encoded: &EncodedResponse,
     slices: &[LogSlice],
@@ -150,7 +150,7 @@ async fn send_files(
             let count =
                 socket.async_io(Interest::WRITABLE, || slice.send(socket.as_fd(), sent)).await?;
             if count == 0 {
-                return Err(truncated());
+                return Err(truncated_file_error());
             }
             sent += count;
             progress.add(count);

@@ -37,9 +37,11 @@ const REMOTE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Whether this request has to be [forwarded](forward) to the active controller. A node that is its cluster's only controller does not call
 /// this.
-pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
+pub(super) fn should_forward(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
     match (ctx.role, &request.body) {
-        (Role::Broker, _) => is_for_controllers(request) && !is_refused_here(broker, ctx, request),
+        (Role::Broker, _) => {
+            is_controller_request(request) && !is_refused_locally(broker, ctx, request)
+        }
         // The active controller hands over before it is removed. Its client expects the outcome, and does not retry at the successor.
         (Role::Controller, RequestBody::Codec(Req::RemoveRaftVoter(req))) => {
             req.voter_id == broker.node_id() && broker.link().active().is_some()
@@ -49,7 +51,7 @@ pub(super) fn applies_to(broker: &Broker, ctx: &Context, request: &DecodedReques
 }
 
 /// Whether the active controller serves this request, and not the broker that received it. Logger levels are each broker's own.
-fn is_for_controllers(request: &DecodedRequest) -> bool {
+fn is_controller_request(request: &DecodedRequest) -> bool {
     match &request.body {
         RequestBody::Codec(Req::IncrementalAlterConfigs(req)) => {
             let mut resources = req.resources.iter();
@@ -60,8 +62,8 @@ fn is_for_controllers(request: &DecodedRequest) -> bool {
     }
 }
 
-/// Whether this broker refuses a request that [`is_for_controllers`], for a reason that controllers cannot see.
-fn is_refused_here(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
+/// Whether this broker refuses a [controller request](is_controller_request), for a reason that controllers cannot see.
+fn is_refused_locally(broker: &Broker, ctx: &Context, request: &DecodedRequest) -> bool {
     match &request.body {
         RequestBody::Codec(Req::AlterConfigs(req)) => {
             let mut changes = req.resources.iter().map(api::alter_configs::change);
@@ -91,30 +93,33 @@ pub(super) fn forward(
     let activity = activity.cloned();
     DispatchOutcome::InOrder(Box::pin(async move {
         let activity = activity.as_ref();
-        let started = match &request.body {
+        let new_payload_checks = match &request.body {
             RequestBody::Codec(body) => NewPayloadChecks::by_request(&broker, body),
             _ => NewPayloadChecks::default(),
         };
-        if !started.refusals(&broker, &ctx).await.is_empty() {
-            return serve_here(&broker, ctx, request, activity).await;
+        if !new_payload_checks.refusals(&broker, &ctx).await.is_empty() {
+            return serve_locally(&broker, ctx, request, activity).await;
         }
         let link = broker.link();
-        let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
+        let deadline = ctx.received_at + request_timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
             let reply = match link.locate(deadline).await {
                 Ok(Location::Here) => {
-                    serve_if_active(&broker, ctx.clone(), request.clone(), activity).await
+                    serve_if_active_controller(&broker, ctx.clone(), request.clone(), activity)
+                        .await
                 }
                 Ok(remote) => {
                     let forwarded = link.forward(&remote, frame.clone(), &ctx);
                     let response =
                         tokio::time::timeout_at((deadline + REMOTE_GRACE_PERIOD).into(), forwarded);
                     response.await.unwrap_or_default().map(|response| match response {
-                        Ok(response) => relay(&broker, &ctx, &request.header, activity, response),
-                        Err(why) => Reply::Close(why),
+                        Ok(response) => {
+                            relay_response(&broker, &ctx, &request.header, activity, response)
+                        }
+                        Err(reason) => Reply::Close(reason),
                     })
                 }
-                Err(_) => return serve_here(&broker, ctx, request, activity).await,
+                Err(_) => return serve_locally(&broker, ctx, request, activity).await,
             };
             match reply {
                 Some(reply) => return reply,
@@ -124,17 +129,17 @@ pub(super) fn forward(
     }))
 }
 
-async fn serve_here(
+async fn serve_locally(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
 ) -> Reply {
-    dispatch(broker, ctx, request, activity, HeldMemory::default()).reply().await
+    dispatch(broker, ctx, request, activity, HeldMemory::default()).into_reply().await
 }
 
 /// Returns the time that the client allows the controllers for this request.
-fn timeout(request: &DecodedRequest) -> Duration {
+fn request_timeout(request: &DecodedRequest) -> Duration {
     let RequestBody::Codec(body) = &request.body else {
         return CONTROLLER_TIMEOUT;
     };
@@ -155,7 +160,7 @@ fn timeout(request: &DecodedRequest) -> Duration {
 /// Passes a remote controller's response on unchanged. The connection is muted for at least the throttle time in it.
 ///
 /// Its errors are recorded here, because a node that is only a controller reports nothing to the console.
-fn relay(
+fn relay_response(
     broker: &Broker,
     ctx: &Context,
     header: &RequestHeader,
@@ -168,11 +173,11 @@ fn relay(
         activity.record_response(broker, header.api_key, &Inputs::default(), &*decoded);
     }
     let throttling = ctx.usage.as_ref().map(|usage| {
-        let mut remote_ms =
+        let mut remote_throttle_time_ms =
             throttle_time::from_controller_response(header.api_key, header.version, &response);
-        throttle_time::raise(&mut remote_ms, usage.charge_request())
+        throttle_time::raise(&mut remote_throttle_time_ms, usage.charge_request())
     });
-    Reply::Bytes(response).charged(throttling)
+    Reply::Bytes(response).with_throttling(throttling)
 }
 
 /// Serves the request in an envelope as if its client had sent it here.
@@ -183,10 +188,10 @@ pub(super) async fn serve_envelope(
 ) -> EnvelopeResponse {
     let frame = async {
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
-        let reply = if is_for_controllers(&request) {
-            serve_if_active(broker, ctx, request, None).await
+        let reply = if is_controller_request(&request) {
+            serve_if_active_controller(broker, ctx, request, None).await
         } else {
-            Some(serve_here(broker, ctx, request, None).await)
+            Some(serve_locally(broker, ctx, request, None).await)
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;
@@ -195,29 +200,29 @@ pub(super) async fn serve_envelope(
     envelope::pack(frame.await)
 }
 
-/// Lets this node's controller serve a request that [`is_for_controllers`]. Returns `None` if another controller is active.
-async fn serve_if_active(
+/// Lets this node's controller serve a [controller request](is_controller_request). Returns `None` if another controller is active.
+async fn serve_if_active_controller(
     broker: &Arc<Broker>,
     ctx: Context,
     request: DecodedRequest,
     activity: Option<&Arc<Activity>>,
 ) -> Option<Reply> {
     let mut call = HandlerCall::new(broker, ctx, (request.header, &request.body), activity);
-    call.withholds = is_from_inactive_controller;
-    match dispatch::handle(call, request.body).reply().await {
+    call.should_withhold = is_from_inactive_controller;
+    match dispatch::handle(call, request.body).into_reply().await {
         Reply::None => None,
         reply => Some(reply),
     }
 }
 
 fn is_from_inactive_controller(call: &HandlerCall, response: &dyn Response) -> bool {
-    let inactive = match call.header.api_key {
+    let inactive_error = match call.header.api_key {
         ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
             ErrorCode::NotLeaderOrFollower
         }
         _ => ErrorCode::NotController,
     };
     let mut is_inactive = false;
-    response.error_codes(&mut |code| is_inactive |= code == inactive.code());
+    response.error_codes(&mut |code| is_inactive |= code == inactive_error.code());
     is_inactive && !call.broker.link().is_alone()
 }

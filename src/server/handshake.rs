@@ -43,7 +43,7 @@ pub(super) async fn accept(
 pub(super) fn record_failure(
     broker: &Broker,
     activity: &Activity,
-    counts: &ListenerMetrics,
+    listener_metrics: &ListenerMetrics,
     failure: &ConnectError,
 ) {
     let peer = activity.address;
@@ -51,7 +51,7 @@ pub(super) fn record_failure(
     // A disconnect during the handshake is no TLS failure: load balancers check in this way whether the port is open.
     let is_refusal = matches!(failure, ConnectError::Handshake(_));
     if is_refusal {
-        counts.count_failed_authentication(None);
+        listener_metrics.count_failed_authentication(None);
         activity.record_failed_authentication("TLS", &failure.to_string());
     }
     if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The backoff after `accept` has failed, usually because the system had no descriptor or memory for a connection.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The socket of one named listener. It begins as a [`ReservedPort`] that refuses connections, until [`Listener::listen`] opens it.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Listener {
         let Some(mut close_signal) = broker.listeners.close_signal(&self.name) else {
             return;
         };
-        let counts = broker.metrics().listener(&self.name);
+        let listener_metrics = broker.metrics().listener(&self.name);
         let stopping = broker.stopping();
         tokio::pin!(stopping);
         let mut rate = Rate::default();
@@ -102,14 +102,14 @@ impl Listener {
             // A dual-stack socket reports IPv4 peers as IPv4-mapped IPv6 addresses. Operators do not write those into a configuration, or
             // recognise them in a list of group members.
             let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-            let pause = self.throttle_time(&broker, &mut rate);
-            if !pause.is_zero() {
+            let throttle_time = self.throttle_time(&broker, &mut rate);
+            if !throttle_time.is_zero() {
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => counts.blocked(pause),
+                    () = tokio::time::sleep(throttle_time) => listener_metrics.blocked(throttle_time),
                     () = &mut stopping => return,
                 }
             }
-            self.spawn_connection(&broker, &counts, socket, peer);
+            self.spawn_connection(&broker, &listener_metrics, socket, peer);
         }
         let name = Arc::clone(&self.name);
         // The thread that removes the listener waits for `close_signal` to be dropped, so the socket and the connections go first.
@@ -123,13 +123,14 @@ impl Listener {
     fn throttle_time(&self, broker: &Broker, rate: &mut Rate) -> Duration {
         let config = broker.config();
         let quotas = &broker.quotas;
-        let is_exempt = admission::is_for_nodes(&config, &self.name, self.role);
+        let is_exempt = admission::is_only_for_nodes(&config, &self.name, self.role);
         let broker_limit = config.max_connection_creation_rate.filter(|_| !is_exempt);
         let listener_limit = config.limits_of(&self.name).max_connection_creation_rate;
-        let broker_wait = broker_limit.map(|limit| quotas.charge_broker_connection(limit.into()));
-        let listener_wait =
+        let broker_throttle_time =
+            broker_limit.map(|limit| quotas.charge_broker_connection(limit.into()));
+        let listener_throttle_time =
             listener_limit.map(|limit| quotas.charge_listener_connection(rate, limit.into()));
-        broker_wait.max(listener_wait).unwrap_or_default()
+        broker_throttle_time.max(listener_throttle_time).unwrap_or_default()
     }
 
     /// Accepts the next connection, and retries after errors.
@@ -150,7 +151,7 @@ impl Listener {
                 Err(err) => {
                     // The usual cause is a lack of file descriptors, so the listener waits for some to be freed.
                     warn!(listener = &*self.name, %err, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -160,7 +161,7 @@ impl Listener {
     fn spawn_connection(
         &self,
         broker: &Arc<Broker>,
-        counts: &Arc<ListenerMetrics>,
+        listener_metrics: &Arc<ListenerMetrics>,
         socket: TcpStream,
         peer: SocketAddr,
     ) {
@@ -169,32 +170,37 @@ impl Listener {
         else {
             return;
         };
-        counts.created.fetch_add(1, Relaxed);
-        let open = OpenConnection(Arc::clone(counts));
+        listener_metrics.created.fetch_add(1, Relaxed);
+        let open_connection = OpenConnection(Arc::clone(listener_metrics));
         let id = admission.permit.id;
         let voters = match self.role {
             Role::Broker => None,
             Role::Controller => broker.link().voters().cloned(),
         };
-        let server = Arc::clone(broker);
+        let task_broker = Arc::clone(broker);
         let tls = self.tls();
         let sasl = self.sasl.clone();
         let name = Arc::clone(&self.name);
         let role = self.role;
-        let watched = admission.permit.watch(&socket, peer);
-        let expiry = admission.expiry();
+        let watched_socket = admission.permit.watch(&socket, peer);
+        let provisional_timeout = admission.start_provisional_timeout();
         let serve = async move {
-            let activity = Activity::new(&server.services.events, peer, &name);
+            let activity = Activity::new(&task_broker.services.events, peer, &name);
             let pending = match handshake::accept(socket, tls.as_deref(), sasl.is_some()).await {
                 Ok(pending) => pending,
                 Err(failure) => {
-                    return handshake::record_failure(&server, &activity, &open.0, &failure);
+                    return handshake::record_failure(
+                        &task_broker,
+                        &activity,
+                        &open_connection.0,
+                        &failure,
+                    );
                 }
             };
             if role == Role::Broker {
                 admission.permit.list(&activity);
             }
-            let mut connection = Connection::new(server, pending, admission, activity, role);
+            let mut connection = Connection::new(task_broker, pending, admission, activity, role);
             // The future is boxed, because authentication ends soon and its state would enlarge the task for as long as that lives.
             if let Some(sasl) = sasl
                 && !Box::pin(connection.authenticate(sasl)).await
@@ -207,19 +213,19 @@ impl Listener {
                 }
                 _ => connection.serve().await,
             }
-            drop(open);
+            drop(open_connection);
         };
         let task = match role {
-            Role::Broker => run_queue::spawn(watched.serve(Box::pin(serve))),
+            Role::Broker => run_queue::spawn(watched_socket.serve(Box::pin(serve))),
             // Controllers' connections stay out of the run queue, so that votes and heartbeats do not wait behind appends.
             Role::Controller => task::spawn(serve),
         };
         let name = Arc::clone(&self.name);
         broker.connections.register_task(id, name, task.abort_handle());
-        if let Some(expiry) = expiry {
+        if let Some(provisional_timeout) = provisional_timeout {
             let task = task.abort_handle();
             task::spawn(async move {
-                if expiry.await {
+                if provisional_timeout.await {
                     task.abort();
                 }
             });

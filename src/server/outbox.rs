@@ -20,7 +20,7 @@ use crate::metrics::{Metrics, Served, Stages};
 
 enum OutboxSlot {
     Ready(Reply),
-    Waiting(PendingReply),
+    Pending(PendingReply),
 }
 
 /// Identifies a memory grant among those of its connection.
@@ -40,11 +40,11 @@ pub(super) struct RequestMeter {
     /// The time at which the request's last byte was read.
     pub(super) read_at: Instant,
     /// The time at which the handler began.
-    pub(super) handled_at: Instant,
+    pub(super) handler_started_at: Instant,
     /// The time at which the request began to wait for records, replicas or the disk, if it did.
-    pub(super) parked_at: Option<Instant>,
+    pub(super) delayed_at: Option<Instant>,
     /// The time at which the response was finished, if it then had to wait behind other responses.
-    pub(super) queued_at: Option<Instant>,
+    pub(super) response_queued_at: Option<Instant>,
 }
 
 impl RequestMeter {
@@ -61,13 +61,13 @@ impl RequestMeter {
         let served = Served {
             version: self.version,
             total: sending.end - self.read_at,
-            waited: until_sending(self.parked_at),
+            waited: until_sending(self.delayed_at),
             request_size: self.size,
             response_size,
         };
         let stages = Stages {
-            request_queue: self.handled_at - self.read_at,
-            response_queue: until_sending(self.queued_at),
+            request_queue: self.handler_started_at - self.read_at,
+            response_queue: until_sending(self.response_queued_at),
             response_send: sending.end - sending.start,
         };
         api.served_in(served, stages);
@@ -110,7 +110,7 @@ impl Outbox {
     }
 
     pub(super) fn push_pending(&mut self, meter: RequestMeter, pending: PendingReply) {
-        self.slots.push_back((meter, OutboxSlot::Waiting(pending)));
+        self.slots.push_back((meter, OutboxSlot::Pending(pending)));
     }
 
     /// Runs `reply` as a task of its own. Its result may overtake any other response.
@@ -175,7 +175,7 @@ impl Outbox {
             let reply = match self.slots.front_mut() {
                 None => return Poll::Pending,
                 Some((_, OutboxSlot::Ready(_))) => None,
-                Some((_, OutboxSlot::Waiting(pending))) => match pending.as_mut().poll(cx) {
+                Some((_, OutboxSlot::Pending(pending))) => match pending.as_mut().poll(cx) {
                     Poll::Ready(reply) => Some(reply),
                     Poll::Pending => return Poll::Pending,
                 },
@@ -208,9 +208,9 @@ mod tests {
             is_follower_fetch: false,
             grant: None,
             read_at: Instant::now(),
-            handled_at: Instant::now(),
-            parked_at: None,
-            queued_at: None,
+            handler_started_at: Instant::now(),
+            delayed_at: None,
+            response_queued_at: None,
         }
     }
 

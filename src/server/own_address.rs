@@ -9,28 +9,31 @@ pub(crate) async fn is_own_address(host: &str, port: u16, bound: &[SocketAddr]) 
         return false;
     };
     let mut addresses = addresses.peekable();
-    addresses.peek().is_some() && addresses.all(|to| bound.iter().any(|own| reaches(to, *own)))
+    addresses.peek().is_some()
+        && addresses.all(|target| bound.iter().any(|bound_address| reaches(target, *bound_address)))
 }
 
-fn reaches(to: SocketAddr, own: SocketAddr) -> bool {
+fn reaches(target: SocketAddr, bound_address: SocketAddr) -> bool {
     // Apache Kafka's sample files say `localhost`, and operators keep that when they bind another address of the machine.
-    let is_same_kind =
-        (to.is_ipv4(), to.ip().is_loopback()) == (own.is_ipv4(), own.ip().is_loopback());
-    let is_other_socket = is_same_kind && !own.ip().is_unspecified() && to.ip() != own.ip();
-    to.port() == own.port() && !is_other_socket && is_local(to)
+    let is_same_address_kind = (target.is_ipv4(), target.ip().is_loopback())
+        == (bound_address.is_ipv4(), bound_address.ip().is_loopback());
+    let is_other_socket = is_same_address_kind
+        && !bound_address.ip().is_unspecified()
+        && target.ip() != bound_address.ip();
+    target.port() == bound_address.port() && !is_other_socket && is_local(target)
 }
 
-/// Whether `to` is an address of this machine. The kernel routes to a local address from that same address. Connecting a UDP socket sends
-/// nothing.
-fn is_local(to: SocketAddr) -> bool {
-    let any: IpAddr = match to {
+/// Whether `target` is an address of this machine. The kernel routes to a local address from that same address. Connecting a UDP socket
+/// sends nothing.
+fn is_local(target: SocketAddr) -> bool {
+    let unspecified: IpAddr = match target {
         SocketAddr::V4(_) => [0_u8; 4].into(),
         SocketAddr::V6(_) => [0_u16; 8].into(),
     };
     let source = || {
-        let socket = UdpSocket::bind((any, 0))?;
-        socket.connect(to)?;
+        let socket = UdpSocket::bind((unspecified, 0))?;
+        socket.connect(target)?;
         socket.local_addr()
     };
-    to.ip().is_loopback() || source().is_ok_and(|source| source.ip() == to.ip())
+    target.ip().is_loopback() || source().is_ok_and(|source| source.ip() == target.ip())
 }

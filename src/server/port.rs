@@ -25,14 +25,15 @@ impl ReservedPort {
             "" => vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()],
             host => tokio::net::lookup_host((host, port)).await?.collect(),
         };
-        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+        let mut last_error =
+            io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
         for address in addresses {
             match Self::bind(address, sockets) {
                 Ok(port) => return Ok(port),
-                Err(err) => failed = err,
+                Err(err) => last_error = err,
             }
         }
-        Err(failed)
+        Err(last_error)
     }
 
     /// Returns the bound address. For port 0, it has the port that the system has chosen.
@@ -105,9 +106,9 @@ mod tests {
         drop(listener.accept().await.unwrap());
         drop(listener);
 
-        let again = || ReservedPort::reserve("127.0.0.1", address.port(), SOCKETS);
-        let port = again().await.unwrap();
-        assert_eq!(again().await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        let reserve_again = || ReservedPort::reserve("127.0.0.1", address.port(), SOCKETS);
+        let port = reserve_again().await.unwrap();
+        assert_eq!(reserve_again().await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
         port.listen().unwrap();
     }
 

@@ -28,10 +28,10 @@ use crate::{
 };
 
 /// The length in bytes of the size field that precedes a response on a connection.
-const SIZE_PREFIX: usize = 4;
+const SIZE_PREFIX_BYTES: usize = 4;
 
 /// The timeout of a request to a broker that runs Apache Kafka. The console has its own, shorter timeouts.
-const KAFKA_TIMEOUT: Duration = Duration::from_secs(30);
+const APACHE_KAFKA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Serves a request at this broker. `listener` is the Kafka listener whose addresses the responses advertise.
 pub(crate) async fn serve(
@@ -50,7 +50,7 @@ pub(crate) async fn serve(
 }
 
 /// Serves the request that the console of another broker has sent. That broker needs CLUSTER_ACTION, and vouches for the user.
-pub(super) async fn serve_remote(
+pub(super) async fn serve_from_other_broker(
     broker: &Arc<Broker>,
     ctx: &Context,
     req: ConsoleRequest,
@@ -58,8 +58,8 @@ pub(super) async fn serve_remote(
     let served = async {
         broker.admit_node(ctx)?;
         if req.query.as_deref() == Some(last_states::KEEP) {
-            let kept = broker.services.last_states.keep(&req.body, &broker.image());
-            return kept.map(|()| Bytes::new());
+            let stored = broker.services.last_states.keep(&req.body, &broker.image());
+            return stored.map(|()| Bytes::new());
         }
         let user = User {
             principal: Principal::parse(&req.principal).ok_or(ErrorCode::InvalidRequest)?,
@@ -105,8 +105,12 @@ pub(crate) async fn serve_for_kafka(
     let &RequestHeader { api_key, version, correlation_id, .. } = checked.header();
     messages::RequestHeader::decode(&mut frame, api_key.request_header_version(version))
         .map_err(io::Error::other)?;
-    let response =
-        broker.router().call_encoded(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
+    let response = broker.router().call_encoded(
+        Route::Broker(id),
+        (api_key, version),
+        &frame,
+        APACHE_KAFKA_TIMEOUT,
+    );
     let body = response.await.map_err(io::Error::other)?;
     let tagged_fields: &[u8] =
         if api_key.response_header_version(version) == 0 { &[] } else { &[0] };
@@ -131,14 +135,14 @@ async fn serve_frame(
         usage: usage.clone(),
         ..context(broker, user, listener, header.api_key)
     };
-    let dispatched = if !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request)
-    {
-        forwarding::forward(broker, ctx, request, None, frame)
-    } else {
-        dispatch(broker, ctx, request, None, HeldMemory::default())
-    };
+    let dispatched =
+        if !broker.link().is_alone() && forwarding::should_forward(broker, &ctx, &request) {
+            forwarding::forward(broker, ctx, request, None, frame)
+        } else {
+            dispatch(broker, ctx, request, None, HeldMemory::default())
+        };
     // The request runs in a task of its own, so that a change is finished even if the browser disconnects.
-    let reply = task::spawn(dispatched.charged(usage).reply()).await;
+    let reply = task::spawn(dispatched.charge_to(usage).into_reply()).await;
     let reply = match reply.or(Err(ErrorCode::UnknownServerError))? {
         Reply::Charged(reply, throttling) => {
             throttling.usage.charge_send_time();
@@ -149,7 +153,7 @@ async fn serve_frame(
         reply => reply,
     };
     let response = reply.into_bytes().ok_or(ErrorCode::UnknownServerError)?;
-    Ok(response.slice(SIZE_PREFIX..))
+    Ok(response.slice(SIZE_PREFIX_BYTES..))
 }
 
 fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Context {

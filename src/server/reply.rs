@@ -23,7 +23,7 @@ use crate::{
 
 /// The bytes that a connection sends for a request, or the action that it takes instead.
 pub(super) enum Reply {
-    /// No response is sent, because the request is a Produce with `acks=0`, or the response is [withheld](HandlerCall::withholds).
+    /// No response is sent, because the request is a Produce with `acks=0`, or the response is [withheld](HandlerCall::should_withhold).
     None,
     Bytes(Bytes),
     /// A Fetch response whose records are sent from segment files. Each of its placeholders (holes) is filled from one of the slices.
@@ -43,7 +43,7 @@ pub(super) enum DispatchOutcome {
     /// The connection serves no other request until the reply is ready.
     InOrder(PendingReply),
     /// The ordered part of the request is done, so the connection may serve the next request meanwhile.
-    Later(PendingReply),
+    Pipelined(PendingReply),
 }
 
 /// A request without its body: the arguments of its handler, and all that is needed to reply.
@@ -55,7 +55,7 @@ pub(super) struct HandlerCall {
     pub(super) activity: Option<Arc<Activity>>,
     inputs: Inputs,
     /// If this returns true for the response, the response is neither counted nor charged, and the reply is [`Reply::None`].
-    pub(super) withholds: fn(&HandlerCall, &dyn Response) -> bool,
+    pub(super) should_withhold: fn(&HandlerCall, &dyn Response) -> bool,
 }
 
 impl Reply {
@@ -71,24 +71,24 @@ impl Reply {
             activity.record_response(broker, header.api_key, inputs, &response);
         }
         let throttling = count_and_charge(broker, header, usage, &mut response);
-        Reply::encoded(response.into_frame(header), throttling)
+        Reply::from_frame(response.into_frame(header), throttling)
     }
 
     /// Wraps an encoded response. If the encoding has failed, the reply closes the connection.
-    pub(super) fn encoded(
+    pub(super) fn from_frame(
         frame: Result<Frame, EncodeError>,
         throttling: Option<Throttling>,
     ) -> Reply {
         match frame {
             Ok((encoded, _)) if encoded.holes.is_empty() => {
-                Reply::Bytes(encoded.head).charged(throttling)
+                Reply::Bytes(encoded.head).with_throttling(throttling)
             }
-            Ok((encoded, slices)) => Reply::Files(encoded, slices).charged(throttling),
+            Ok((encoded, slices)) => Reply::Files(encoded, slices).with_throttling(throttling),
             Err(err) => Reply::Close(format!("cannot encode the response: {err}")),
         }
     }
 
-    pub(super) fn charged(self, throttling: Option<Throttling>) -> Reply {
+    pub(super) fn with_throttling(self, throttling: Option<Throttling>) -> Reply {
         match throttling {
             None => self,
             Some(throttling) => Reply::Charged(Box::new(self), throttling),
@@ -125,7 +125,7 @@ impl Reply {
 
 impl DispatchOutcome {
     /// Charges the work that is still to be done to the client's quotas.
-    pub(super) fn charged(self, usage: Option<Arc<QuotaUsage>>) -> Self {
+    pub(super) fn charge_to(self, usage: Option<Arc<QuotaUsage>>) -> Self {
         let Some(usage) = usage else {
             return self;
         };
@@ -135,16 +135,18 @@ impl DispatchOutcome {
             Self::InOrder(pending) => {
                 Self::InOrder(Box::pin(async move { usage.measure(pending).await }))
             }
-            Self::Later(pending) => {
-                Self::Later(Box::pin(async move { usage.measure(pending).await }))
+            Self::Pipelined(pending) => {
+                Self::Pipelined(Box::pin(async move { usage.measure(pending).await }))
             }
         }
     }
 
-    pub(super) async fn reply(self) -> Reply {
+    pub(super) async fn into_reply(self) -> Reply {
         match self {
             DispatchOutcome::Ready(reply) => reply,
-            DispatchOutcome::InOrder(pending) | DispatchOutcome::Later(pending) => pending.await,
+            DispatchOutcome::InOrder(pending) | DispatchOutcome::Pipelined(pending) => {
+                pending.await
+            }
         }
     }
 }
@@ -162,12 +164,12 @@ impl HandlerCall {
             inputs: Inputs::of(&header, body),
             header,
             activity: activity.cloned(),
-            withholds: |_, _| false,
+            should_withhold: |_, _| false,
         }
     }
 
     pub(super) fn reply(&self, response: impl Response) -> Reply {
-        if (self.withholds)(self, &response) {
+        if (self.should_withhold)(self, &response) {
             Reply::None
         } else {
             Reply::new(
@@ -180,7 +182,7 @@ impl HandlerCall {
         }
     }
 
-    pub(super) fn unhandled(&self) -> Reply {
+    pub(super) fn no_handler_reply(&self) -> Reply {
         Reply::Close(format!("{:?} has no handler", self.header.api_key))
     }
 }

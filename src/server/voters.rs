@@ -33,7 +33,7 @@ use super::{
 use crate::broker::accounts::Accounts;
 
 /// The bytes at the start of a request that hold its size and its API key.
-const HEAD_SIZE: usize = 6;
+const SIZE_AND_API_KEY_BYTES: usize = 6;
 
 /// A connection that has sent no request within this time does not count as a controller's. It is also the timeout of an authentication
 /// before the node has started.
@@ -41,7 +41,7 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit in bytes for a request of another controller: an entry of the metadata log can have almost 4 MiB before the records of
 /// one more controller decision, up to 8 MiB, are added to it. A larger request closes the connection.
-const FRAME_MAX: usize = 16 << 20;
+const REQUEST_SIZE_MAX: usize = 16 << 20;
 
 /// The most connections that a listener holds before the node has started. At this limit it stops accepting.
 const EARLY_CONNECTIONS_MAX: usize = 1000;
@@ -49,7 +49,7 @@ const EARLY_CONNECTIONS_MAX: usize = 1000;
 /// Whether the peer is another controller, judged by the API key of its first request. The bytes that are read stay in `inbox`.
 pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut FrameBuffer) -> bool {
     let reading = async {
-        while inbox.arrived().len() < HEAD_SIZE {
+        while inbox.arrived().len() < SIZE_AND_API_KEY_BYTES {
             if stream.read_buf(&mut inbox.room()).await? == 0 {
                 break;
             }
@@ -67,15 +67,15 @@ pub(super) async fn is_voter(stream: &mut Stream, inbox: &mut FrameBuffer) -> bo
 #[derive(Clone, Copy)]
 pub(super) struct VoterAuthorization<'a> {
     /// The end of the peer's SASL session, in milliseconds since the epoch. Controllers do not re-authenticate: they reconnect.
-    pub(super) ends_at: Option<i64>,
+    pub(super) session_end_ms: Option<i64>,
     /// Returns whether the peer's principal has CLUSTER_ACTION now.
     pub(super) is_authorized: &'a (dyn Fn() -> bool + Sync),
 }
 
 impl VoterAuthorization<'_> {
     fn check(self) -> io::Result<()> {
-        let refusal = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-        if self.ends_at.is_some_and(|end| end <= clock::now()) {
+        let refusal = |reason| Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+        if self.session_end_ms.is_some_and(|end| end <= clock::now()) {
             return refusal("its SASL session has ended");
         }
         if !(self.is_authorized)() {
@@ -114,7 +114,9 @@ async fn serve_requests(
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
     loop {
         authorization.check()?;
-        while let Some(request) = inbox.next(FRAME_MAX).map_err(|err| invalid(err.to_string()))? {
+        while let Some(request) =
+            inbox.next(REQUEST_SIZE_MAX).map_err(|err| invalid(err.to_string()))?
+        {
             let response = voters.handle(request).await.map_err(|err| invalid(err.to_string()))?;
             stream.send(&response).await?;
         }
@@ -129,13 +131,13 @@ async fn serve_requests(
 
 /// Authenticates another controller against this node's own SASL account, because the accounts in the metadata are not known yet.
 async fn authenticate(stream: &mut Stream, sasl: &Sasl) -> Option<AuthenticatedUser> {
-    let own = |mechanism| sasl.mechanisms.get(&mechanism)?.own.as_ref();
+    let own_account = |mechanism| sasl.mechanisms.get(&mechanism)?.own.as_ref();
     let authenticator = SaslAuthenticator {
         sasl,
         timeout: FIRST_REQUEST_TIMEOUT,
         api_versions: &|_, _| None,
         evaluate: &|exchange, message| {
-            let accounts = Accounts::Own(exchange.mechanism().and_then(own));
+            let accounts = Accounts::Own(exchange.mechanism().and_then(own_account));
             exchange.evaluate(message, sasl, accounts, clock::now())
         },
     };
@@ -162,10 +164,10 @@ struct EarlyAuthenticator {
 impl EarlyAuthenticator {
     /// The ACLs are not known yet, so with an authorizer only super users are admitted.
     async fn admit(&self, pending: &mut PendingConnection) -> Option<VoterAuthorization<'static>> {
-        let (principal, ends_at) = match &self.sasl {
+        let (principal, session_end_ms) = match &self.sasl {
             Some(sasl) => {
                 let user = Box::pin(authenticate(&mut pending.stream, sasl)).await?;
-                (user.principal, user.ends_at)
+                (user.principal, user.session_end_ms)
             }
             None => (pending.principal.clone(), None),
         };
@@ -177,7 +179,7 @@ impl EarlyAuthenticator {
             );
         }
         // Super users do not change while the node runs.
-        is_allowed.then_some(VoterAuthorization { ends_at, is_authorized: &|| true })
+        is_allowed.then_some(VoterAuthorization { session_end_ms, is_authorized: &|| true })
     }
 }
 

@@ -27,7 +27,7 @@ pub(in crate::server) struct AuthenticatedUser {
     /// The client has authenticated with a delegation token.
     pub(in crate::server) by_token: bool,
     /// The end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
-    pub(in crate::server) ends_at: Option<i64>,
+    pub(in crate::server) session_end_ms: Option<i64>,
 }
 
 /// The state of a SASL exchange. Each variant names the message that the broker expects next.
@@ -37,9 +37,9 @@ pub(in crate::server) enum SaslExchange {
     #[default]
     Handshake,
     /// The first message of this mechanism.
-    First(Mechanism),
-    /// The last message of SCRAM, from this user.
-    Proof {
+    FirstMessage(Mechanism),
+    /// SCRAM's client-final message, which has the proof of this user's password.
+    ScramFinalMessage {
         server: scram::Server,
         hash: scram::Hash,
         user: String,
@@ -47,7 +47,7 @@ pub(in crate::server) enum SaslExchange {
         identity: Option<Identity>,
     },
     /// The client's acknowledgement that it has read why its OAuth token is refused.
-    Acknowledgement(AuthenticationRefusal),
+    OAuthErrorAcknowledgement(AuthenticationRefusal),
     /// A further message of a Kerberos exchange.
     Kerberos(Box<gssapi::Server>),
 }
@@ -58,18 +58,22 @@ pub(in crate::server) enum ExchangeOutcome {
     /// The broker sends this challenge, and expects another message.
     Continue(Vec<u8>),
     /// The client has authenticated. The broker sends this last message.
-    Done(AuthenticatedUser, Vec<u8>),
+    Authenticated(AuthenticatedUser, Vec<u8>),
     Refused(Mechanism, AuthenticationRefusal),
     /// The broker closes the connection without a response, and logs this reason. The client then retries, and does not conclude that its
     /// credentials are wrong.
-    Closed(Mechanism, String),
+    CloseConnection(Mechanism, String),
 }
 
 impl SaslExchange {
     /// Starts the exchange with the mechanism that the client has named. Fails if the listener does not offer that mechanism.
-    pub(in crate::server) fn choose(&mut self, name: &str, sasl: &Sasl) -> Result<(), ()> {
+    pub(in crate::server) fn choose_mechanism(
+        &mut self,
+        name: &str,
+        sasl: &Sasl,
+    ) -> Result<(), ()> {
         let offered = Mechanism::parse(name).filter(|it| sasl.mechanisms.contains_key(it));
-        *self = Self::First(offered.ok_or(())?);
+        *self = Self::FirstMessage(offered.ok_or(())?);
         Ok(())
     }
 
@@ -77,9 +81,9 @@ impl SaslExchange {
     pub(in crate::server) fn mechanism(&self) -> Option<Mechanism> {
         match self {
             Self::Handshake => None,
-            Self::First(mechanism) => Some(*mechanism),
-            Self::Proof { hash, .. } => Some(Mechanism::Scram(*hash)),
-            Self::Acknowledgement(_) => Some(Mechanism::OAuthBearer),
+            Self::FirstMessage(mechanism) => Some(*mechanism),
+            Self::ScramFinalMessage { hash, .. } => Some(Mechanism::Scram(*hash)),
+            Self::OAuthErrorAcknowledgement(_) => Some(Mechanism::OAuthBearer),
             Self::Kerberos(_) => Some(Mechanism::Gssapi),
         }
     }
@@ -96,20 +100,24 @@ impl SaslExchange {
         let offer = sasl.mechanisms.get(&mechanism)?;
         let step = match mem::take(self) {
             Self::Handshake => return None,
-            Self::First(_) => self.evaluate_first(message, mechanism, offer, accounts, now_ms),
-            Self::Proof { server, user, identity, .. } => {
+            Self::FirstMessage(_) => {
+                self.evaluate_first_message(message, mechanism, offer, accounts, now_ms)
+            }
+            Self::ScramFinalMessage { server, user, identity, .. } => {
                 let user = shown(&user);
                 match (server.finish(message), identity) {
-                    (Ok(response), Some(identity)) => Ok(MechanismStep::Done(identity, response)),
-                    (Err(refused), Some(_)) => {
-                        Err(AuthenticationRefusal::silently(format!("user {user}: {refused}")))
+                    (Ok(response), Some(identity)) => {
+                        Ok(MechanismStep::Authenticated(identity, response))
+                    }
+                    (Err(refusal), Some(_)) => {
+                        Err(AuthenticationRefusal::silently(format!("user {user}: {refusal}")))
                     }
                     (_, None) => {
                         Err(AuthenticationRefusal::silently(format!("user {user} does not exist")))
                     }
                 }
             }
-            Self::Acknowledgement(refused) => Err(refused),
+            Self::OAuthErrorAcknowledgement(refusal) => Err(refusal),
             Self::Kerberos(server) => match &offer.users {
                 Users::Kerberos(service) => self.evaluate_kerberos(Some(server), message, service),
                 _ => return None,
@@ -117,17 +125,19 @@ impl SaslExchange {
         };
         Some(match step {
             Ok(MechanismStep::Continue(response)) => ExchangeOutcome::Continue(response),
-            Ok(MechanismStep::Done(identity, response)) => {
+            Ok(MechanismStep::Authenticated(identity, response)) => {
                 let authenticated = AuthenticatedUser {
                     principal: identity.principal,
                     mechanism,
                     by_token: identity.by_token,
-                    ends_at: ends_at(now_ms, offer.session_max, identity.expires_at),
+                    session_end_ms: session_end_ms(now_ms, offer.session_max, identity.expires_at),
                 };
-                ExchangeOutcome::Done(authenticated, response)
+                ExchangeOutcome::Authenticated(authenticated, response)
             }
-            Ok(MechanismStep::Closed(reason)) => ExchangeOutcome::Closed(mechanism, reason),
-            Err(refused) => ExchangeOutcome::Refused(mechanism, refused),
+            Ok(MechanismStep::CloseConnection(reason)) => {
+                ExchangeOutcome::CloseConnection(mechanism, reason)
+            }
+            Err(refusal) => ExchangeOutcome::Refused(mechanism, refusal),
         })
     }
 
@@ -135,32 +145,32 @@ impl SaslExchange {
     /// meanwhile.
     fn evaluate_kerberos(
         &mut self,
-        begun: Option<Box<gssapi::Server>>,
+        server_in_progress: Option<Box<gssapi::Server>>,
         message: &[u8],
         service: &gssapi::Service,
     ) -> Result<MechanismStep, AuthenticationRefusal> {
-        let taken = block_in_place(|| {
-            let mut server = match begun {
+        let result = block_in_place(|| {
+            let mut server = match server_in_progress {
                 Some(server) => server,
                 None => Box::new(service.begin()?),
             };
             let response = server.take(message, service)?;
             Ok((server, response))
         });
-        match taken {
+        match result {
             Ok((server, gssapi::ServerStep::Continue(response))) => {
                 *self = Self::Kerberos(server);
                 Ok(MechanismStep::Continue(response))
             }
             Ok((_, gssapi::ServerStep::Done(user))) => {
-                Ok(MechanismStep::Done(Identity::user(&user), Vec::new()))
+                Ok(MechanismStep::Authenticated(Identity::user(&user), Vec::new()))
             }
-            Err(gssapi::Failure::Temporary(reason)) => Ok(MechanismStep::Closed(reason)),
-            Err(gssapi::Failure::Refused(refused)) => Err(refused),
+            Err(gssapi::Failure::Temporary(reason)) => Ok(MechanismStep::CloseConnection(reason)),
+            Err(gssapi::Failure::Refused(refusal)) => Err(refusal),
         }
     }
 
-    fn evaluate_first(
+    fn evaluate_first_message(
         &mut self,
         message: &[u8],
         mechanism: Mechanism,
@@ -171,28 +181,29 @@ impl SaslExchange {
         match (&offer.users, mechanism) {
             (Users::Listed(accounts), _) => {
                 let user = accounts.check(message)?;
-                Ok(MechanismStep::Done(Identity::user(&user), Vec::new()))
+                Ok(MechanismStep::Authenticated(Identity::user(&user), Vec::new()))
             }
             (Users::InMetadata, Mechanism::Scram(hash)) => {
-                let first = scram::ClientFirst::parse(message)?;
-                let known = if first.by_token {
-                    accounts.token(hash, &first.user, now_ms)
+                let client_first = scram::ClientFirst::parse(message)?;
+                let account = if client_first.by_token {
+                    accounts.token(hash, &client_first.user, now_ms)
                 } else {
                     accounts
-                        .find(hash, &first.user)
-                        .map(|credential| (Identity::user(&first.user), credential))
+                        .find(hash, &client_first.user)
+                        .map(|credential| (Identity::user(&client_first.user), credential))
                 };
-                let (identity, credential) = match known {
+                let (identity, credential) = match account {
                     Some((identity, credential)) => (Some(identity), credential),
                     // An unknown token is salted as real tokens are. A decoy user's salt would reveal that the token does not exist.
-                    None if first.by_token => {
-                        (None, Credential::salted_by_name(hash, &first.user, None))
+                    None if client_first.by_token => {
+                        (None, Credential::salted_by_name(hash, &client_first.user, None))
                     }
-                    None => (None, accounts.decoy(hash, &first.user)),
+                    None => (None, accounts.decoy(hash, &client_first.user)),
                 };
                 let nonce = scram::new_nonce();
-                let (server, response) = scram::Server::begin(hash, &first, credential, &nonce);
-                *self = Self::Proof { server, hash, user: first.user, identity };
+                let (server, response) =
+                    scram::Server::begin(hash, &client_first, credential, &nonce);
+                *self = Self::ScramFinalMessage { server, hash, user: client_first.user, identity };
                 Ok(MechanismStep::Continue(response))
             }
             (Users::Unsecured(tokens), _) => {
@@ -221,15 +232,15 @@ impl SaslExchange {
                     expires_at: Some(claims.expires_at),
                     ..Identity::user(&claims.user)
                 };
-                Ok(MechanismStep::Done(identity, Vec::new()))
+                Ok(MechanismStep::Authenticated(identity, Vec::new()))
             }
             Err(invalid) => {
-                let told = invalid.json();
-                *self = Self::Acknowledgement(AuthenticationRefusal {
-                    told: Some(told.clone()),
+                let error_json = invalid.json();
+                *self = Self::OAuthErrorAcknowledgement(AuthenticationRefusal {
+                    told: Some(error_json.clone()),
                     reason: invalid.reason,
                 });
-                Ok(MechanismStep::Continue(told.into_bytes()))
+                Ok(MechanismStep::Continue(error_json.into_bytes()))
             }
         }
     }
@@ -238,12 +249,17 @@ impl SaslExchange {
 /// The result of one mechanism's step, before the session's lifetime is known.
 enum MechanismStep {
     Continue(Vec<u8>),
-    Done(Identity, Vec<u8>),
-    Closed(String),
+    Authenticated(Identity, Vec<u8>),
+    CloseConnection(String),
 }
 
 /// Returns the end of a session: the earlier of `connections.max.reauth.ms` from now and the expiry of the credentials.
-fn ends_at(now_ms: i64, session_max: Option<Duration>, expires_at: Option<i64>) -> Option<i64> {
-    let session = session_max.map(|max| now_ms.saturating_add(clock::millis(max)));
-    session.into_iter().chain(expires_at).min()
+fn session_end_ms(
+    now_ms: i64,
+    session_max: Option<Duration>,
+    expires_at: Option<i64>,
+) -> Option<i64> {
+    let reauthentication_deadline_ms =
+        session_max.map(|max| now_ms.saturating_add(clock::millis(max)));
+    reauthentication_deadline_ms.into_iter().chain(expires_at).min()
 }

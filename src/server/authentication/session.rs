@@ -53,13 +53,13 @@ impl SaslSession {
         Self { sasl, user, reauthenticated_at: None, exchange: SaslExchange::Handshake }
     }
 
-    pub(in crate::server) fn is_by_token(&self) -> bool {
+    pub(in crate::server) fn uses_delegation_token(&self) -> bool {
         self.user.by_token
     }
 
     /// Returns the end of the session, in milliseconds since the epoch. `None` if the session lasts as long as the connection.
-    pub(in crate::server) fn ends_at(&self) -> Option<i64> {
-        self.user.ends_at
+    pub(in crate::server) fn session_end_ms(&self) -> Option<i64> {
+        self.user.session_end_ms
     }
 
     /// Returns the delay of the response to a refused client (`connection.failed.authentication.delay.ms`).
@@ -75,28 +75,29 @@ impl SaslSession {
         now: Instant,
         now_ms: i64,
     ) -> AuthenticationStep {
-        let Some(ends_at) = self.user.ends_at else {
+        let Some(session_end_ms) = self.user.session_end_ms else {
             return AuthenticationStep::Serve;
         };
         match request {
             RequestBody::Codec(RequestKind::SaslHandshake(req))
-                if self.reauthenticated_at.is_none_or(|began| {
-                    REAUTHENTICATION_INTERVAL_MIN <= now.duration_since(began)
+                if self.reauthenticated_at.is_none_or(|started_at| {
+                    REAUTHENTICATION_INTERVAL_MIN <= now.duration_since(started_at)
                 }) =>
             {
                 self.reauthenticated_at = Some(now);
-                if self.exchange.choose(&req.mechanism, &self.sasl).is_err() {
+                if self.exchange.choose_mechanism(&req.mechanism, &self.sasl).is_err() {
                     let code = Some(ErrorCode::UnsupportedSaslMechanism);
                     let response = handshake_response(code, Some(&self.sasl));
-                    let why = "the listener does not offer the mechanism of the re-authentication";
-                    return AuthenticationStep::Refused(response.into(), why.to_owned());
+                    let reason =
+                        "the listener does not offer the mechanism of the re-authentication";
+                    return AuthenticationStep::Refused(response.into(), reason.to_owned());
                 }
                 AuthenticationStep::Respond(handshake_response(None, Some(&self.sasl)).into())
             }
             RequestBody::Codec(RequestKind::SaslAuthenticate(req)) => {
-                let taken = self.exchange.evaluate(&req.auth_bytes, &self.sasl, accounts, now_ms);
+                let outcome = self.exchange.evaluate(&req.auth_bytes, &self.sasl, accounts, now_ms);
                 // No handshake came first. The ordinary handler responds, as it does in a session that never expires.
-                let Some(outcome) = taken else {
+                let Some(outcome) = outcome else {
                     return AuthenticationStep::Serve;
                 };
                 let (response, result) =
@@ -113,7 +114,7 @@ impl SaslSession {
                     Some(Err((_, reason))) => AuthenticationStep::Refused(response.into(), reason),
                 }
             }
-            _ if ends_at <= now_ms => AuthenticationStep::Expired,
+            _ if session_end_ms <= now_ms => AuthenticationStep::Expired,
             _ => AuthenticationStep::Serve,
         }
     }
@@ -121,21 +122,27 @@ impl SaslSession {
     /// Applies the rules of a re-authentication: the principal and the mechanism must not change, and a refusal has a text of its own.
     fn check_reauthentication(&self, outcome: ExchangeOutcome) -> ExchangeOutcome {
         match outcome {
-            ExchangeOutcome::Done(user, _)
+            ExchangeOutcome::Authenticated(user, _)
                 if (&user.principal, user.mechanism)
                     != (&self.user.principal, self.user.mechanism) =>
             {
-                let told = format!(
+                let client_message = format!(
                     "Cannot change principals during re-authentication from {} to {}",
                     self.user.principal, user.principal
                 );
-                ExchangeOutcome::Refused(user.mechanism, AuthenticationRefusal::telling(&told))
+                ExchangeOutcome::Refused(
+                    user.mechanism,
+                    AuthenticationRefusal::telling(&client_message),
+                )
             }
             ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { told: None, reason }) => {
-                let told = Some(format!(
+                let client_message = Some(format!(
                     "Authentication failed during re-authentication due to invalid credentials with SASL mechanism {mechanism}"
                 ));
-                ExchangeOutcome::Refused(mechanism, AuthenticationRefusal { told, reason })
+                ExchangeOutcome::Refused(
+                    mechanism,
+                    AuthenticationRefusal { told: client_message, reason },
+                )
             }
             other => other,
         }
@@ -155,12 +162,12 @@ mod tests {
     const NOW: i64 = 1_700_000_000_000;
 
     /// Alice's session by PLAIN, which expires after ten seconds.
-    struct Case {
+    struct SessionFixture {
         session: SaslSession,
-        began: Instant,
+        started_at: Instant,
     }
 
-    impl Case {
+    impl SessionFixture {
         fn new() -> Self {
             let config = Config::single_node(&[
                 ("listeners", "SASL_PLAINTEXT://:9092"),
@@ -173,18 +180,21 @@ mod tests {
             ]);
             let sasl = Arc::clone(&config.expect("a configuration").sasl["SASL_PLAINTEXT"]);
             let mut exchange = SaslExchange::Handshake;
-            exchange.choose("PLAIN", &sasl).expect("it is offered");
+            exchange.choose_mechanism("PLAIN", &sasl).expect("it is offered");
             let outcome = exchange.evaluate(b"\0alice\0a", &sasl, Accounts::Own(None), NOW);
-            let Some(ExchangeOutcome::Done(user, _)) = outcome else {
+            let Some(ExchangeOutcome::Authenticated(user, _)) = outcome else {
                 panic!("{outcome:?}");
             };
-            assert_eq!((user.mechanism, user.ends_at), (Mechanism::Plain, Some(NOW + 10_000)));
-            let began = Instant::now();
-            Self { session: SaslSession::new(sasl, user), began }
+            assert_eq!(
+                (user.mechanism, user.session_end_ms),
+                (Mechanism::Plain, Some(NOW + 10_000))
+            );
+            let started_at = Instant::now();
+            Self { session: SaslSession::new(sasl, user), started_at }
         }
 
         fn authenticate(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
-            let now = self.began + Duration::from_millis(after_ms);
+            let now = self.started_at + Duration::from_millis(after_ms);
             let now_ms = NOW + i64::try_from(after_ms).expect("soon");
             let body = RequestBody::Codec(request.into());
             match self.session.authenticate(&body, Accounts::Own(None), now, now_ms) {
@@ -215,53 +225,53 @@ mod tests {
 
     #[test]
     fn an_expired_session_serves_again_only_after_a_reauthentication() {
-        let mut case = Case::new();
-        assert_eq!(case.authenticate(9_999, MetadataRequest::default()), "served");
-        assert_eq!(case.authenticate(10_000, MetadataRequest::default()), "ended");
-        assert_eq!(case.authenticate(10_000, handshake()), "go on");
-        assert_eq!(case.authenticate(10_001, password(b"\0alice\0a")), "lasts 10000");
-        assert_eq!(case.authenticate(20_000, MetadataRequest::default()), "served");
-        assert_eq!(case.authenticate(20_001, MetadataRequest::default()), "ended");
+        let mut fixture = SessionFixture::new();
+        assert_eq!(fixture.authenticate(9_999, MetadataRequest::default()), "served");
+        assert_eq!(fixture.authenticate(10_000, MetadataRequest::default()), "ended");
+        assert_eq!(fixture.authenticate(10_000, handshake()), "go on");
+        assert_eq!(fixture.authenticate(10_001, password(b"\0alice\0a")), "lasts 10000");
+        assert_eq!(fixture.authenticate(20_000, MetadataRequest::default()), "served");
+        assert_eq!(fixture.authenticate(20_001, MetadataRequest::default()), "ended");
     }
 
     /// A token can be about to expire when a client connects with it.
     #[test]
     fn the_first_reauthentication_may_come_at_once_and_the_next_a_second_later() {
-        let mut case = Case::new();
-        assert_eq!(case.authenticate(1, handshake()), "go on");
-        assert_eq!(case.authenticate(900, password(b"\0alice\0a")), "lasts 10000");
+        let mut fixture = SessionFixture::new();
+        assert_eq!(fixture.authenticate(1, handshake()), "go on");
+        assert_eq!(fixture.authenticate(900, password(b"\0alice\0a")), "lasts 10000");
         // The ordinary handler responds with ILLEGAL_SASL_STATE, as in a session that never expires.
-        assert_eq!(case.authenticate(1000, handshake()), "served");
-        assert_eq!(case.authenticate(1000, MetadataRequest::default()), "served");
-        assert_eq!(case.authenticate(1001, handshake()), "go on");
+        assert_eq!(fixture.authenticate(1000, handshake()), "served");
+        assert_eq!(fixture.authenticate(1000, MetadataRequest::default()), "served");
+        assert_eq!(fixture.authenticate(1001, handshake()), "go on");
     }
 
     #[test]
     fn a_client_is_told_that_its_reauthentication_was_refused() {
-        let refused = AuthenticationRefusal::silently("a wrong password");
+        let refusal = AuthenticationRefusal::silently("a wrong password");
         let outcome = ExchangeOutcome::Refused(
             Mechanism::Scram(security::sasl::scram::Hash::Sha256),
-            refused,
+            refusal,
         );
-        let ExchangeOutcome::Refused(mechanism, refused) =
-            Case::new().session.check_reauthentication(outcome)
+        let ExchangeOutcome::Refused(mechanism, refusal) =
+            SessionFixture::new().session.check_reauthentication(outcome)
         else {
             panic!("not refused");
         };
         assert_eq!(
-            refused.message(mechanism),
+            refusal.message(mechanism),
             "Authentication failed during re-authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256"
         );
-        assert_eq!(refused.reason, "a wrong password");
+        assert_eq!(refusal.reason, "a wrong password");
     }
 
     #[test]
     fn a_reauthentication_needs_the_same_user_and_the_right_password() {
         for message in [b"\0bob\0b", b"\0alice\0b" as &[u8]] {
-            let mut case = Case::new();
-            assert_eq!(case.authenticate(1000, handshake()), "go on");
-            assert_eq!(case.authenticate(1000, password(message)), "refused 58");
+            let mut fixture = SessionFixture::new();
+            assert_eq!(fixture.authenticate(1000, handshake()), "go on");
+            assert_eq!(fixture.authenticate(1000, password(message)), "refused 58");
         }
-        assert_eq!(Case::new().authenticate(1000, password(b"\0alice\0a")), "served");
+        assert_eq!(SessionFixture::new().authenticate(1000, password(b"\0alice\0a")), "served");
     }
 }

@@ -17,7 +17,7 @@ use super::{CloseReason, Connection, memory::ConnectionMemory};
 const LOG: &str = "sordini::server::connection";
 
 /// A stopping node discards a producer's requests until the producer closes the connection or is silent for this long.
-const LINGER_SILENCE: Duration = Duration::from_millis(250);
+const LINGER_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 /// A stopping node closes a producer's connection after this time, even if requests still arrive.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
@@ -34,17 +34,17 @@ pub(super) enum CloseMode {
 
 impl Connection {
     pub(super) fn set_close_mode(&mut self, close_mode: CloseMode) {
-        let resets = close_mode == CloseMode::Reset;
-        if resets != (self.close_mode == CloseMode::Reset) {
+        let should_reset = close_mode == CloseMode::Reset;
+        if should_reset != (self.close_mode == CloseMode::Reset) {
             // This fails only on a broken socket, which the next read or write reports.
-            let _ =
-                SockRef::from(self.stream.socket()).set_linger(resets.then_some(Duration::ZERO));
+            let _ = SockRef::from(self.stream.socket())
+                .set_linger(should_reset.then_some(Duration::ZERO));
         }
         self.close_mode = close_mode;
     }
 
     /// Updates the close mode. This must happen before the response is sent, because a reset would discard the response.
-    pub(super) fn note_response(&mut self, api_key: ApiKey) {
+    pub(super) fn update_close_mode(&mut self, api_key: ApiKey) {
         match api_key {
             ApiKey::ApiVersions => (),
             ApiKey::Produce => self.set_close_mode(CloseMode::Linger),
@@ -54,8 +54,8 @@ impl Connection {
     }
 
     /// Logs why the connection has ended, closes the socket, and notifies the share sessions and the controller that have used it.
-    pub(super) async fn close(mut self: Box<Self>, ended: Result<(), CloseReason>) {
-        match ended {
+    pub(super) async fn close(mut self: Box<Self>, result: Result<(), CloseReason>) {
+        match result {
             Ok(()) | Err(CloseReason::Disconnected) => {
                 debug!(target: LOG, peer = %self.peer, "the client closed the connection")
             }
@@ -65,7 +65,7 @@ impl Connection {
             Err(CloseReason::Idle) => {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
-                let silent_ms = self.idle_max.as_millis();
+                let silent_ms = self.idle_timeout.as_millis();
                 self.log_close(&format!("silent for {silent_ms} ms (connections.max.idle.ms)"));
             }
             Err(CloseReason::Refused) => (),
@@ -107,7 +107,7 @@ impl Connection {
         self.stream.anticipate(0)?;
         self.stream.shutdown().await?;
         let mut discarded = vec![0; 4096];
-        while 0 < timeout(LINGER_SILENCE, self.stream.read(&mut discarded)).await?? {}
+        while 0 < timeout(LINGER_IDLE_TIMEOUT, self.stream.read(&mut discarded)).await?? {}
         Ok(())
     }
 }

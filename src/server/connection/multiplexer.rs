@@ -21,7 +21,7 @@ const WRITE_SIZE_MAX: usize = 64 << 10;
 
 impl Connection {
     /// Serves a multiplexed call in a task of its own. Fails if the API is not one that a multiplexer may send.
-    pub(super) fn spawn_call(
+    pub(super) fn spawn_multiplexed_call(
         &mut self,
         ctx: Context,
         request: DecodedRequest,
@@ -31,20 +31,20 @@ impl Connection {
         if !versions::MULTIPLEXED.contains(&api_key) {
             return Err(CloseReason::Protocol(format!("a multiplexer has sent {api_key:?}")));
         }
-        self.memory.finish(&mut self.inbox);
+        self.memory.finish_request(&mut self.inbox);
         let broker = Arc::clone(&self.broker);
         let activity = Arc::clone(&self.activity);
         self.outbox.spawn(meter, async move {
             let usage = ctx.usage.clone();
             let dispatched =
                 dispatch(&broker, ctx, request, Some(&activity), HeldMemory::default());
-            dispatched.charged(usage).reply().await
+            dispatched.charge_to(usage).into_reply().await
         });
         Ok(())
     }
 
     /// Writes a response, together with those of the other calls that have finished.
-    pub(super) async fn write_finished(
+    pub(super) async fn write_with_finished_calls(
         &mut self,
         meter: RequestMeter,
         response: &[u8],
@@ -64,11 +64,11 @@ impl Connection {
         for (meter, size) in &sizes {
             self.prepare_response(meter, *size);
         }
-        let began = Instant::now();
-        self.send(&Reply::Bytes(frames.freeze()), began).await?;
-        let sending = began..Instant::now();
+        let started_at = Instant::now();
+        self.send(&Reply::Bytes(frames.freeze()), started_at).await?;
+        let sending = started_at..Instant::now();
         for (meter, size) in &sizes {
-            self.count_response(meter, sending.clone(), *size);
+            self.finish_response(meter, sending.clone(), *size);
         }
         Ok(())
     }

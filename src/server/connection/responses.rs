@@ -9,7 +9,7 @@ use std::{
 use protocol::api::ApiKey;
 use tokio::time::{sleep, timeout, timeout_at};
 
-use super::{CloseReason, Connection, half_closed, memory};
+use super::{CloseReason, Connection, memory, wait_for_half_close};
 use crate::{
     broker::budget::{TICK, TransferPace},
     request::quotas::Throttling,
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The timeout that stands in for `connections.max.idle.ms=-1`, because a send needs a finite deadline.
-const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+const INFINITE_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 impl Connection {
     /// Waits for all pending responses, and sends them.
@@ -34,7 +34,7 @@ impl Connection {
             };
             match next {
                 Ok((meter, reply)) => self.write_in_order(meter, reply).await?,
-                Err(_) => self.memory.tick_serving(&mut self.inbox),
+                Err(_) => self.memory.tick_while_serving(&mut self.inbox),
             }
         }
         Ok(())
@@ -47,34 +47,34 @@ impl Connection {
         api_key: ApiKey,
     ) -> Result<(), CloseReason> {
         // The group's other members need memory for their own requests, so a request that waits for them must not keep it.
-        let awaits_members = matches!(api_key, ApiKey::JoinGroup | ApiKey::SyncGroup);
-        if awaits_members {
-            self.memory.release_to_group(&mut self.inbox);
+        let waits_for_group = matches!(api_key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+        if waits_for_group {
+            self.memory.release_for_group_wait(&mut self.inbox);
         }
         let mut pace = TransferPace::default();
         while !self.outbox.is_empty() {
-            let silence = async {
-                let mut left = self.idle_max;
-                while !self.memory.is_empty() && TICK < left {
+            let wait_for_timeout = async {
+                let mut remaining = self.idle_timeout;
+                while !self.memory.is_empty() && TICK < remaining {
                     sleep(TICK).await;
-                    left -= TICK;
-                    if !awaits_members {
-                        self.memory.tick_serving(&mut self.inbox);
+                    remaining -= TICK;
+                    if !waits_for_group {
+                        self.memory.tick_while_serving(&mut self.inbox);
                     } else if pace.is_too_slow(0, 1, self.memory.is_contended()) {
-                        return memory::evict(
+                        return memory::record_eviction(
                             &self.broker.budget,
                             "a large request waits for its group",
                         );
                     }
                 }
-                sleep(left).await;
+                sleep(remaining).await;
                 CloseReason::Idle
             };
             let (meter, reply) = tokio::select! {
                 biased;
                 next = self.outbox.next() => next,
-                () = half_closed(self.stream.socket()) => return Err(CloseReason::Disconnected),
-                close = silence => return Err(close),
+                () = wait_for_half_close(self.stream.socket()) => return Err(CloseReason::Disconnected),
+                reason = wait_for_timeout => return Err(reason),
             };
             self.write_in_order(meter, reply).await?;
         }
@@ -89,7 +89,7 @@ impl Connection {
         reply: Reply,
     ) -> Result<(), CloseReason> {
         if self.outbox.is_empty() {
-            self.memory.finish(&mut self.inbox);
+            self.memory.finish_request(&mut self.inbox);
         }
         self.write(meter, reply).await
     }
@@ -106,19 +106,19 @@ impl Connection {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
             Reply::Bytes(bytes) if self.is_multiplexed => {
-                return Box::pin(self.write_finished(meter, &bytes)).await;
+                return Box::pin(self.write_with_finished_calls(meter, &bytes)).await;
             }
             reply => reply,
         };
         self.prepare_response(&meter, reply.size_in_memory());
         let response_size = reply.size();
-        let began = (!matches!(reply, Reply::None)).then(Instant::now);
-        if let Some(began) = began {
-            self.send(&reply, began).await?;
+        let started_at = (!matches!(reply, Reply::None)).then(Instant::now);
+        if let Some(started_at) = started_at {
+            self.send(&reply, started_at).await?;
         }
         drop(reply);
-        let ended = Instant::now();
-        self.count_response(&meter, began.unwrap_or(ended)..ended, response_size);
+        let ended_at = Instant::now();
+        self.finish_response(&meter, started_at.unwrap_or(ended_at)..ended_at, response_size);
         Ok(())
     }
 
@@ -128,11 +128,11 @@ impl Connection {
         if let Some(grant) = meter.grant {
             self.memory.shrink_to_response(grant, size_in_memory);
         }
-        self.note_response(meter.api_key);
+        self.update_close_mode(meter.api_key);
     }
 
     /// Releases the request's memory grant, and records the request in the metrics. The response must have been sent and dropped.
-    pub(super) fn count_response(
+    pub(super) fn finish_response(
         &mut self,
         meter: &RequestMeter,
         sending: Range<Instant>,
@@ -146,9 +146,13 @@ impl Connection {
     }
 
     /// Writes the bytes of a reply to the socket. Fails if the client reads too slowly.
-    pub(super) async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), CloseReason> {
+    pub(super) async fn send(
+        &mut self,
+        reply: &Reply,
+        started_at: Instant,
+    ) -> Result<(), CloseReason> {
         // The idle timeout also applies to a client that does not read its responses.
-        let deadline = began + self.idle_max.min(NEVER);
+        let deadline = started_at + self.idle_timeout.min(INFINITE_TIMEOUT);
         let stream = &mut self.stream;
         let progress = &SendProgress::default();
         let mut sending = pin!(async move {
@@ -157,13 +161,13 @@ impl Connection {
                 Reply::Files(encoded, slices) => {
                     // A response with file ranges is large, so the allocation is cheap for it. Unboxed, this future would enlarge every
                     // idle connection.
-                    Box::pin(files::send(stream, encoded, slices, progress)).await
+                    Box::pin(files::send_with_slices(stream, encoded, slices, progress)).await
                 }
                 Reply::None | Reply::Close(_) | Reply::Charged(..) => Ok(()),
             }
         });
         let mut pace = TransferPace::default();
-        let mut now = began;
+        let mut now = started_at;
         loop {
             let until = if self.memory.is_empty() { deadline } else { deadline.min(now + TICK) };
             match timeout_at(until.into(), &mut sending).await {
@@ -173,7 +177,7 @@ impl Connection {
             }
             self.memory.free_spare_buffer(&mut self.inbox);
             if pace.is_too_slow(progress.sent(), reply.size(), self.memory.is_contended()) {
-                return Err(memory::evict(
+                return Err(memory::record_eviction(
                     &self.broker.budget,
                     "the client reads a response too slowly",
                 ));
