@@ -85,9 +85,9 @@ use crate::{
 };
 
 /// The first version that names topics by id.
-const TOPIC_IDS: i16 = 13;
+const TOPIC_IDS_VERSION: i16 = 13;
 /// The first version with the replica's id and epoch in `ReplicaState`.
-const REPLICA_STATE: i16 = 15;
+const REPLICA_STATE_VERSION: i16 = 15;
 
 /// The stage that a Fetch has reached when [`start`] returns.
 pub(crate) enum FetchStage {
@@ -114,7 +114,7 @@ pub(crate) struct DelayedFetch {
     params: FetchParams,
     deadline: Instant,
     /// The memory that the request holds.
-    held: HeldMemory,
+    held_memory: HeldMemory,
     version: i16,
     listener: Arc<str>,
     /// The client's quota usage. Followers have none, because client quotas do not apply to them.
@@ -127,19 +127,19 @@ enum ReadProgress {
     /// Producer state has to be loaded first.
     NotRead,
     /// The fetch must wait for more records.
-    TooLittle,
-    /// The response is due as soon as its records are in memory.
-    Enough,
+    BelowMinBytes,
+    /// The fetch needs no more records. Its response is sent as soon as those that it has are in memory.
+    Satisfied,
 }
 
 /// Reads the partitions once. The response is ready if it has enough bytes, and they are in memory.
 pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> FetchStage {
     let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let params = FetchParams::new(broker, ctx, &req);
-    let reader = FetchClient { isolation: params.isolation, follower: params.follower };
-    let mut plan = match session_plan::plan(broker, ctx, req, reader) {
+    let client = FetchClient { isolation: params.isolation, follower: params.follower };
+    let mut plan = match session_plan::plan(broker, ctx, req, client) {
         Ok(plan) => plan,
-        Err(refusal) => return FetchStage::Ready(FetchOutcome::refused(refusal)),
+        Err(refusal) => return FetchStage::Ready(FetchOutcome::session_error(refusal)),
     };
     let entries = std::mem::take(&mut plan.entries);
     let mut fetch = DelayedFetch {
@@ -149,26 +149,26 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
         progress: ReadProgress::NotRead,
         params,
         deadline: ctx.received_at + max_wait,
-        held: HeldMemory::default(),
+        held_memory: HeldMemory::default(),
         version: ctx.version,
         listener: Arc::clone(&ctx.listener),
-        usage: ctx.usage.clone().filter(|_| reader.follower.is_none()),
+        usage: ctx.usage.clone().filter(|_| client.follower.is_none()),
     };
     fetch.add_partitions(entries);
 
     if fetch.has_producer_state() {
-        let is_due = fetch.read();
+        let is_satisfied = fetch.read();
         if let Some(remote_wait) = fetch.reads.iter().find_map(PartitionRead::remote_wait) {
             max_wait = max_wait.max(remote_wait);
             fetch.deadline = ctx.received_at + max_wait;
         }
-        fetch.progress = if is_due || max_wait.is_zero() {
-            ReadProgress::Enough
+        fetch.progress = if is_satisfied || max_wait.is_zero() {
+            ReadProgress::Satisfied
         } else {
-            ReadProgress::TooLittle
+            ReadProgress::BelowMinBytes
         };
     }
-    if fetch.progress == ReadProgress::Enough && fetch.is_in_memory() {
+    if fetch.progress == ReadProgress::Satisfied && fetch.is_in_memory() {
         FetchStage::Ready(fetch.respond())
     } else {
         FetchStage::Waiting(fetch)
@@ -177,36 +177,41 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
 
 impl DelayedFetch {
     /// Waits for enough bytes or for the deadline, and then until the records are in memory.
-    pub(crate) async fn wait(mut self, held: HeldMemory) -> FetchOutcome {
-        self.held = held;
-        if self.progress != ReadProgress::Enough {
+    pub(crate) async fn wait(mut self, held_memory: HeldMemory) -> FetchOutcome {
+        self.held_memory = held_memory;
+        if self.progress != ReadProgress::Satisfied {
             match self.plan.changes.clone() {
                 Some(changes) => self.wait_in_session(&changes).await,
                 None => self.wait_without_session().await,
             }
         }
         if !self.is_in_memory() {
-            self.load_cold_slices().await;
+            self.load_slices_from_disk().await;
         }
         self.respond()
     }
 
-    /// Waits until the response is due. After each wake-up, it reads only the partitions that have changed.
+    /// Waits until the fetch is satisfied. After each wake-up, it reads only the partitions that have changed.
     async fn wait_in_session(&mut self, changes: &Arc<ChangedPartitions>) {
-        let mut is_due = self.progress == ReadProgress::NotRead && self.load_and_read().await;
-        while !is_due {
+        let mut is_satisfied = self.progress == ReadProgress::NotRead && self.load_and_read().await;
+        while !is_satisfied {
             let was_woken = self.wait_for_wakeup(changes.wait_for_wake_up()).await;
             self.add_changed(changes);
-            is_due = self.load_and_read().await || !was_woken;
+            is_satisfied = self.load_and_read().await || !was_woken;
         }
     }
 
-    /// Waits until the response is due. After each wake-up, it reads all partitions again.
+    /// Waits until the fetch is satisfied. After each wake-up, it reads all partitions again.
     async fn wait_without_session(&mut self) {
-        producer_state::load(&self.broker, self.params.is_node, self.partitions(), self.params.now)
-            .await;
+        producer_state::load(
+            &self.broker,
+            self.params.is_node,
+            self.partitions(),
+            self.params.now_ms,
+        )
+        .await;
         let waiter = Arc::new(Waiter::default());
-        let listening: Vec<_> = self
+        let subscriptions: Vec<_> = self
             .partitions()
             .map(|partition| partition.listen(self.params.isolation, &waiter))
             .collect();
@@ -217,20 +222,21 @@ impl DelayedFetch {
                 break;
             }
         }
-        drop(listening);
+        drop(subscriptions);
     }
 
     /// Waits for `woken`. Returns `false` at the deadline, or when other requests need the memory of this one.
     async fn wait_for_wakeup(&self, woken: impl Future<Output = ()>) -> bool {
         let mut woken = pin!(woken);
         loop {
-            let until = if self.held.is_empty() {
+            let until = if self.held_memory.is_empty() {
                 self.deadline
             } else {
                 self.deadline.min(Instant::now() + TICK)
             };
             let was_woken = tokio::time::timeout_at(until.into(), &mut woken).await.is_ok();
-            let must_yield = !self.held.is_empty() && self.broker.budget.is_contended(self.held);
+            let must_yield =
+                !self.held_memory.is_empty() && self.broker.budget.is_contended(self.held_memory);
             if must_yield || !was_woken && until == self.deadline {
                 return false;
             }
@@ -240,14 +246,14 @@ impl DelayedFetch {
         }
     }
 
-    /// Loads the producer state that the next read needs, and reads. Returns whether the response is due.
+    /// Loads the producer state that the next read needs, and reads. Returns whether the fetch is satisfied.
     async fn load_and_read(&mut self) -> bool {
         let unread = self
             .reads
             .iter()
-            .filter(|read| !read.is_listening)
+            .filter(|read| !read.is_subscribed)
             .filter_map(|read| read.partition.as_ref());
-        producer_state::load(&self.broker, self.params.is_node, unread, self.params.now).await;
+        producer_state::load(&self.broker, self.params.is_node, unread, self.params.now_ms).await;
         self.read()
     }
 
@@ -261,7 +267,7 @@ impl DelayedFetch {
             let is_same_topic = previous.is_some_and(|previous| previous.has_topic_of(key));
             let partitions = match topic.take().filter(|_| is_same_topic) {
                 Some(topic) => Ok(topic),
-                None => find_topic(&self.broker, self.version, &self.params.readable, key),
+                None => find_topic(&self.broker, self.version, &self.params.readable_topics, key),
             };
             let partition =
                 partitions.and_then(|partitions| Ok(topic.insert(partitions).get(key.index)?));
@@ -274,14 +280,14 @@ impl DelayedFetch {
         if let [read] = &mut self.reads[..]
             && changes.clear_if_only(read.entry.number)
         {
-            read.is_listening = false;
+            read.is_subscribed = false;
             return;
         }
         let mut changed = self.plan.changed();
         changed.retain(|entry| {
             let position = self.reads.binary_search_by_key(&entry.order, |read| read.entry.order);
             if let Ok(position) = position {
-                self.reads[position].is_listening = false;
+                self.reads[position].is_subscribed = false;
             }
             position.is_err()
         });
@@ -290,32 +296,32 @@ impl DelayedFetch {
         self.reads.sort_by_cached_key(|read| read.entry.order);
     }
 
-    /// Reads every partition that may have changed since the last read. Returns whether the response is due: it has enough bytes or an
-    /// error, or waiting cannot add to it.
+    /// Reads every partition that may have changed since the last read. Returns whether the fetch is satisfied: it has enough bytes or
+    /// an error, or waiting cannot add to it.
     fn read(&mut self) -> bool {
         let mut remaining_bytes = self.params.max_bytes;
         let mut size = 0;
-        let mut is_urgent = false;
+        let mut must_respond_at_once = false;
         // A partition has more records than fit into this response, so waiting adds nothing.
         let mut has_more = false;
         for read in &mut self.reads {
             match &self.plan.changes {
-                // Listening begins before the read, so that a change in between is not missed.
-                Some(changes) if !read.is_listening => read.listen(&self.params, changes),
-                Some(_) if read.is_idle(&self.params) => continue,
+                // The session subscribes before the read, so that a change in between is not missed.
+                Some(changes) if !read.is_subscribed => read.subscribe(&self.params, changes),
+                Some(_) if read.is_caught_up(&self.params) => continue,
                 _ => (),
             }
             let partition_max_bytes = usize::try_from(read.entry.position.max_bytes).unwrap_or(0);
             let max_bytes = partition_max_bytes.min(remaining_bytes);
             let read_size = read.read_log(&self.broker, max_bytes, size == 0, &self.params);
-            is_urgent |= read.is_urgent()
+            must_respond_at_once |= read.must_respond_at_once()
                 || self.params.follower_serves_consumers && read.has_new_high_watermark();
             has_more |= read.has_more();
             size += read_size;
             remaining_bytes = remaining_bytes.saturating_sub(read_size);
         }
         let is_empty = self.reads.is_empty() && self.plan.changes.is_none();
-        is_urgent || has_more || is_empty || self.params.min_bytes <= size
+        must_respond_at_once || has_more || is_empty || self.params.min_bytes <= size
     }
 
     fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
@@ -334,11 +340,11 @@ impl DelayedFetch {
     }
 
     /// Reads and checks the ranges that come from the disk, on a blocking thread.
-    async fn load_cold_slices(&mut self) {
+    async fn load_slices_from_disk(&mut self) {
         let disk_reads = self.broker.disk_reads();
         // The key is the disk whose queue the read waits in. A read with `None` waits in no queue.
-        let mut cold: BTreeMap<Option<usize>, Vec<&mut LogSlice>> = BTreeMap::new();
-        for read in self.reads.iter_mut().filter(|read| read.inline.is_none()) {
+        let mut slices_by_disk: BTreeMap<Option<usize>, Vec<&mut LogSlice>> = BTreeMap::new();
+        for read in self.reads.iter_mut().filter(|read| read.inline_records.is_none()) {
             let partition = read.partition.as_deref().filter(|_| !self.params.is_node);
             let disk = partition.and_then(|partition| disk_reads.disk_of(partition));
             let Some(slice) = read.slice_mut() else {
@@ -347,10 +353,10 @@ impl DelayedFetch {
             // A range that is in the page cache and only needs its CRCs checked does not wait in the disk's queue.
             let is_resident = slice.resident();
             if !(is_resident && slice.is_checked()) {
-                cold.entry(disk.filter(|_| !is_resident)).or_default().push(slice);
+                slices_by_disk.entry(disk.filter(|_| !is_resident)).or_default().push(slice);
             }
         }
-        for (disk, slices) in cold {
+        for (disk, slices) in slices_by_disk {
             let copies = Vec::from_iter(slices.iter().map(|slice| LogSlice::clone(slice)));
             let check = move || Vec::from_iter(copies.into_iter().map(LogSlice::valid_prefix));
             // The task fails only during shutdown. This thread then waits for the disk itself.
@@ -367,13 +373,13 @@ impl DelayedFetch {
 
 /// Whether the request names a replica id. This says nothing about authorization.
 pub(crate) fn is_from_follower(version: i16, req: &FetchRequest) -> bool {
-    replica(version, req).is_some()
+    replica_id_and_epoch(version, req).is_some()
 }
 
 /// The id and the epoch of the broker that sends the request, or `None` for a consumer.
-fn replica(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
+fn replica_id_and_epoch(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
     let (id, epoch) = match version {
-        REPLICA_STATE.. => (req.replica_state.replica_id, req.replica_state.replica_epoch),
+        REPLICA_STATE_VERSION.. => (req.replica_state.replica_id, req.replica_state.replica_epoch),
         _ => (req.replica_id, -1),
     };
     (0 <= id.0).then_some((id.0, epoch))
@@ -383,17 +389,17 @@ fn replica(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
 fn find_topic(
     broker: &Broker,
     version: i16,
-    readable: &ReadableTopics,
+    readable_topics: &ReadableTopics,
     key: &TopicIdPartition,
 ) -> Result<Arc<TopicPartitions>, Error> {
     let partitions = broker.partitions();
-    if version < TOPIC_IDS {
-        readable.check(&key.topic)?;
+    if version < TOPIC_IDS_VERSION {
+        readable_topics.check(&key.topic)?;
         return partitions.topic(&key.topic).ok_or(Error::UnknownTopicOrPartition);
     }
     match partitions.topic_by_id(key.topic_id) {
         Some(topic) => {
-            readable.check(topic.name())?;
+            readable_topics.check(topic.name())?;
             Ok(topic)
         }
         // A session outlives a topic and remembers its name, so an empty name means that the id was unknown from the start.

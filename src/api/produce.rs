@@ -71,10 +71,10 @@ use crate::{
 };
 
 /// The first version that names topics by id.
-const TOPIC_IDS: i16 = 13;
+const TOPIC_IDS_VERSION: i16 = 13;
 
 /// The client id that Kafka's administration tools use.
-const ADMIN_CLIENT: &str = "__admin_client";
+const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// The stage that a Produce has reached when [`start`] returns.
 pub(crate) enum ProduceStage {
@@ -107,8 +107,8 @@ pub(crate) struct PendingAppend {
 pub(crate) struct DelayedProduce {
     topics: Vec<TopicWrites>,
     /// Whether the response waits for the high watermark.
-    awaits_replicas: bool,
-    flushes: GroupCommit,
+    waits_for_replicas: bool,
+    group_commit: GroupCommit,
     deadline: Instant,
     version: i16,
     listener: Arc<str>,
@@ -121,7 +121,7 @@ struct ResolvedRequest {
     deadline: Instant,
     version: i16,
     /// The time at which the request arrived, in ms since the Unix epoch.
-    now: i64,
+    now_ms: i64,
     client_id: Option<StrBytes>,
     listener: Arc<str>,
     registry_view: RegistryView,
@@ -196,10 +196,10 @@ pub(crate) fn start(
 
     // Apache Kafka authorizes the transactional id before any topic.
     let transactional_id = req.transactional_id.take();
-    let may_use_id = transactional_id
+    let is_transactional_id_authorized = transactional_id
         .as_ref()
         .is_some_and(|id| ctx.access.transactional_id(Operation::WRITE, id).is_ok());
-    let refusal = (!may_use_id && req.topic_data.iter().any(is_transactional))
+    let refusal = (!is_transactional_id_authorized && req.topic_data.iter().any(is_transactional))
         .then_some(TopicError::NoTransactionalId);
 
     let mut request = ResolvedRequest::new(broker, ctx, req, refusal);
@@ -208,8 +208,8 @@ pub(crate) fn start(
         .and_then(|id| request.prepare_verification(broker, &id));
     if verification.is_none()
         && request.validate_quickly(broker)
-        && !request.awaits_space(broker)
-        && request.awaited_handover().is_none()
+        && !request.must_wait_for_space(broker)
+        && request.partition_in_handover().is_none()
     {
         return request.append(broker, activity);
     }
@@ -218,7 +218,7 @@ pub(crate) fn start(
 
 impl PendingAppend {
     /// Verifies and validates the batches, appends them, and waits as `acks` requires.
-    pub(crate) async fn respond(
+    pub(crate) async fn append_and_respond(
         self,
         broker: &Broker,
         activity: Option<&Activity>,
@@ -232,15 +232,15 @@ impl PendingAppend {
             None => false,
         };
         if !is_validated {
-            request.validate_slowly(broker).await;
+            request.validate_remaining(broker).await;
         }
         request.wait_for_space(broker).await;
         request.wait_for_handovers().await;
         match request.append(broker, activity) {
             ProduceStage::Waiting(delayed) => {
-                ProduceOutcome::Response(delayed.respond(broker).await)
+                ProduceOutcome::Response(delayed.wait_and_respond(broker).await)
             }
-            ProduceStage::Flushing(delayed) => delayed.flush().await,
+            ProduceStage::Flushing(delayed) => delayed.wait_for_flush().await,
             ProduceStage::Done(outcome) => outcome,
             ProduceStage::Preparing(_) => unreachable!("an append prepares nothing"),
         }
@@ -249,13 +249,13 @@ impl PendingAppend {
 
 impl DelayedProduce {
     /// Waits for every append, and builds the response.
-    pub(crate) async fn respond(mut self, broker: &Broker) -> ProduceResponse {
+    pub(crate) async fn wait_and_respond(mut self, broker: &Broker) -> ProduceResponse {
         self.wait().await;
-        self.response(broker)
+        self.into_response(broker)
     }
 
     /// Waits for every append of a request with `acks=0`.
-    pub(crate) async fn flush(mut self) -> ProduceOutcome {
+    pub(crate) async fn wait_for_flush(mut self) -> ProduceOutcome {
         self.wait().await;
         match self.writes().find_map(|write| write.outcome.as_ref().err()) {
             Some(err) => ProduceOutcome::Close(format!("a produce with acks=0 failed: {err}")),
@@ -264,9 +264,9 @@ impl DelayedProduce {
     }
 
     async fn wait(&mut self) {
-        std::mem::take(&mut self.flushes).wait().await;
+        std::mem::take(&mut self.group_commit).wait().await;
         for write in self.topics.iter_mut().flat_map(|topic| &mut topic.writes) {
-            write.wait_for_commit(self.awaits_replicas, self.deadline).await;
+            write.wait_for_commit(self.waits_for_replicas, self.deadline).await;
         }
     }
 
@@ -307,7 +307,7 @@ impl ResolvedRequest {
             acks,
             deadline: ctx.received_at + timeout,
             version: ctx.version,
-            now: ctx.now,
+            now_ms: ctx.now,
             client_id: ctx.client_id.clone(),
             listener: Arc::clone(&ctx.listener),
             registry_view: RegistryView::Local,
@@ -359,14 +359,16 @@ impl PartitionWrite {
     }
 
     /// Whether the write has nothing to wait for. A failed write never has.
-    fn is_committed(&self, awaits_replicas: bool) -> bool {
-        self.appended()
-            .is_none_or(|(partition, appended)| partition.is_committed(appended, awaits_replicas))
+    fn is_committed(&self, waits_for_replicas: bool) -> bool {
+        self.appended().is_none_or(|(partition, appended)| {
+            partition.is_committed(appended, waits_for_replicas)
+        })
     }
 
-    async fn wait_for_commit(&mut self, awaits_replicas: bool, deadline: Instant) {
+    async fn wait_for_commit(&mut self, waits_for_replicas: bool, deadline: Instant) {
         if let (Some(partition), Ok(appended)) = (&self.partition, &self.outcome)
-            && let Err(err) = partition.wait_for_commit(appended, awaits_replicas, deadline).await
+            && let Err(err) =
+                partition.wait_for_commit(appended, waits_for_replicas, deadline).await
         {
             self.outcome = Err(Error::Partition(err));
         }
@@ -410,7 +412,7 @@ fn find_topic(
 ) -> Result<Arc<TopicPartitions>, TopicError> {
     let may_write =
         |name: &str| ctx.access.topic(Operation::WRITE, name).map_err(|_| TopicError::Forbidden);
-    let topic = if TOPIC_IDS <= ctx.version {
+    let topic = if TOPIC_IDS_VERSION <= ctx.version {
         let topic = broker.partitions().topic_by_id(id).ok_or(TopicError::UnknownId)?;
         may_write(topic.name())?;
         topic
@@ -419,7 +421,7 @@ fn find_topic(
         may_write(name)?;
         broker.partitions().topic(name).ok_or(TopicError::UnknownName)?
     };
-    let by_admin_client = ctx.client_id.as_deref() == Some(ADMIN_CLIENT);
+    let by_admin_client = ctx.client_id.as_deref() == Some(ADMIN_CLIENT_ID);
     let change = TopicChange::Produce { by_admin_client };
     if !broker.fixed_config().topic_allows(topic.name(), change) {
         return Err(TopicError::Internal);

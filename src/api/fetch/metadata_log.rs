@@ -30,13 +30,13 @@ use crate::{
 const LOG: &str = "sordini::api::fetch_metadata";
 
 /// The first version in which topics have ids instead of names.
-const TOPIC_IDS: i16 = 13;
+const TOPIC_IDS_VERSION: i16 = 13;
 
 /// The first version with the leader's address (KIP-853).
-const ENDPOINTS: i16 = 17;
+const NODE_ENDPOINTS_VERSION: i16 = 17;
 
 /// The limit in bytes on the records of one response, whatever the request allows (`controller.quorum.fetch.max.bytes`).
-const SIZE_MAX: usize = 1 << 20;
+const RECORDS_SIZE_MAX: usize = 1 << 20;
 
 pub(crate) async fn handle(
     controller: &ActiveController,
@@ -46,34 +46,34 @@ pub(crate) async fn handle(
     let cluster = controller.image().cluster_id.clone();
     if let Some(id) = req.cluster_id.as_ref().filter(|id| ***id != *cluster) {
         controller.tell_of_stranger(req.replica_state.replica_id.0, id);
-        return refused(ErrorCode::InconsistentClusterId);
+        return error_response(ErrorCode::InconsistentClusterId);
     }
     let requested = match &req.topics[..] {
-        [topic] if is_metadata(ctx, &topic.topic, topic.topic_id) => &topic.partitions[..],
+        [topic] if is_metadata_topic(ctx, &topic.topic, topic.topic_id) => &topic.partitions[..],
         _ => &[],
     };
     let [requested @ FetchPartition { partition: 0, .. }] = requested else {
-        return refused(ErrorCode::InvalidRequest);
+        return error_response(ErrorCode::InvalidRequest);
     };
     if requested.fetch_offset < 0
         || requested.last_fetched_epoch < 0
         || requested.current_leader_epoch < requested.last_fetched_epoch
     {
-        return refused(ErrorCode::InvalidRequest);
+        return error_response(ErrorCode::InvalidRequest);
     }
     // Only one of the two fields has the id, depending on the version. The other is -1.
     let id = req.replica_id.0.max(req.replica_state.replica_id.0);
-    let end = controller.decisions().quorum().high_watermark;
+    let high_watermark = controller.decisions().quorum().high_watermark;
     controller.observers().fetched(
         id,
         requested.replica_directory_id,
         requested.fetch_offset,
-        end,
+        high_watermark,
         ctx.now,
     );
     let max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let deadline = ctx.received_at + max_wait;
-    let size_max = usize::try_from(req.max_bytes).unwrap_or(0).min(SIZE_MAX);
+    let size_max = usize::try_from(req.max_bytes).unwrap_or(0).min(RECORDS_SIZE_MAX);
     let mut images = controller.decisions().watch();
     let data = loop {
         images.borrow_and_update();
@@ -92,36 +92,36 @@ pub(crate) async fn handle(
             Err(_) | Ok(Err(_)) => break data,
         }
     };
-    let topic = if ctx.version < TOPIC_IDS {
+    let topic = if ctx.version < TOPIC_IDS_VERSION {
         FetchableTopicResponse::default()
             .with_topic(TopicName(controller::metadata::log::TOPIC.to_owned().into()))
     } else {
         FetchableTopicResponse::default().with_topic_id(controller::metadata::log::TOPIC_ID)
     };
     let response = FetchResponse::default().with_responses(vec![topic.with_partitions(vec![data])]);
-    if ctx.version < ENDPOINTS {
+    if ctx.version < NODE_ENDPOINTS_VERSION {
         return response;
     }
     let leader = controller.decisions().quorum().leader;
-    response.with_node_endpoints(endpoint(&controller.image(), ctx, leader))
+    response.with_node_endpoints(leader_endpoints(&controller.image(), ctx, leader))
 }
 
-fn is_metadata(ctx: &Context, name: &TopicName, id: uuid::Uuid) -> bool {
-    if ctx.version < TOPIC_IDS {
+fn is_metadata_topic(ctx: &Context, name: &TopicName, id: uuid::Uuid) -> bool {
+    if ctx.version < TOPIC_IDS_VERSION {
         **name == *controller::metadata::log::TOPIC
     } else {
         id == controller::metadata::log::TOPIC_ID
     }
 }
 
-fn refused(code: ErrorCode) -> FetchResponse {
+fn error_response(code: ErrorCode) -> FetchResponse {
     FetchResponse::default().with_error_code(code.code())
 }
 
 /// The leader's endpoint for the listener on which the request arrived.
-fn endpoint(image: &Arc<ClusterImage>, ctx: &Context, leader: i32) -> Vec<NodeEndpoint> {
-    let known = image.controllers.get(&leader);
-    let mut endpoints = known.into_iter().flat_map(|registration| &registration.end_points);
+fn leader_endpoints(image: &Arc<ClusterImage>, ctx: &Context, leader: i32) -> Vec<NodeEndpoint> {
+    let registration = image.controllers.get(&leader);
+    let mut endpoints = registration.into_iter().flat_map(|registration| &registration.end_points);
     let found = endpoints.find(|endpoint| *endpoint.name == *ctx.listener);
     let endpoint = found.map(|endpoint| {
         NodeEndpoint::default()

@@ -1,7 +1,7 @@
 //! The parameters of a Fetch that hold for all of its partitions: the kind of sender, its permissions and its limits.
 
 use kafka_protocol::messages::FetchRequest;
-use protocol::{error::ErrorCode, extensions::tag};
+use protocol::{error::ErrorCode, extensions::tag as tagged_field};
 use replication::{
     partition::{FetchIsolation, ReadSource},
     replica::sender::FetchingReplica,
@@ -11,11 +11,11 @@ use security::acl::{
     access::{Access, Forbidden},
 };
 
-use super::{read_replica, replica};
+use super::{read_replica, replica_id_and_epoch};
 use crate::{broker::Broker, request::Context};
 
 /// The first version in which consumers name their rack, and may fetch from a follower.
-const RACKS: i16 = 11;
+const RACK_ID_VERSION: i16 = 11;
 
 pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
@@ -36,14 +36,14 @@ pub(super) struct FetchParams {
     pub(super) source: ReadSource,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     pub(super) brokers_in_rack: Vec<i32>,
-    pub(super) readable: ReadableTopics,
+    pub(super) readable_topics: ReadableTopics,
     /// The time at which the request arrived, in ms since the Unix epoch.
-    pub(super) now: i64,
+    pub(super) now_ms: i64,
 }
 
 impl FetchParams {
     pub(super) fn new(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
-        let follower = replica(ctx.version, req)
+        let follower = replica_id_and_epoch(ctx.version, req)
             .map(|(id, epoch)| FetchingReplica::new(&broker.image(), id, epoch));
         // A response larger than the quota allows would be withheld every time.
         let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
@@ -54,7 +54,7 @@ impl FetchParams {
             .min(quota_max.unwrap_or(usize::MAX));
         let repair = req
             .unknown_tagged_fields
-            .get(&tag::REPAIR)
+            .get(&tagged_field::REPAIR)
             .filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
         let is_repair = repair.is_some();
         Self {
@@ -64,7 +64,7 @@ impl FetchParams {
                 .and_then(|field| Some(i64::from_be_bytes(*field.first_chunk()?))),
             skips_empty_batches: follower.is_none()
                 && !is_repair
-                && !req.unknown_tagged_fields.contains_key(&tag::EMPTY_BATCHES),
+                && !req.unknown_tagged_fields.contains_key(&tagged_field::EMPTY_BATCHES),
             min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
             max_bytes,
             isolation: match req.isolation_level {
@@ -75,14 +75,14 @@ impl FetchParams {
             follower,
             follower_serves_consumers: follower.is_some() && broker.fixed_config().reads_in_rack,
             source: match follower {
-                None if RACKS <= ctx.version => ReadSource::AnyReplica,
+                None if RACK_ID_VERSION <= ctx.version => ReadSource::AnyReplica,
                 _ => ReadSource::Leader,
             },
             brokers_in_rack: match follower {
                 None => read_replica::brokers_in_rack(broker, &ctx.listener, &req.rack_id),
                 Some(_) => Vec::new(),
             },
-            readable: match follower {
+            readable_topics: match follower {
                 None if is_repair => ReadableTopics::All,
                 None => ReadableTopics::ByAcls(ctx.access.clone()),
                 Some(_) => match ctx.access.cluster(Operation::CLUSTER_ACTION) {
@@ -90,7 +90,7 @@ impl FetchParams {
                     Err(_) => ReadableTopics::None,
                 },
             },
-            now: ctx.now,
+            now_ms: ctx.now,
         }
     }
 }

@@ -30,17 +30,17 @@ const EMPTY_RUNS_MAX: usize = 16;
 pub(super) struct PartitionRead {
     pub(super) entry: SessionEntry,
     pub(super) partition: Option<Arc<Partition>>,
-    /// The session is notified of changes since the last read. If this is false, the partition must be read again.
-    pub(super) is_listening: bool,
+    /// The session has subscribed to the partition, which has not changed since. If this is false, the partition must be read again.
+    pub(super) is_subscribed: bool,
     /// The leader has recorded the follower's fetch offset, which happens once for a request.
     is_position_recorded: bool,
     outcome: Result<LogReadInfo, Error>,
     /// The last epoch that both logs have, and its end offset in this one, if the sender's log has diverged.
-    divergence: Option<EpochEndOffset>,
+    diverging_epoch: Option<EpochEndOffset>,
     /// The preferred read replica, to which the consumer is redirected.
     pub(super) preferred_replica: Option<i32>,
     /// The records, if they are small enough to be copied into the response.
-    pub(super) inline: Option<Bytes>,
+    pub(super) inline_records: Option<Bytes>,
     /// The read from remote storage, if the offset is there. `outcome` then has no records.
     remote: Option<Box<RemoteFetch>>,
 }
@@ -67,27 +67,27 @@ impl PartitionRead {
         Self {
             entry,
             partition,
-            is_listening: false,
+            is_subscribed: false,
             is_position_recorded: false,
             outcome: Err(err),
-            divergence: None,
+            diverging_epoch: None,
             preferred_replica: None,
-            inline: None,
+            inline_records: None,
             remote: None,
         }
     }
 
     /// Subscribes the session to the partition's next change, and discards the last read.
-    pub(super) fn listen(&mut self, params: &FetchParams, changes: &Arc<ChangedPartitions>) {
+    pub(super) fn subscribe(&mut self, params: &FetchParams, changes: &Arc<ChangedPartitions>) {
         let Some(partition) = &self.partition else {
             return;
         };
         let number = self.entry.number;
-        let interest = self
+        let subscription = self
             .entry
             .interest
             .take()
-            .filter(|interest| interest.is_for(partition, params.isolation))
+            .filter(|subscription| subscription.is_for(partition, params.isolation))
             .unwrap_or_else(|| {
                 Arc::new(if params.follower_serves_consumers {
                     ReadSubscription::for_serving_follower(partition, changes, number)
@@ -95,15 +95,16 @@ impl PartitionRead {
                     ReadSubscription::new(partition, params.isolation, changes, number)
                 })
             });
-        interest.listen();
-        self.entry.interest = Some(interest);
+        subscription.listen();
+        self.entry.interest = Some(subscription);
         self.outcome = Err(Error::NotReadYet);
-        self.is_listening = true;
+        self.is_subscribed = true;
     }
 
     /// Whether another read would return nothing new until the partition changes.
-    pub(super) fn is_idle(&self, params: &FetchParams) -> bool {
-        let (Some(partition), Ok(read), None) = (&self.partition, &self.outcome, &self.divergence)
+    pub(super) fn is_caught_up(&self, params: &FetchParams) -> bool {
+        let (Some(partition), Ok(read), None) =
+            (&self.partition, &self.outcome, &self.diverging_epoch)
         else {
             return false;
         };
@@ -126,7 +127,7 @@ impl PartitionRead {
         let Some(partition) = &self.partition else {
             return 0;
         };
-        self.inline = None;
+        self.inline_records = None;
         self.remote = None;
         let position = &self.entry.position;
         self.preferred_replica = match params.brokers_in_rack[..] {
@@ -134,18 +135,18 @@ impl PartitionRead {
             _ => partition.preferred_read_replica(
                 &params.brokers_in_rack,
                 position.offset,
-                params.now,
+                params.now_ms,
             ),
         };
-        let is_held_back = replication_throttle::holds_back(broker, partition, params);
-        let limit = if self.preferred_replica.is_some() || is_held_back {
+        let is_throttled = replication_throttle::should_throttle(broker, partition, params);
+        let limit = if self.preferred_replica.is_some() || is_throttled {
             ReadLimit::NO_RECORDS
         } else {
             ReadLimit { max_bytes, min_one_batch }
         };
         let source = match params.source {
             // A fenced follower may be stale, so it serves no consumers.
-            ReadSource::AnyReplica if !leads(broker, partition) && broker.is_fenced() => {
+            ReadSource::AnyReplica if !is_leader(broker, partition) && broker.is_fenced() => {
                 ReadSource::Leader
             }
             source => source,
@@ -158,14 +159,14 @@ impl PartitionRead {
                 read_local(partition, position, ReadLimit::NO_RECORDS, source, params)
             });
         }
-        (self.outcome, self.divergence) = match outcome {
+        (self.outcome, self.diverging_epoch) = match outcome {
             Ok((read, divergence)) => (Ok(read), divergence),
             Err(err) => (Err(err), None),
         };
         if let Some(follower) = &params.follower
             && !self.is_position_recorded
         {
-            self.record_follower_position(broker, follower, params.now);
+            self.record_follower_position(broker, follower, params.now_ms);
         }
         self.size()
     }
@@ -192,15 +193,20 @@ impl PartitionRead {
     }
 
     /// Records the fetch offset as the follower's log end offset, unless the read has failed or the logs have diverged.
-    fn record_follower_position(&mut self, broker: &Broker, follower: &FetchingReplica, now: i64) {
+    fn record_follower_position(
+        &mut self,
+        broker: &Broker,
+        follower: &FetchingReplica,
+        now_ms: i64,
+    ) {
         let (Some(partition), Ok(read), None) =
-            (&self.partition, &mut self.outcome, &self.divergence)
+            (&self.partition, &mut self.outcome, &self.diverging_epoch)
         else {
             return;
         };
         let requested = &self.entry.position;
         let position = follower.position(requested.offset, requested.start_offset);
-        match partition.record_follower_fetch(&position, read.leader_epoch, now) {
+        match partition.record_follower_fetch(&position, read.leader_epoch, now_ms) {
             Ok(has_proposal) => {
                 if has_proposal {
                     broker.isr_updates.enqueue(partition);
@@ -213,8 +219,8 @@ impl PartitionRead {
     }
 
     /// Whether the response must be sent without waiting for records.
-    pub(super) fn is_urgent(&self) -> bool {
-        self.outcome.is_err() || self.divergence.is_some() || self.preferred_replica.is_some()
+    pub(super) fn must_respond_at_once(&self) -> bool {
+        self.outcome.is_err() || self.diverging_epoch.is_some() || self.preferred_replica.is_some()
     }
 
     /// Whether the high watermark is above the one in the session's last response.
@@ -223,7 +229,8 @@ impl PartitionRead {
         self.outcome.as_ref().is_ok_and(|read| sent.is_some_and(|sent| sent < read.high_watermark))
     }
 
-    /// Whether the records can be sent without a disk read. Copies them into `inline` if they are smaller than `sendfile_min_bytes`.
+    /// Whether the records can be sent without a disk read. Copies them into `inline_records` if they are smaller than
+    /// `sendfile_min_bytes`.
     pub(super) fn is_in_memory(&mut self, sendfile_min_bytes: usize) -> bool {
         let Some(slice) = self.slice() else {
             return true;
@@ -231,12 +238,12 @@ impl PartitionRead {
         if sendfile_min_bytes <= slice.size() {
             return slice.is_checked() && slice.resident();
         }
-        if self.inline.is_some() {
+        if self.inline_records.is_some() {
             return true;
         }
         // `response` repeats a failed read, and reports the error.
-        self.inline = slice.read_now().unwrap_or_default();
-        self.inline.is_some()
+        self.inline_records = slice.read_now().unwrap_or_default();
+        self.inline_records.is_some()
     }
 
     pub(super) fn slice(&self) -> Option<&LogSlice> {
@@ -255,8 +262,8 @@ impl PartitionRead {
                 log_start_offset: read.log_start_offset,
                 has_records: 0 < self.size(),
                 is_error: false,
-                is_urgent: self.is_urgent(),
-                is_settled: self.is_listening && self.is_idle(params),
+                is_urgent: self.must_respond_at_once(),
+                is_settled: self.is_subscribed && self.is_caught_up(params),
             },
             Err(_) => PartitionStatus {
                 high_watermark: -1,
@@ -277,8 +284,8 @@ impl PartitionRead {
         slices: &mut Vec<LogSlice>,
     ) -> Result<PartitionData, Error> {
         let mut read = std::mem::replace(&mut self.outcome, Err(Error::NotReadYet))?;
-        if let Some(records) = self.remote.take().and_then(|remote| remote.claim()) {
-            self.inline = Some(records.bytes);
+        if let Some(records) = self.remote.take().and_then(|remote| remote.take_records()) {
+            self.inline_records = Some(records.bytes);
             read.aborted = read.aborted.and(Some(records.aborted));
         }
         let storage_error = |err| Error::Partition(PartitionError::Storage(err));
@@ -288,7 +295,7 @@ impl PartitionRead {
             slices.push(slice);
             Records::File { index, size }
         };
-        let records = match (read.slice, self.inline.take()) {
+        let records = match (read.slice, self.inline_records.take()) {
             (Some(slice), _) if params.skips_empty_batches && slice.may_have_empty_batches() => {
                 from_file(slice.without_empty_batches().map_err(storage_error)?)
             }
@@ -310,7 +317,7 @@ impl PartitionRead {
             high_watermark: read.high_watermark,
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
-            diverging_epoch: self.divergence.take().unwrap_or_default(),
+            diverging_epoch: self.diverging_epoch.take().unwrap_or_default(),
             preferred_read_replica: self.preferred_replica.unwrap_or(-1),
             aborted_transactions: aborted
                 .map(|aborted| aborted.into_iter().map(transaction).collect()),
@@ -320,7 +327,7 @@ impl PartitionRead {
     }
 }
 
-fn leads(broker: &Broker, partition: &Partition) -> bool {
+fn is_leader(broker: &Broker, partition: &Partition) -> bool {
     partition.leadership().leader == broker.node_id()
 }
 
@@ -337,23 +344,23 @@ fn read_local(
         follower.check(partition, position.leader_epoch)?;
     }
     if params.is_repair {
-        partition.record_repair_read(params.now);
+        partition.record_repair_read(params.now_ms);
     }
     let reader = (params.isolation, source);
-    let now = params.now;
+    let now_ms = params.now_ms;
     let divergence = match position.last_fetched_epoch {
         ..0 => None,
         last_fetched => partition.divergence(position.offset, last_fetched)?,
     };
     if let Some((epoch, end_offset)) = divergence {
         // The response has no records, but it needs the high watermark and the other offsets.
-        let read = partition.read(end_offset, 0, false, reader, now)?;
+        let read = partition.read(end_offset, 0, false, reader, now_ms)?;
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
-    let mut read = partition.read(position.offset, max_bytes, min_one_batch, reader, now)?;
+    let mut read = partition.read(position.offset, max_bytes, min_one_batch, reader, now_ms)?;
     if let Some(end) = params.repair_end_offset {
-        let wanted = read.slice.take().map(|slice| slice.ending_before(end)).transpose();
-        read.slice = wanted.map_err(PartitionError::Storage)?;
+        let requested_range = read.slice.take().map(|slice| slice.ending_before(end)).transpose();
+        read.slice = requested_range.map_err(PartitionError::Storage)?;
     }
     for _ in 0..EMPTY_RUNS_MAX {
         let Some(slice) = read.slice.as_ref().filter(|_| params.skips_empty_batches) else {
@@ -361,7 +368,7 @@ fn read_local(
         };
         match slice.offset_after_empty_batches().map_err(PartitionError::Storage)? {
             Some(next) if next < read.end_offset => {
-                read = partition.read(next, max_bytes, min_one_batch, reader, now)?;
+                read = partition.read(next, max_bytes, min_one_batch, reader, now_ms)?;
             }
             _ => break,
         }

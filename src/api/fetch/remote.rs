@@ -16,7 +16,7 @@ pub(super) struct RemoteFetch {
     partition: Arc<Partition>,
     request: RemoteRead,
     /// The records that fit into the response, and the offset after them. This is `None` while they are being read.
-    arrived: Option<(RemoteRecords, i64)>,
+    records_and_next_offset: Option<(RemoteRecords, i64)>,
 }
 
 impl RemoteFetch {
@@ -36,16 +36,17 @@ impl RemoteFetch {
             max_bytes: usize::try_from(position.max_bytes).unwrap_or(0),
             isolation,
         };
-        let arrived = tiering.poll_read(partition, request)?.and_then(|mut records| {
-            let next_offset = records.truncate(limit.max_bytes, limit.min_one_batch)?;
-            Some((records, next_offset))
-        });
+        let records_and_next_offset =
+            tiering.poll_read(partition, request)?.and_then(|mut records| {
+                let next_offset = records.truncate(limit.max_bytes, limit.min_one_batch)?;
+                Some((records, next_offset))
+            });
         let partition = Arc::clone(partition);
-        Ok(Self { tiering: tiering.clone(), partition, request, arrived })
+        Ok(Self { tiering: tiering.clone(), partition, request, records_and_next_offset })
     }
 
     pub(super) fn size(&self) -> usize {
-        self.arrived.as_ref().map_or(0, |(records, _)| records.bytes.len())
+        self.records_and_next_offset.as_ref().map_or(0, |(records, _)| records.bytes.len())
     }
 
     pub(super) fn max_wait(&self) -> Duration {
@@ -53,8 +54,8 @@ impl RemoteFetch {
     }
 
     /// Takes the records for the response, and begins to read the next ones.
-    pub(super) fn claim(self) -> Option<RemoteRecords> {
-        let (records, next_offset) = self.arrived?;
+    pub(super) fn take_records(self) -> Option<RemoteRecords> {
+        let (records, next_offset) = self.records_and_next_offset?;
         self.tiering.claim(&self.partition, self.request, Some(next_offset));
         Some(records)
     }

@@ -11,20 +11,24 @@ use super::FetchParams;
 use crate::broker::Broker;
 
 /// Whether the sender must wait for the partition's records.
-pub(super) fn holds_back(broker: &Broker, partition: &Partition, params: &FetchParams) -> bool {
-    if !applies(params) {
+pub(super) fn should_throttle(
+    broker: &Broker,
+    partition: &Partition,
+    params: &FetchParams,
+) -> bool {
+    if !applies_to_sender(params) {
         return false;
     }
     let Some(limit) = broker.config().fetching.leader_throttled_rate else {
         return false;
     };
     !params.follower.is_some_and(|follower| follower.is_in_sync(partition))
-        && is_throttled(broker, partition)
-        && record(broker, 0, limit)
+        && is_throttled_replica(broker, partition)
+        && record_and_check_rate(broker, 0, limit)
 }
 
 /// Whether the sender is a follower, or a broker that copies records for a repair.
-pub(super) fn applies(params: &FetchParams) -> bool {
+pub(super) fn applies_to_sender(params: &FetchParams) -> bool {
     params.follower.is_some() || params.repair_end_offset.is_some()
 }
 
@@ -32,19 +36,19 @@ pub(super) fn applies(params: &FetchParams) -> bool {
 pub(super) fn record_sent(broker: &Broker, partition: &Partition, size: usize) {
     if let Some(limit) = broker.config().fetching.leader_throttled_rate
         && 0 < size
-        && is_throttled(broker, partition)
+        && is_throttled_replica(broker, partition)
     {
-        record(broker, size, limit);
+        record_and_check_rate(broker, size, limit);
     }
 }
 
 /// Adds `size` bytes to the rate, and returns whether the rate is above the limit.
-fn record(broker: &Broker, size: usize, limit: u64) -> bool {
+fn record_and_check_rate(broker: &Broker, size: usize, limit: u64) -> bool {
     let mut throttle = broker.lock_leader_throttle();
     throttle.record(size as u64, limit, clock::steady_now()).is_some()
 }
 
-fn is_throttled(broker: &Broker, partition: &Partition) -> bool {
+fn is_throttled_replica(broker: &Broker, partition: &Partition) -> bool {
     let name = partition.name();
     let image = broker.image();
     let config = image.config(ResourceKind::Topic, &name.topic);

@@ -26,7 +26,7 @@ use crate::{
 const LOG: &str = "sordini::api::fetch";
 
 /// The first version that names the current leader.
-const CURRENT_LEADER: i16 = 16;
+const CURRENT_LEADER_VERSION: i16 = 16;
 
 /// The approximate size in bytes of a partition in a response, without its records.
 const PARTITION_OVERHEAD: usize = 50;
@@ -144,7 +144,7 @@ impl DelayedFetch {
             requests += 1;
             failures += u64::from(data.error_code != 0);
             size += data.records.size();
-            if replication_throttle::applies(&self.params) {
+            if replication_throttle::applies_to_sender(&self.params) {
                 replication_throttle::record_sent(&self.broker, partition, data.records.size());
             }
         }
@@ -166,7 +166,7 @@ impl DelayedFetch {
 
 impl FetchOutcome {
     /// The response to a request that fails as a whole, because of its session.
-    pub(super) fn refused(refusal: fetch_sessions::SessionError) -> Self {
+    pub(super) fn session_error(refusal: fetch_sessions::SessionError) -> Self {
         let code = match refusal {
             fetch_sessions::SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
             fetch_sessions::SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
@@ -196,7 +196,7 @@ fn error_response(
         data.aborted_transactions = None;
     }
     let current_leader = match (err, partition) {
-        _ if version < CURRENT_LEADER => None,
+        _ if version < CURRENT_LEADER_VERSION => None,
         (
             Error::Partition(
                 PartitionError::NotLeader { leader, epoch }

@@ -6,7 +6,7 @@ use kafka_protocol::{
 };
 use uuid::Uuid;
 
-use super::TOPIC_IDS;
+use super::TOPIC_IDS_VERSION;
 use crate::{
     broker::{
         Broker,
@@ -20,16 +20,16 @@ pub(super) fn plan(
     broker: &Broker,
     ctx: &Context,
     req: FetchRequest,
-    reader: FetchClient,
+    client: FetchClient,
 ) -> Result<FetchPlan, fetch_sessions::SessionError> {
     let key = |topic: &TopicName, topic_id, index| TopicIdPartition {
         topic: topic.clone(),
         topic_id,
         index,
     };
-    let by_id = TOPIC_IDS <= ctx.version;
+    let by_id = TOPIC_IDS_VERSION <= ctx.version;
     let positions = req.topics.iter().flat_map(|topic| {
-        let name = if by_id { name_of(broker, topic.topic_id) } else { topic.topic.clone() };
+        let name = if by_id { topic_name(broker, topic.topic_id) } else { topic.topic.clone() };
         topic.partitions.iter().map(move |partition| {
             let position = FetchPosition {
                 offset: partition.fetch_offset,
@@ -46,7 +46,7 @@ pub(super) fn plan(
     });
     let count = req.topics.iter().map(|topic| topic.partitions.len()).sum();
     let mut request = fetch_sessions::SessionRequest {
-        reader,
+        reader: client,
         session_id: req.session_id,
         epoch: req.session_epoch,
         by_id,
@@ -64,7 +64,7 @@ fn random_session_id() -> i32 {
 }
 
 /// The name of the topic with this id. It is empty if the id is unknown.
-fn name_of(broker: &Broker, id: Uuid) -> TopicName {
+fn topic_name(broker: &Broker, id: Uuid) -> TopicName {
     let topic = broker.partitions().topic_by_id(id);
     TopicName(topic.map_or_else(StrBytes::default, |topic| topic.name().to_string().into()))
 }

@@ -19,7 +19,7 @@ struct Appender<'a> {
     activity: Option<&'a Activity>,
     client_id: Option<&'a str>,
     acks: Acks,
-    now: i64,
+    now_ms: i64,
     /// The first error of a request with `acks=0`, for which the connection is closed.
     close_reason: Option<String>,
 }
@@ -32,7 +32,7 @@ impl ResolvedRequest {
             activity,
             client_id: self.client_id.as_deref(),
             acks: self.acks,
-            now: self.now,
+            now_ms: self.now_ms,
             close_reason: None,
         };
         let topics: Vec<TopicWrites> =
@@ -44,24 +44,25 @@ impl ResolvedRequest {
 
         // A planned change of leader (a handover) may have begun during the append. A write with `acks=1` then waits for the replicas too,
         // as it does when this broker may have been replaced as the leader.
-        let awaits_replicas = self.acks == Acks::All
+        let waits_for_replicas = self.acks == Acks::All
             || self.acks == Acks::Leader && (broker.may_be_replaced() || has_handover(&topics));
         let mut delayed = DelayedProduce {
             topics,
-            awaits_replicas,
-            flushes: GroupCommit::default(),
+            waits_for_replicas,
+            group_commit: GroupCommit::default(),
             deadline: self.deadline,
             version: self.version,
             listener: self.listener,
         };
-        if delayed.writes().all(|write| write.is_committed(awaits_replicas)) {
+        if delayed.writes().all(|write| write.is_committed(waits_for_replicas)) {
             return ProduceStage::Done(match self.acks {
                 Acks::None => ProduceOutcome::NoResponse,
-                _ => ProduceOutcome::Response(delayed.response(broker)),
+                _ => ProduceOutcome::Response(delayed.into_response(broker)),
             });
         }
 
-        delayed.flushes = GroupCommit::begin(delayed.writes().filter_map(PartitionWrite::appended));
+        delayed.group_commit =
+            GroupCommit::begin(delayed.writes().filter_map(PartitionWrite::appended));
         if self.acks == Acks::None {
             return ProduceStage::Flushing(delayed);
         }
@@ -98,14 +99,14 @@ impl Appender<'_> {
         batch: PartitionBatch,
         topic: Option<&TopicPartitions>,
     ) -> PartitionWrite {
-        let Self { broker, activity, acks, now, .. } = *self;
+        let Self { broker, activity, acks, now_ms, .. } = *self;
         let PartitionBatch { index, records, target, validated } = batch;
-        let mut order = ProducerOrder::new(broker, activity);
+        let mut producer_order = ProducerOrder::new(broker, activity);
         let (partition, origin) = match target {
             Ok(target) => target,
             Err(err) => {
                 let partition = topic.and_then(|topic| topic.get(index).ok());
-                order.record_refusal(partition.as_deref(), &records, &err, now);
+                producer_order.record_refusal(partition.as_deref(), &records, &err, now_ms);
                 return PartitionWrite { index, partition: None, size: 0, outcome: Err(err) };
             }
         };
@@ -116,22 +117,22 @@ impl Appender<'_> {
                 broker.metrics().recompressed(record_count);
             }
             let header = admitted.batch.header();
-            let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now);
-            let appended = order.append(&partition, origin, header, append)?;
-            broker.services.history.expired.note(&partition, header.max_timestamp, now);
+            let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now_ms);
+            let appended = producer_order.append(&partition, origin, header, append)?;
+            broker.services.history.expired.note(&partition, header.max_timestamp, now_ms);
             Ok(appended)
         });
         if let Err(err) = &outcome {
-            order.record_refusal(Some(&partition), &records, err, now);
+            producer_order.record_refusal(Some(&partition), &records, err, now_ms);
         }
         PartitionWrite { index, partition: Some(partition), size: records.len(), outcome }
     }
 
     fn record_metrics(&self, topic: &TopicPartitions, writes: &[PartitionWrite]) {
-        self.broker.metrics().count(topic.name(), |counts| count(counts, writes));
+        self.broker.metrics().count(topic.name(), |counts| add_to_topic_metrics(counts, writes));
         if let Some(activity) = self.activity {
             let appended = writes.iter().filter(|write| write.outcome.is_ok());
-            activity.count_append(topic.id(), appended.map(|write| write.size).sum(), self.now);
+            activity.count_append(topic.id(), appended.map(|write| write.size).sum(), self.now_ms);
         }
     }
 
@@ -139,7 +140,7 @@ impl Appender<'_> {
     fn report_refusal(&mut self, topic: &str, index: i32, err: &Error) {
         self.broker.log_refusal(self.client_id, (topic, index), err);
         if let Some(activity) = self.activity {
-            activity.record_refusal((topic, index), err, self.now);
+            activity.record_refusal((topic, index), err, self.now_ms);
             // Stale metadata makes these errors ordinary. They matter if a refresh would not lead the client to a leader either.
             if matches!(
                 err.code(),
@@ -165,7 +166,7 @@ fn has_handover(topics: &[TopicWrites]) -> bool {
 }
 
 /// Adds the appends of one topic to its metrics.
-fn count(counts: &Counts, writes: &[PartitionWrite]) {
+fn add_to_topic_metrics(counts: &Counts, writes: &[PartitionWrite]) {
     for write in writes {
         counts.produce_requests.fetch_add(1, Relaxed);
         match &write.outcome {

@@ -11,7 +11,7 @@ use super::{Acks, ResolvedRequest};
 
 impl ResolvedRequest {
     /// Returns a partition whose handover this request must wait for. This costs one atomic load for each partition.
-    pub(super) fn awaited_handover(&self) -> Option<&Arc<Partition>> {
+    pub(super) fn partition_in_handover(&self) -> Option<&Arc<Partition>> {
         if self.acks != Acks::Leader {
             return None;
         }
@@ -20,9 +20,9 @@ impl ResolvedRequest {
 
     /// Waits until no partition of the request is being handed over, or until the request times out.
     pub(super) async fn wait_for_handovers(&mut self) {
-        while let Some(partition) = self.awaited_handover().cloned() {
-            let ended = partition.wait_for_handover();
-            if tokio::time::timeout_at(self.deadline.into(), ended).await.is_err() {
+        while let Some(partition) = self.partition_in_handover().cloned() {
+            let handover = partition.wait_for_handover();
+            if tokio::time::timeout_at(self.deadline.into(), handover).await.is_err() {
                 return;
             }
         }

@@ -39,14 +39,14 @@ const UNKNOWN_PRODUCER_RETRIES: u8 = 1;
 /// Keeps one batch in its producer's order.
 pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
-    connection: Option<&'a Activity>,
+    activity: Option<&'a Activity>,
     /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless the batch is out of order.
     retries: u8,
 }
 
 impl<'a> ProducerOrder<'a> {
-    pub(super) fn new(broker: &'a Broker, connection: Option<&'a Activity>) -> Self {
-        Self { broker, connection, retries: 0 }
+    pub(super) fn new(broker: &'a Broker, activity: Option<&'a Activity>) -> Self {
+        Self { broker, activity, retries: 0 }
     }
 
     /// Appends a batch by calling `append`, unless it would overtake an earlier one.
@@ -61,12 +61,12 @@ impl<'a> ProducerOrder<'a> {
         // given up. The log then cannot see the gap that a refused batch leaves.
         let may_follow_abort = matches!(
             origin,
-            AppendOrigin::Transaction { standing, bumps: false } if standing != VerificationGuard::Open
+            AppendOrigin::Transaction { standing: guard, bumps: false } if guard != VerificationGuard::Open
         );
         let mut refused = None;
         if may_follow_abort {
             refused = self.take_refused(partition, header);
-            match refused.filter(|earlier| follows(header, *earlier)) {
+            match refused.filter(|earlier| directly_follows(header, *earlier)) {
                 Some(earlier) if earlier.code == ErrorCode::UnknownProducerId => {
                     return Err(Error::SequenceReused);
                 }
@@ -75,23 +75,28 @@ impl<'a> ProducerOrder<'a> {
             }
         }
         let outcome = append(AppendChecks { origin, begins_at_zero: true });
-        let Err(PartitionError::Storage(OutOfOrderSequence { last, .. })) = outcome else {
+        let Err(PartitionError::Storage(OutOfOrderSequence { last: last_sequence, .. })) = outcome
+        else {
             return Ok(outcome?);
         };
-        if may_follow_abort && is_repeated(header, last) && has_same_epoch(partition, header) {
+        if may_follow_abort
+            && starts_at_or_before(header, last_sequence)
+            && has_same_epoch(partition, header)
+        {
             return Err(Error::SequenceReused);
         }
-        let is_known = 0 <= last;
-        if is_known && self.may_have_a_successor(partition) {
+        let is_known_producer = 0 <= last_sequence;
+        if is_known_producer && self.may_have_new_leader(partition) {
             return Err(Error::MayBeReplaced);
         }
         let may_still_arrive = match refused.or_else(|| self.take_refused(partition, header)) {
             Some(refused) => refused.may_be_resent,
             // A gap only makes a known transactional producer abort, which loses and repeats nothing.
-            None if is_known && header.is_transactional() => false,
+            None if is_known_producer && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
-        let retries_max = if is_known { KNOWN_PRODUCER_RETRIES } else { UNKNOWN_PRODUCER_RETRIES };
+        let retries_max =
+            if is_known_producer { KNOWN_PRODUCER_RETRIES } else { UNKNOWN_PRODUCER_RETRIES };
         if may_still_arrive && self.retries < retries_max {
             return Err(Error::Overtaking);
         }
@@ -105,7 +110,7 @@ impl<'a> ProducerOrder<'a> {
         partition: Option<&Partition>,
         records: &[u8],
         err: &Error,
-        now: i64,
+        now_ms: i64,
     ) {
         let Some(header) = BatchHeader::parse(records).ok().filter(BatchHeader::has_producer)
         else {
@@ -120,12 +125,12 @@ impl<'a> ProducerOrder<'a> {
             code,
             may_be_resent: code.is_retriable() || may_be_split,
             retries: self.retries,
-            refused_at: now,
+            refused_at: now_ms,
         };
         if let Some(partition) = partition {
             partition.lock_refused_batches().insert(header.producer_id, refused);
-        } else if let Some(connection) = self.connection.filter(|_| refused.may_be_resent) {
-            connection.has_missed_partition.store(true, Relaxed);
+        } else if let Some(activity) = self.activity.filter(|_| refused.may_be_resent) {
+            activity.has_missed_partition.store(true, Relaxed);
         }
     }
 
@@ -137,9 +142,9 @@ impl<'a> ProducerOrder<'a> {
     ) -> Option<RefusedBatch> {
         let refused = partition.lock_refused_batches().remove(header.producer_id);
         let refused = refused.filter(|refused| refused.producer_epoch == header.producer_epoch)?;
-        if is_repeated(header, refused.last_sequence) {
+        if starts_at_or_before(header, refused.last_sequence) {
             self.retries = refused.retries.saturating_add(1);
-        } else if follows(header, refused) {
+        } else if directly_follows(header, refused) {
             self.retries = refused.retries;
         } else {
             return None;
@@ -151,15 +156,16 @@ impl<'a> ProducerOrder<'a> {
     fn may_have_missed_a_refusal(&self, partition: &Partition) -> bool {
         let has_had_another_leader =
             0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len();
-        let came_early =
-            self.connection.is_some_and(|connection| connection.has_missed_partition.load(Relaxed));
+        let may_have_come_too_early =
+            self.activity.is_some_and(|activity| activity.has_missed_partition.load(Relaxed));
         // A full table cannot count the retries, so they would never end.
-        (has_had_another_leader || came_early) && !partition.lock_refused_batches().is_full()
+        (has_had_another_leader || may_have_come_too_early)
+            && !partition.lock_refused_batches().is_full()
     }
 
     /// Whether another broker may lead by now, because this one has no lease. The missing batch may be there, so the producer must go
     /// there too.
-    fn may_have_a_successor(&self, partition: &Partition) -> bool {
+    fn may_have_new_leader(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }
 }
@@ -173,16 +179,16 @@ fn has_same_epoch(partition: &Partition, header: &BatchHeader) -> bool {
 }
 
 /// Whether the batch begins right after the refused one.
-fn follows(header: &BatchHeader, refused: RefusedBatch) -> bool {
-    distance(refused.last_sequence, header.base_sequence) == 1
+fn directly_follows(header: &BatchHeader, refused: RefusedBatch) -> bool {
+    sequence_distance(refused.last_sequence, header.base_sequence) == 1
 }
 
-/// Whether the batch begins at or before the sequence `last`, which is -1 if there is none.
-fn is_repeated(header: &BatchHeader, last: i32) -> bool {
-    0 <= last && distance(header.base_sequence, last) < i32::MAX / 2
+/// Whether the batch begins at or before the sequence `last_sequence`, which is -1 if there is none.
+fn starts_at_or_before(header: &BatchHeader, last_sequence: i32) -> bool {
+    0 <= last_sequence && sequence_distance(header.base_sequence, last_sequence) < i32::MAX / 2
 }
 
 /// The number of steps from one sequence to another. Sequences wrap from `i32::MAX` to 0.
-fn distance(from: i32, to: i32) -> i32 {
+fn sequence_distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
 }

@@ -13,10 +13,10 @@ use super::{DelayedProduce, PartitionWrite, TopicWrites};
 use crate::{api::common::leader_hints, broker::Broker, request::Error};
 
 /// The first version that names the current leader (KIP-951).
-const CURRENT_LEADER: i16 = 10;
+const CURRENT_LEADER_VERSION: i16 = 10;
 
 impl DelayedProduce {
-    pub(super) fn response(self, broker: &Broker) -> ProduceResponse {
+    pub(super) fn into_response(self, broker: &Broker) -> ProduceResponse {
         let topic_response = |topic: TopicWrites| {
             let partitions =
                 topic.writes.iter().map(|write| write.response(self.version)).collect();
@@ -62,7 +62,7 @@ impl PartitionWrite {
     ) -> PartitionProduceResponse {
         let mut response = response.with_error_code(err.code().code()).with_base_offset(-1);
         if let Error::Partition(PartitionError::NotLeader { leader, epoch }) = err
-            && CURRENT_LEADER <= version
+            && CURRENT_LEADER_VERSION <= version
         {
             response.current_leader = LeaderIdAndEpoch::default()
                 .with_leader_id((*leader).into())

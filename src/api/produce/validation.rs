@@ -38,20 +38,20 @@ const INVALID_RECORDS_MAX: usize = 100;
 
 /// The time limit for the schema validation of a request in the first pass. Its cost depends on the schemas, so no count of bytes bounds
 /// it.
-const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
+const QUICK_PASS_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The time limit for the schema validation of a request's topic on a blocking thread, for which other requests may be waiting.
-const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
+const BLOCKING_PASS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A first pass that recompresses yields after this time.
-const RECOMPRESSION_TURN: Duration = Duration::from_millis(1);
+const RECOMPRESSION_TIME_SLICE: Duration = Duration::from_millis(1);
 
 /// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
 /// Limits how many requests validate large batches of topics without schema validation at a time. Topics with schema validation have
 /// their own queue, and so delay none of these.
-static DECOMPRESSION_PERMITS: LazyLock<Semaphore> = LazyLock::new(half_of_the_cpus);
+static DECOMPRESSION_PERMITS: LazyLock<Semaphore> = LazyLock::new(permits_for_half_of_the_cpus);
 
 /// A request's view of the schema registry.
 pub(super) enum RegistryView {
@@ -93,7 +93,7 @@ impl ResolvedRequest {
     }
 
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
-    pub(super) async fn validate_slowly(&mut self, broker: &Broker) {
+    pub(super) async fn validate_remaining(&mut self, broker: &Broker) {
         let registry = &broker.services.registry;
         // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once. A pass
         // that yields has validated a batch.
@@ -109,13 +109,13 @@ impl ResolvedRequest {
                 self.validate_quickly(broker);
                 continue;
             }
-            let Some(first) = self.first_unvalidated() else {
+            let Some(first_partition) = self.first_unvalidated() else {
                 return;
             };
             let has_schemas = |partition: &Partition| partition.rules().schema_validation.is_on();
-            if has_schemas(&first) {
-                let topic = &first.name().topic;
-                let _turn = registry.validating.take(topic).await;
+            if has_schemas(&first_partition) {
+                let topic = &first_partition.name().topic;
+                let _permit = registry.validating.take(topic).await;
                 block_in_place(|| {
                     self.validate(broker, Effort::Unlimited, |partition| {
                         partition.name().topic == *topic
@@ -139,14 +139,14 @@ impl ResolvedRequest {
         })
     }
 
-    /// Runs one pass over the batches of the wanted partitions. Returns whether all of them are done.
+    /// Runs one pass over the batches of the partitions that `should_validate` selects. Returns whether all of them are done.
     fn validate(
         &mut self,
         broker: &Broker,
         effort: Effort,
-        is_wanted: impl Fn(&Partition) -> bool,
+        should_validate: impl Fn(&Partition) -> bool,
     ) -> bool {
-        let mut quick = DecompressionBudget::default();
+        let mut decompression_budget = DecompressionBudget::default();
         let mut pass = ValidationPass {
             broker,
             registry_view: &mut self.registry_view,
@@ -161,7 +161,7 @@ impl ResolvedRequest {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
                 continue;
             };
-            if !is_wanted(partition) {
+            if !should_validate(partition) {
                 continue;
             }
             // The pass does not yield after a skipped batch, because each further pass would try that batch again.
@@ -175,9 +175,11 @@ impl ResolvedRequest {
                 recompression_start.get_or_insert_with(Instant::now);
             }
             let admit = |inspect: Option<Inspect<'_>>| match effort {
-                Effort::Quick => quick.admit_inspecting(records, &rules, self.now, inspect),
+                Effort::Quick => {
+                    decompression_budget.admit_inspecting(records, &rules, self.now_ms, inspect)
+                }
                 Effort::Unlimited => {
-                    Some(admission::admit_inspecting(records, &rules, self.now, inspect))
+                    Some(admission::admit_inspecting(records, &rules, self.now_ms, inspect))
                 }
             };
             batch.validated = if rules.schema_validation.is_on() {
@@ -187,7 +189,8 @@ impl ResolvedRequest {
             };
             is_done &= batch.validated.is_some();
             should_yield = matches!(&batch.validated, Some(Ok(admitted)) if admitted.recompressed_records().is_some())
-                && recompression_start.is_some_and(|start| RECOMPRESSION_TURN <= start.elapsed());
+                && recompression_start
+                    .is_some_and(|start| RECOMPRESSION_TIME_SLICE <= start.elapsed());
         }
         is_done
     }
@@ -202,18 +205,18 @@ impl ValidationPass<'_> {
         admit: impl FnOnce(Option<Inspect<'_>>) -> Option<Result<AdmittedBatch, BatchRefusal>>,
     ) -> Option<Result<AdmittedBatch, Error>> {
         let timeout = match self.effort {
-            Effort::Quick => QUICK_TIMEOUT,
-            Effort::Unlimited => SLOW_TIMEOUT,
+            Effort::Quick => QUICK_PASS_TIMEOUT,
+            Effort::Unlimited => BLOCKING_PASS_TIMEOUT,
         };
         let now = Instant::now();
         let deadline = *self.deadline.get_or_insert(now + timeout);
         if deadline < now {
             return (self.effort == Effort::Unlimited).then_some(Err(Error::ValidationTimedOut));
         }
-        let local = self.broker.services.registry.state();
+        let local_state = self.broker.services.registry.state();
         let state = match &*self.registry_view {
             RegistryView::CaughtUp(state) => state,
-            RegistryView::Local | RegistryView::Unavailable(_) => &*local,
+            RegistryView::Local | RegistryView::Unavailable(_) => &*local_state,
             // Another pass follows in any case.
             RegistryView::Behind => return None,
         };
@@ -279,7 +282,7 @@ impl SchemaCheck<'_> {
     }
 }
 
-fn half_of_the_cpus() -> Semaphore {
+fn permits_for_half_of_the_cpus() -> Semaphore {
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
     // Each validation may fill a decompressor's window, and a small container may see many CPUs.
     Semaphore::new(memory::scaled(cpus.div_ceil(2)))

@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
-const TRANSACTION_ABORTABLE: i16 = 11;
+const TRANSACTION_ABORTABLE_VERSION: i16 = 11;
 
 /// The first version in which a write adds the partition to the transaction.
-const ADDS_PARTITIONS: i16 = 12;
+const ADDS_PARTITIONS_VERSION: i16 = 12;
 
 impl ResolvedRequest {
     /// Gives each transactional batch its verification guard. Returns the call to the coordinator, if the transaction has not begun
@@ -34,9 +34,11 @@ impl ResolvedRequest {
         broker: &Broker,
         transactional_id: &str,
     ) -> Option<Verification> {
-        let client = Client::of(self.version, TRANSACTION_ABORTABLE, ADDS_PARTITIONS);
-        let bumps = client.bumps();
-        let must_be_verified = bumps || broker.config().transactions.partition_verification_enable;
+        let client =
+            Client::of(self.version, TRANSACTION_ABORTABLE_VERSION, ADDS_PARTITIONS_VERSION);
+        let bumps_epoch = client.bumps();
+        let must_be_verified =
+            bumps_epoch || broker.config().transactions.partition_verification_enable;
         let mut producers = HashSet::new();
         let mut unverified: Partitions = BTreeMap::new();
         for topic in self.topics.iter_mut().filter(|topic| topic.partitions.is_ok()) {
@@ -51,13 +53,13 @@ impl ResolvedRequest {
                     continue;
                 };
                 if !must_be_verified {
-                    let standing = VerificationGuard::Unverified;
-                    *origin = AppendOrigin::Transaction { standing, bumps };
+                    let guard = VerificationGuard::Unverified;
+                    *origin = AppendOrigin::Transaction { standing: guard, bumps: bumps_epoch };
                     continue;
                 }
-                match partition.start_verification(&header, bumps, self.now) {
+                match partition.start_verification(&header, bumps_epoch, self.now_ms) {
                     Ok(guard) => {
-                        *origin = AppendOrigin::Transaction { standing: guard, bumps };
+                        *origin = AppendOrigin::Transaction { standing: guard, bumps: bumps_epoch };
                         if let VerificationGuard::Verified { .. } = guard {
                             let name = Arc::clone(&partition.name().topic);
                             unverified.entry(name).or_default().insert(batch.index);
@@ -85,8 +87,8 @@ impl ResolvedRequest {
     /// Calls the coordinator, and fails the batches that it rejects.
     pub(super) async fn verify(&mut self, broker: &Broker, verification: Verification) {
         let producer = verification.producer;
-        let bumps = verification.client.bumps();
-        let refresh = || self.refresh_guards(producer, bumps);
+        let bumps_epoch = verification.client.bumps();
+        let refresh = || self.refresh_guards(producer, bumps_epoch);
         let verified = verification::verify(broker.transactions(), &verification, refresh).await;
         let (refused, code) = match verified {
             Ok(refused) => refused,
@@ -106,19 +108,22 @@ impl ResolvedRequest {
     }
 
     /// Takes new guards for the partitions under verification. Returns whether a guard has changed.
-    fn refresh_guards(&mut self, producer: Producer, bumps: bool) -> bool {
-        let now = self.now;
+    fn refresh_guards(&mut self, producer: Producer, bumps_epoch: bool) -> bool {
+        let now_ms = self.now_ms;
         let mut has_changed = false;
         for batch in self.batches_mut() {
-            let Ok((partition, AppendOrigin::Transaction { standing, .. })) = &mut batch.target
+            let Ok((partition, AppendOrigin::Transaction { standing: guard, .. })) =
+                &mut batch.target
             else {
                 continue;
             };
-            if !matches!(standing, VerificationGuard::Verified { .. }) {
+            if !matches!(guard, VerificationGuard::Verified { .. }) {
                 continue;
             }
-            match partition.verification_guard(producer.id, producer.epoch, bumps, now) {
-                Ok(current) => has_changed |= std::mem::replace(standing, current) != current,
+            match partition.verification_guard(producer.id, producer.epoch, bumps_epoch, now_ms) {
+                Ok(current_guard) => {
+                    has_changed |= std::mem::replace(guard, current_guard) != current_guard
+                }
                 Err(err) => batch.target = Err(Error::Partition(err)),
             }
         }
