@@ -190,7 +190,7 @@ impl ActiveController {
     }
 
     /// A node that follows the metadata of another cluster was configured with this controller's address.
-    pub(crate) fn tell_of_stranger(&self, id: i32, cluster_id: &str) {
+    pub(crate) fn log_foreign_cluster_id(&self, id: i32, cluster_id: &str) {
         /// A cluster's id has 22 characters.
         const SHOWN_MAX: usize = 64;
         let theirs: String = cluster_id.chars().take(SHOWN_MAX).collect();
@@ -293,7 +293,7 @@ impl ActiveController {
     }
 
     /// The connection of a broker's heartbeats has ended. If its process is gone, other brokers take over before its session expires.
-    pub(crate) async fn look_after(&self, id: i32, epoch: i64) {
+    pub(crate) async fn handle_broker_disconnect(&self, id: i32, epoch: i64) {
         match self.sessions() {
             Ok(mut sessions) => sessions.disconnect(id, epoch),
             Err(_) => return,

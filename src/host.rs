@@ -194,7 +194,7 @@ impl Host {
     }
 
     /// Whether to log a fault of this broker, which clients may meet again and again.
-    pub(crate) fn is_new_fault(&self, fault: &str) -> bool {
+    pub(crate) fn should_log_fault(&self, fault: &str) -> bool {
         self.log_throttle.should_log(fault)
     }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    if undelete::is_call(&req) {
+    if undelete::is_undelete_request(&req) {
         return Box::pin(undelete::handle(broker, ctx, req)).await;
     }
     let (mut topics, repeated) = set_repeated_apart(req.topics, |topic| &topic.name);

@@ -237,7 +237,7 @@ fn apply_accepted(
 /// too.
 fn warn_of_lagging_follower(broker: &Broker, id: i32) {
     let address = broker.router().address_of(broker.node_id()).unwrap_or_default();
-    if broker.image().is_active(id) && broker.is_new_fault(&format!("{id} lags")) {
+    if broker.image().is_active(id) && broker.should_log_fault(&format!("{id} lags")) {
         warn!(
             target: LOG,
             "broker {id} is alive and has not kept up for replica.lag.time.max.ms: can it connect to this broker at {address} \

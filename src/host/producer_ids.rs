@@ -65,7 +65,7 @@ impl Host {
             match self.allocate_producer_ids().await {
                 Ok(left) => blocks.send_modify(|block| *block = Block { left, is_wanted: false }),
                 Err(err) => {
-                    if self.is_new_fault("no producer ids") {
+                    if self.should_log_fault("no producer ids") {
                         warn!(target: LOG, %err, "the controller gives no producer ids: new idempotent and transactional producers wait");
                     }
                     tokio::time::sleep(BACKOFF).await;

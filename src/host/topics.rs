@@ -128,7 +128,7 @@ impl Host {
 
     /// Logs why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
     fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
-        if !self.is_new_fault(&format!("{name}: {refusal}")) {
+        if !self.should_log_fault(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)

@@ -82,7 +82,7 @@ impl Listener {
         self.blocked_micros.fetch_add(micros(time), Relaxed);
     }
 
-    pub(crate) fn logged_in(&self, mechanism: Mechanism) {
+    pub(crate) fn count_authentication(&self, mechanism: Mechanism) {
         let authentications = self.authentications(Some(mechanism));
         authentications.successful.fetch_add(1, Relaxed);
     }

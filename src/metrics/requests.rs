@@ -153,10 +153,10 @@ impl Api {
 
     /// Records a request that has spent no time in queues or in sending.
     pub fn served(&self, served: Served) {
-        self.served_in(served, Stages::default());
+        self.record_request(served, Stages::default());
     }
 
-    pub(crate) fn served_in(&self, served: Served, stages: Stages) {
+    pub(crate) fn record_request(&self, served: Served, stages: Stages) {
         let version = usize::try_from(served.version).unwrap_or(0).min(VERSION_COUNT - 1);
         self.requests[version].fetch_add(1, Relaxed);
         self.total_time.record(micros(served.total));

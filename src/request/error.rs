@@ -357,7 +357,7 @@ impl Error {
     }
 
     /// Turns damage into an error that clients retry, if the partition is waiting for a repair.
-    pub(crate) fn unless_repaired(self, partition: &partition::Partition) -> Self {
+    pub(crate) fn retriable_if_repairing(self, partition: &partition::Partition) -> Self {
         match self {
             Self::Partition(partition::Error::Storage(err)) if partition.awaits_repair(&err) => {
                 Self::Repairing

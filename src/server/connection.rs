@@ -240,7 +240,7 @@ impl Connection {
         let listener_metrics = self.broker.metrics().listener(&self.listener);
         match authentication::authenticate(&mut self.stream, &authenticator).await {
             Ok(client) => {
-                listener_metrics.logged_in(client.user.mechanism);
+                listener_metrics.count_authentication(client.user.mechanism);
                 self.software = client.software;
                 self.principal = client.user.principal.clone();
                 self.activity.set_principal(&self.principal);

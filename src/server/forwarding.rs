@@ -57,7 +57,9 @@ fn is_controller_request(request: &DecodedRequest) -> bool {
             let mut resources = req.resources.iter();
             resources.all(|resource| resource.resource_type != BROKER_LOGGER)
         }
-        RequestBody::Codec(Req::CreateTopics(req)) => !api::create_topics::undelete::is_call(req),
+        RequestBody::Codec(Req::CreateTopics(req)) => {
+            !api::create_topics::undelete::is_undelete_request(req)
+        }
         _ => versions::PASSED_ON.contains(&request.header.api_key),
     }
 }

@@ -70,7 +70,7 @@ impl RequestMeter {
             response_queue: until_sending(self.response_queued_at),
             response_send: sending.end - sending.start,
         };
-        api.served_in(served, stages);
+        api.record_request(served, stages);
     }
 }
 

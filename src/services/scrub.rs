@@ -170,7 +170,7 @@ impl Scrubber {
             Ok(Some(findings)) => Arc::new(findings),
             Ok(None) | Err(Error::Gone { .. }) => return Ok(None),
             Err(err) => {
-                if !self.directory.is_offline() && self.host.is_new_fault(&err.to_string()) {
+                if !self.directory.is_offline() && self.host.should_log_fault(&err.to_string()) {
                     warn!(target: LOG, partition = %partition.name(), base_offset, ?err, "cannot check a segment");
                 }
                 return Err(err);

@@ -18,7 +18,7 @@ use crate::{
 const CALL_SIZE_MAX: usize = 16 << 10;
 
 /// Whether the request is a call of a client or of another node. It is never forwarded.
-pub(crate) fn is_call(req: &CreateTopicsRequest) -> bool {
+pub(crate) fn is_undelete_request(req: &CreateTopicsRequest) -> bool {
     [tag::UNDELETE, tag::UNDELETE_BETWEEN_NODES]
         .iter()
         .any(|tag| req.unknown_tagged_fields.contains_key(tag))

@@ -45,7 +45,7 @@ pub(crate) async fn handle(
 ) -> FetchResponse {
     let cluster = controller.image().cluster_id.clone();
     if let Some(id) = req.cluster_id.as_ref().filter(|id| ***id != *cluster) {
-        controller.tell_of_stranger(req.replica_state.replica_id.0, id);
+        controller.log_foreign_cluster_id(req.replica_state.replica_id.0, id);
         return error_response(ErrorCode::InconsistentClusterId);
     }
     let requested = match &req.topics[..] {

@@ -121,7 +121,7 @@ impl DelayedFetch {
         let key = &read.entry.key;
         let partition = read.partition.as_deref();
         let err = match partition {
-            Some(partition) if !self.params.is_repair => err.unless_repaired(partition),
+            Some(partition) if !self.params.is_repair => err.retriable_if_repairing(partition),
             _ => err,
         };
         if err.is_broker_fault() && !self.params.is_repair {
@@ -242,7 +242,7 @@ fn log_failure(
     err: &Error,
 ) {
     let name = format!("{}-{}", key.topic.0, key.index);
-    if !broker.is_new_fault(&format!("{name}: {err}")) {
+    if !broker.should_log_fault(&format!("{name}: {err}")) {
         return;
     }
     let damaged = partition.filter(|_| err.kind() == ErrorClass::Corrupt);

@@ -88,7 +88,7 @@ impl Connection {
             && let Some(controller) = self.broker.link().active()
         {
             drop(self.stream);
-            controller.look_after(id, epoch).await;
+            controller.handle_broker_disconnect(id, epoch).await;
         }
     }
 

@@ -312,7 +312,7 @@ impl Connection {
         };
         self.memory.is_waiting_for_grant = false;
         let waited = wait_started_at.elapsed();
-        if WAIT_WARNING_THRESHOLD < waited && self.broker.is_new_fault(MEMORY_WAIT_WARNING) {
+        if WAIT_WARNING_THRESHOLD < waited && self.broker.should_log_fault(MEMORY_WAIT_WARNING) {
             warn!(peer = %self.peer, waited_ms = waited.as_millis(), "{MEMORY_WAIT_WARNING}");
         }
         Ok(grant)

@@ -66,7 +66,9 @@ impl Registry {
                 Ok(_) => succeeded_at = Instant::now(),
                 Err(code) => {
                     let why = reason(&config.topic, code);
-                    if QUIET_FAILURE_MAX < succeeded_at.elapsed() && self.host.is_new_fault(&why) {
+                    if QUIET_FAILURE_MAX < succeeded_at.elapsed()
+                        && self.host.should_log_fault(&why)
+                    {
                         warn!(target: LOG, "the schema registry serves only the ids that it knows: {why}");
                     }
                     self.read_replica().await;
@@ -87,7 +89,7 @@ impl Registry {
         let config = &self.host.fixed_config().registry;
         let topic = &*config.topic;
         if let Err(refusal) = self.host.create_internal_topic(topic).await
-            && self.host.is_new_fault(topic)
+            && self.host.should_log_fault(topic)
         {
             info!(
                 target: LOG,

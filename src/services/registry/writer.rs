@@ -137,7 +137,7 @@ impl Registry {
             return Ok(decision.response);
         }
         if let Some(why) = unsafe_topic(&self.host, &partition) {
-            if self.host.is_new_fault(&why) {
+            if self.host.should_log_fault(&why) {
                 warn!(target: LOG, "the schema registry refuses changes: {why}");
             }
             return Ok(rest::Error::new(NOT_PERMITTED, why).response());

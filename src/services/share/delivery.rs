@@ -134,7 +134,7 @@ impl Share {
             Err(partition::Error::Storage(StorageError::NotLocal { .. })) => {
                 return self.read_remote(shares, wanted, limits);
             }
-            Err(err) => return Err(Error::from(err).unless_repaired(&self.partition)),
+            Err(err) => return Err(Error::from(err).retriable_if_repairing(&self.partition)),
         };
         let enough = |slice: &LogSlice| limits.min_bytes <= slice.size() || slice.has_more();
         let fits = |slice: &LogSlice| slice.size() <= limits.room_bytes;
@@ -142,7 +142,7 @@ impl Share {
             return Ok(None);
         };
         let batches = Batches::read(&shares.host, &self.partition, slice).await;
-        let batches = batches.map_err(|err| err.unless_repaired(&self.partition))?;
+        let batches = batches.map_err(|err| err.retriable_if_repairing(&self.partition))?;
         Ok(Some((batches, read.aborted.unwrap_or_default())))
     }
 
