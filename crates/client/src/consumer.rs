@@ -178,7 +178,8 @@ impl Consumer {
     async fn refresh(&mut self) -> Result<(), Error> {
         let client = &mut self.fetcher.client;
         let response = match self.subscription.topic() {
-            Some(topic) => client.metadata_creating(topic).await?,
+            Some(topic) if self.config.creates_topic => client.metadata_creating(topic).await?,
+            Some(topic) => client.metadata(Some(&[topic])).await?,
             None => client.metadata(None).await?,
         };
         let mut found = BTreeMap::new();

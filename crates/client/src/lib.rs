@@ -107,8 +107,7 @@ impl Client {
         settings: Settings,
         mut waiting: impl FnMut(&Error),
     ) -> Result<Client, Error> {
-        let servers = servers.split(',').map(|it| server_address(it.trim()));
-        let servers = servers.collect::<Result<_, _>>()?;
+        let servers = server_addresses(servers)?;
         let caller = settings.security()?.caller(&settings.client_id);
         let mut client = Client::new(servers, caller, None, settings);
         let mut told = false;
@@ -408,6 +407,12 @@ pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
 
 pub fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
+}
+
+/// Parses a list of bootstrap servers.
+#[doc(hidden)]
+pub fn server_addresses(servers: &str) -> Result<Vec<String>, Error> {
+    servers.split(',').map(|it| server_address(it.trim())).collect()
 }
 
 /// A bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.

@@ -29,8 +29,9 @@ pub(super) const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 /// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
 pub(super) const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
-const NOT_PROPERTIES: [&str; 33] = [
+/// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images. The last
+/// one belongs to the tools, which run in the same container.
+const NOT_PROPERTIES: [&str; 34] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -64,6 +65,7 @@ const NOT_PROPERTIES: [&str; 33] = [
     "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_KRAFT_VERSION",
     "KAFKA_VOLUME_DIR",
+    "KAFKA_BOOTSTRAP_SERVERS",
 ];
 
 /// Shell commands that wurstmeister's start script runs.

@@ -138,7 +138,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     one_action(&actions, "--list, --add, --remove. ")?;
     options.check()?;
     let lists = options.lists()?;
-    let mut client = options.connection.open("sordini-acls", console).await?;
+    let mut client =
+        options.connection.guessing_if(options.list).open("sordini-acls", console).await?;
     if options.add {
         add(&mut client, &lists, console).await
     } else if options.remove {

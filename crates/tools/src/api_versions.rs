@@ -13,7 +13,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let mut client = options.connection.open("sordini-api-versions", console).await?;
+    let mut client = options.connection.guessing().open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;
     for broker in metadata.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");

@@ -40,7 +40,11 @@ pub struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.describe, options.plan, options.execute, options.cancel];
     one_action(&actions, "--describe, --plan, --execute or --cancel")?;
-    let mut client = options.connection.open("sordini-balance", console).await?;
+    let mut client = options
+        .connection
+        .guessing_if(options.describe || options.plan)
+        .open("sordini-balance", console)
+        .await?;
     if options.describe {
         report::describe(&client.call_balancer(&Call::Describe).await?, console)
     } else if options.plan {

@@ -49,9 +49,12 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
     options.check()?;
-    let client = &mut options.connection.open("sordini-client-metrics", console).await?;
+    let client = &mut options
+        .connection
+        .guessing_if(options.list || options.describe)
+        .open("sordini-client-metrics", console)
+        .await?;
     if options.list {
         let names = configs::known(Kind::ClientMetrics, client).await?;
         if names.is_empty() {

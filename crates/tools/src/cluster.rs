@@ -67,7 +67,7 @@ enum Action {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     match options.action {
         Action::ClusterId { connection } => {
-            let mut client = connection.open("sordini-cluster", console).await?;
+            let mut client = connection.guessing().open("sordini-cluster", console).await?;
             match client.cluster_id().await? {
                 Some(id) => console.line(&format!("Cluster ID: {}", &*id)),
                 None => console.line("No cluster ID found. The Kafka version is probably too old."),
@@ -136,7 +136,7 @@ async fn list_endpoints(
         ("bootstrap-controller", connection.bootstrap_controller.is_some()),
         ("include-fenced-brokers", fenced),
     )?;
-    let mut client = connection.open("sordini-cluster", console).await?;
+    let mut client = connection.guessing().open("sordini-cluster", console).await?;
     let lists_brokers = !client.uses_controllers();
     let (mut nodes, endpoint_type) = if lists_brokers {
         (brokers(fenced, &mut client).await?, "broker")

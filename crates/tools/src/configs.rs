@@ -194,12 +194,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Some(subject) => Target::Quotas(subject),
         None => Target::Configs(entity(&options)?),
     };
-    if !options.connection.has_address() {
-        return refuse(
-            "Exactly one of --bootstrap-server or --bootstrap-controller must be specified",
-        );
-    }
-    let connect = options.connection.open("sordini-configs", console);
+    let connection = options.connection.guessing_if(options.describe);
+    let connect = connection.open("sordini-configs", console);
     match target {
         Target::Quotas(subject) if options.alter => {
             let user = subject.user().flatten().unwrap_or_default();

@@ -130,21 +130,23 @@ pub(super) struct FetchedRecord {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let servers = options.connection.servers()?;
+    let connection = options.connection.guessing_if(may_guess(&options));
+    connection.require_servers()?;
     check(&options)?;
-    let mut settings = options.connection.settings("sordini-consume")?;
+    let mut settings = connection.settings("sordini-consume")?;
     let file = options.consumer_config.as_ref();
     let pairs = &options.command_property;
-    let properties = options.connection.properties(file, pairs)?;
-    let config = config(&options, properties.clone(), &mut settings, console)?;
+    let properties = connection.properties(file, pairs)?;
+    let mut config = config(&options, properties.clone(), &mut settings, console)?;
+    config.creates_topic = !connection.is_guess();
     crate::warn_of_schema_properties(&options.formatting.formatter_property, console);
-    let printer = Printer::new(&options.formatting, &options.connection, &properties)?;
+    let printer = Printer::new(&options.formatting, &connection, &properties)?;
     let subscription = match (options.topic.clone(), options.partition) {
         (Some(topic), Some(index)) => Subscription::Partition((topic, index)),
         (Some(topic), None) => Subscription::Topic(topic),
         (None, _) => matching(options.include.as_deref().unwrap_or_default())?,
     };
-    let client = crate::connect(servers, settings, console).await?;
+    let client = connection.connect(settings, console).await?;
     let mut session = Session {
         consumer: Consumer::new(client, subscription, config),
         options: &options,
@@ -161,6 +163,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         console.line("shutdown_complete")?;
     }
     outcome.and(closed).and(told)
+}
+
+/// A member of a group changes that group. Properties can name a group too, or hold credentials.
+fn may_guess(options: &Options) -> bool {
+    options.group.is_none()
+        && options.consumer_config.is_none()
+        && options.command_property.is_empty()
 }
 
 /// The topics that `--include` names. Internal topics are never among them.

@@ -92,13 +92,13 @@ struct Test<'a> {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let servers = options.connection.servers()?;
+    options.connection.require_servers()?;
     let (subscription, wanted) = check(&options, console)?;
     let date_format = DateFormat::new(&options.date_format)
         .map_err(|why| Failure::Usage(format!("--date-format is invalid: {why}.")))?;
     let (settings, config) = configure(&options, console)?;
     let client_id = settings.client_id.clone();
-    let client = crate::connect(servers, settings, console).await?;
+    let client = options.connection.connect(settings, console).await?;
     if !options.hide_header {
         console.line(&if options.show_detailed_stats {
             rows::detailed_header()
@@ -243,7 +243,8 @@ fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64)
 fn configure(options: &Options, console: &mut Console) -> Result<(Settings, Config), Failure> {
     let connection = &options.connection;
     let file = options.consumer_config.as_ref();
-    let mut properties = perf_test::properties(connection, file, &options.command_property)?;
+    let given = perf_test::properties(connection, file, &options.command_property)?;
+    let mut properties = connection.after_defaults(given)?;
     perf_test::take(&mut properties, "bootstrap.servers");
     let new_group = || format!("perf-consumer-{}", Uuid::new_v4().as_fields().0);
     let group = options.group.clone().unwrap_or_else(new_group);

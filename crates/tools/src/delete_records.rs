@@ -22,7 +22,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
+    options.connection.require_servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
     let wanted = parse(&json_file::read(file)?).map_err(Failure::Refused)?;
     let mut client = options.connection.open("sordini-delete-records", console).await?;

@@ -77,7 +77,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let downgrade = |is_unsafe| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     let (verb, kind, dry_run, levels) = match options.action {
         Action::Describe => {
-            let mut client = connection.open("sordini-features", console).await?;
+            let mut client = connection.guessing().open("sordini-features", console).await?;
             return describe(client.versions().await?, console);
         }
         Action::Upgrade { levels } => ("upgrade", UPGRADE, levels.dry_run, parse(&levels.feature)?),

@@ -31,7 +31,6 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
     if options.topic_partitions.is_some()
         && (options.topic.is_some() || options.partitions.is_some())
     {
@@ -39,7 +38,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let time = time(&options.time)?;
     let patterns = patterns::Patterns::new(&options)?;
-    let mut client = options.connection.open("sordini-get-offsets", console).await?;
+    let mut client = options.connection.guessing().open("sordini-get-offsets", console).await?;
 
     let metadata = client.metadata(None).await?;
     let mut wanted = BTreeMap::new();

@@ -100,7 +100,6 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             Err(other) => return Err(other),
         });
     }
-    options.connection.servers()?;
     check(&options, console)?;
     if options.list {
         return list::run(&options, &mut connect(&options, console).await?, console).await;
@@ -123,7 +122,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn connect(options: &Options, console: &mut Console) -> Result<Client, Failure> {
-    let connection = &options.connection;
+    let connection = options.connection.guessing_if(options.list || options.describe);
     connection.open_within(options.timeout, "sordini-groups", console).await
 }
 

@@ -42,7 +42,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
+    options.connection.require_servers()?;
     let kind = match options.election_type.as_deref().map(str::to_ascii_lowercase).as_deref() {
         None | Some("unclean") if options.dry_run => description::DRY_RUN,
         None => return refuse("Missing required option(s): election-type"),

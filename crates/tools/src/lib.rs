@@ -16,6 +16,7 @@ mod balance;
 mod client_metrics;
 mod cluster;
 mod configs;
+mod connection;
 mod console;
 mod consume;
 mod consumer_perf_test;
@@ -54,10 +55,10 @@ mod topics;
 mod transactions;
 mod tuning;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
-use clap::{Args, Subcommand};
-use client::{Client, Settings, registry::Registry};
+use clap::Subcommand;
+use connection::{Connection, EitherConnection};
 use console::Console;
 use tokio::runtime::Builder;
 
@@ -91,7 +92,7 @@ pub enum Command {
     ProducerPerfTest(producer_perf_test::Options),
     /// Measure the throughput of reading (kafka-consumer-perf-test.sh)
     ConsumerPerfTest(consumer_perf_test::Options),
-    /// Print the cluster's id and its brokers (kafka-cluster.sh)
+    /// Print the cluster's id, its brokers and its health (kafka-cluster.sh)
     Cluster(cluster::Options),
     /// Print which requests each broker serves (kafka-broker-api-versions.sh)
     ApiVersions(api_versions::Options),
@@ -135,31 +136,6 @@ pub enum Command {
     Kubernetes(kubernetes::Options),
     /// Run a command or a test against a new cluster, and remove the cluster afterwards
     Sandbox(sandbox::Options),
-}
-
-/// Where the cluster is and how to talk to it.
-#[derive(Debug, Args)]
-struct Connection {
-    /// The brokers to connect to first
-    #[arg(short, long, value_name = "host:port,...")]
-    bootstrap_server: Option<String>,
-    /// Client properties: client.id, request.timeout.ms, default.api.timeout.ms
-    #[arg(short, long, value_name = "file")]
-    command_config: Option<PathBuf>,
-    /// If no broker responds, try again for up to default.api.timeout.ms, as Kafka's tools do
-    // May be given twice: the image's scripts give it, and so may their caller.
-    #[arg(long, overrides_with = "wait")]
-    wait: bool,
-}
-
-/// The connection of a tool that can call controllers in place of brokers.
-#[derive(Debug, Args)]
-struct EitherConnection {
-    #[command(flatten)]
-    common: Connection,
-    /// The controllers to connect to first, in place of brokers
-    #[arg(short = 'C', long, value_name = "host:port,...")]
-    bootstrap_controller: Option<String>,
 }
 
 /// Why a tool failed.
@@ -348,99 +324,6 @@ fn conclude(
         Stream::Err => console.error(&text),
     }
     code
-}
-
-impl Connection {
-    /// Connects as the tool `client_id`. Says so if it has to wait.
-    async fn open(&self, client_id: &str, console: &mut Console) -> Result<Client, Failure> {
-        self.open_within(None, client_id, console).await
-    }
-
-    /// Like [`Self::open`]. `timeout_ms` replaces `default.api.timeout.ms`.
-    async fn open_within(
-        &self,
-        timeout_ms: Option<u64>,
-        client_id: &str,
-        console: &mut Console,
-    ) -> Result<Client, Failure> {
-        let servers = self.servers()?;
-        let mut settings = self.settings(client_id)?;
-        if let Some(ms) = timeout_ms {
-            settings.api_timeout = Duration::from_millis(ms);
-        }
-        connect(servers, settings, console).await
-    }
-
-    fn servers(&self) -> Result<&str, Failure> {
-        required(self.bootstrap_server.as_deref(), "bootstrap-server")
-    }
-
-    /// The client properties in the order in which they apply: from `file`, from `--command-config`, then the `key=value` pairs.
-    fn properties(
-        &self,
-        file: Option<&PathBuf>,
-        pairs: &[String],
-    ) -> Result<Vec<(String, String)>, Failure> {
-        let mut properties = Vec::new();
-        for file in file.into_iter().chain(&self.command_config) {
-            properties.extend(client::resolved_properties(file)?);
-        }
-        for pair in pairs {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            properties.push((key.to_owned(), value.to_owned()));
-        }
-        Ok(properties)
-    }
-
-    /// The schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
-    fn registry(
-        &self,
-        urls: Option<&str>,
-        properties: &[(String, String)],
-    ) -> Result<Option<Registry>, Failure> {
-        let registry = urls.map(|urls| Registry::new(urls, properties, self.wait));
-        Ok(registry.transpose()?)
-    }
-
-    fn settings(&self, client_id: &str) -> Result<Settings, Failure> {
-        let mut settings = Settings::new(client_id);
-        if let Some(file) = &self.command_config {
-            settings.read(file)?;
-        }
-        settings.waits = self.wait;
-        Ok(settings)
-    }
-}
-
-impl EitherConnection {
-    async fn open(&self, client_id: &str, console: &mut Console) -> Result<Client, Failure> {
-        let Some(controllers) = &self.bootstrap_controller else {
-            return self.common.open(client_id, console).await;
-        };
-        not_together(
-            ("bootstrap-server", self.common.bootstrap_server.is_some()),
-            ("bootstrap-controller", true),
-        )?;
-        let mut client = connect(controllers, self.common.settings(client_id)?, console).await?;
-        client.turn_to_active_controller().await?;
-        Ok(client)
-    }
-
-    fn has_address(&self) -> bool {
-        self.common.bootstrap_server.is_some() || self.bootstrap_controller.is_some()
-    }
-}
-
-async fn connect(
-    servers: &str,
-    settings: Settings,
-    console: &mut Console,
-) -> Result<Client, Failure> {
-    let timeout = settings.api_timeout.as_millis();
-    let waiting = |err: &client::Error| {
-        console.error(&format!("{err} Trying again for {timeout} ms."));
-    };
-    Ok(Client::connect(servers, settings, waiting).await?)
 }
 
 /// Prints the warning of a producer or a consumer that waits for a broker.

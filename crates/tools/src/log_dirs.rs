@@ -33,9 +33,8 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
     required(options.describe.then_some(&()), "describe")?;
-    let mut client = options.connection.open("sordini-log-dirs", console).await?;
+    let mut client = options.connection.guessing().open("sordini-log-dirs", console).await?;
     let brokers = chosen(&options.brokers, &mut client).await?;
     console.line("Querying brokers for log directories information")?;
 

@@ -9,7 +9,7 @@ use crate::{Connection, Failure, console::Console};
 /// The "MB" of Kafka's tools.
 pub(super) const MEGABYTE: f64 = 1024.0 * 1024.0;
 
-/// The client properties in the order in which they apply. Unlike the console tools, Kafka's refuse a word without `=`.
+/// The client properties of the command line, in their order. Unlike the console tools, Kafka's refuse a word without `=`.
 pub(super) fn properties(
     connection: &Connection,
     file: Option<&PathBuf>,
@@ -17,7 +17,7 @@ pub(super) fn properties(
 ) -> Result<Vec<(String, String)>, Failure> {
     match pairs.iter().find(|pair| !pair.contains('=')) {
         Some(word) => Err(Failure::Usage(format!("Invalid property: {word}"))),
-        None => connection.properties(file, pairs),
+        None => connection.given_properties(file, pairs),
     }
 }
 

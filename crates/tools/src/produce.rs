@@ -140,7 +140,7 @@ struct Writer<'a> {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let servers = options.connection.servers()?;
+    options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?.to_owned();
     if let Some(class) = options.line_reader.as_deref()
         && !class.ends_with("LineMessageReader")
@@ -182,7 +182,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         )),
         Err(input::Error::Io(err)) => Err(format!("cannot read standard input: {err}")),
     };
-    let client = crate::connect(servers, settings, console).await?;
+    let client = options.connection.connect(settings, console).await?;
     let mut lines = read_lines(line_size_max);
 
     // The topic is not created before there is a record for it.

@@ -127,7 +127,7 @@ struct Test {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let throttle = check(&options)?;
-    let (servers, settings, config) = configure(&options, console)?;
+    let (connection, settings, config) = configure(&options, console)?;
     let payloads = payloads(&options, &config, console)?;
     perf_test::warn_of_unused(&settings, console)?;
     let transaction_duration = options.transaction_duration_ms.map(millis);
@@ -143,7 +143,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         max_block: config.max_block,
     };
     let client_id = settings.client_id.clone();
-    let client = crate::connect(&servers, settings, console).await?;
+    let client = connection.connect(settings, console).await?;
     let producer = Producer::open(client, &options.topic, config).await?;
     if let count @ 1.. = options.warmup_records {
         console.line(&format!(
@@ -329,12 +329,11 @@ fn check(options: &Options) -> Result<Throttle, Failure> {
         .ok_or_else(|| usage("--throughput should be greater than zero, or -1 for no limit."))
 }
 
-/// The bootstrap servers and the producer's properties.
+/// The connection and the producer's properties.
 fn configure(
     options: &Options,
     console: &mut Console,
-) -> Result<(String, Settings, Config), Failure> {
-    let connection = &options.connection;
+) -> Result<(Connection, Settings, Config), Failure> {
     let file = options.producer_config.as_ref();
     for (is_given, old, new) in [
         (!options.producer_props.is_empty(), "producer-props", "command-property"),
@@ -347,13 +346,11 @@ fn configure(
         }
     }
     let pairs = [&options.command_property[..], &options.producer_props].concat();
-    let mut properties = perf_test::properties(connection, file, &pairs)?;
-    let servers = perf_test::take(&mut properties, "bootstrap.servers");
-    let servers = connection.bootstrap_server.clone().or(servers);
-    let servers = servers.ok_or_else(|| {
-        let text = "Either --bootstrap-server or the property bootstrap.servers must be specified.";
-        Failure::Usage(text.to_owned())
-    })?;
+    let mut given = perf_test::properties(&options.connection, file, &pairs)?;
+    let connection =
+        options.connection.or_servers(perf_test::take(&mut given, "bootstrap.servers"));
+    let mut properties = connection.after_defaults(given)?;
+    perf_test::take(&mut properties, "bootstrap.servers");
     let random_id = || format!("performance-producer-{}", Uuid::new_v4());
     let id = perf_test::take(&mut properties, "transactional.id");
     let id = options.transactional_id.clone().or(id);
@@ -366,7 +363,7 @@ fn configure(
     settings.send_buffer_size = Some(128 << 10);
     settings.receive_buffer_size = Some(32 << 10);
     let config = Config::read(&properties, &mut settings)?;
-    Ok((servers, settings, config))
+    Ok((connection, settings, config))
 }
 
 fn payloads(

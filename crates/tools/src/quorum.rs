@@ -73,7 +73,7 @@ async fn describe(
             "One of --status or --replication must be specified with describe sub-command",
         );
     }
-    let mut client = connection.open(CLIENT_ID, console).await?;
+    let mut client = connection.guessing().open(CLIENT_ID, console).await?;
     let cluster_id = client.cluster_id().await?;
     let (quorum, nodes) = state(&mut client).await?;
     if replication {

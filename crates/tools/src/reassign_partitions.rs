@@ -89,15 +89,14 @@ enum Action {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let action = options.action()?;
-    if !options.connection.has_address() {
-        return usage("Please specify either --bootstrap-server or --bootstrap-controller");
-    }
     options.check(action)?;
     let plan = match &options.reassignment_json_file {
         Some(file) => Plan::parse(&read(file)?).map_err(Failure::Refused)?,
         None => Plan::default(),
     };
-    let connection = &options.connection;
+    // `--verify` removes throttles.
+    let connection =
+        options.connection.guessing_if(matches!(action, Action::Generate | Action::List));
     let mut client = connection.open("sordini-reassign-partitions", console).await?;
     match action {
         Action::Generate => generate(&options, &mut client, console).await,

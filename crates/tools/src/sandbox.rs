@@ -28,7 +28,12 @@ use nix::{
 use tokio::signal::unix::{self, SignalKind};
 
 use self::{cluster::Cluster, socket::Socket};
-use crate::{Failure, console::Console, signals};
+use crate::{
+    Failure,
+    connection::target::{CONFIG_VARIABLE, SERVERS_VARIABLE},
+    console::Console,
+    signals,
+};
 
 #[derive(Debug, Args)]
 #[command(after_help = control::HELP)]
@@ -125,7 +130,13 @@ async fn serve_command(
     signals: &mut Signals,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    command.env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
+    command.env(SERVERS_VARIABLE, cluster.bootstrap_servers());
+    let config = cluster.write_command_config()?;
+    match &config {
+        Some(file) => command.env(CONFIG_VARIABLE, file.path()),
+        // An inherited file has the credentials of another cluster.
+        None => command.env_remove(CONFIG_VARIABLE),
+    };
     let urls = cluster.schema_registry_urls();
     match urls.first() {
         Some(url) => {

@@ -11,7 +11,7 @@ use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use client::registry::{self as rest, Definition, Entry, LATEST, Reference, Registry};
 use registry::{json::Json, schema::Format};
 
-use crate::{Connection, Failure, console::Console, joined, required};
+use crate::{Connection, Failure, connection, console::Console, joined, required};
 
 /// The exit code for a schema that is invalid or incompatible.
 const BAD_SCHEMA: u8 = 1;
@@ -116,19 +116,18 @@ pub struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     refuse_idle_options(&options)?;
     if options.audit {
-        let connection = Connection {
-            bootstrap_server: options.bootstrap_server,
-            command_config: options.command_config,
-            wait: options.wait,
-        };
+        let connection =
+            Connection::new(options.bootstrap_server, options.command_config, options.wait)
+                .guessing();
         let topic = options.topic.as_deref().unwrap_or("_schemas");
         return audit::run(&connection, topic, console).await;
     }
+    let urls = options.registry.as_deref().unwrap_or_default();
     let properties = match &options.command_config {
         Some(file) => client::resolved_properties(file)?,
+        None if urls.is_empty() => connection::registry_properties()?,
         None => Vec::new(),
     };
-    let urls = options.registry.as_deref().unwrap_or_default();
     let registry = &mut Registry::new(urls, &properties, options.wait)?;
     let subject = options.subject.as_deref();
     if options.list {

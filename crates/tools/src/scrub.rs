@@ -22,7 +22,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    options.connection.servers()?;
+    options.connection.require_servers()?;
     let topic = required(options.topic.as_ref(), "topic")?.clone();
     let mut client = options.connection.open("sordini-scrub", console).await?;
     let metadata = client.metadata(Some(&[&topic])).await?;

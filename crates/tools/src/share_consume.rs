@@ -73,12 +73,12 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let servers = options.connection.servers()?;
+    options.connection.require_servers()?;
     let topic = required(options.topic.as_deref(), "topic")?;
     let properties = options.connection.properties(None, &[])?;
     let mut printer = Printer::new(&options.formatting, &options.connection, &properties)?;
     let settings = options.connection.settings("sordini-share-consume")?;
-    let client = crate::connect(servers, settings, console).await?;
+    let client = options.connection.connect(settings, console).await?;
     let mut member = Member {
         client,
         group: options.group.clone(),

@@ -96,6 +96,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let client = &mut options
         .connection
+        .guessing_if(options.list || options.describe)
         .open_within(options.timeout, "sordini-share-groups", console)
         .await?;
     if options.list {

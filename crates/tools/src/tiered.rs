@@ -98,7 +98,7 @@ impl Common {
         topic: Option<&str>,
         console: &'a mut Console,
     ) -> Result<Session<'a>, Failure> {
-        self.connection.servers()?;
+        self.connection.require_servers()?;
         if let Some(topic) = topic {
             check_name(topic)?;
         }

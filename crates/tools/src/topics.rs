@@ -107,9 +107,6 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    if options.connection.bootstrap_server.is_none() {
-        return usage("--bootstrap-server must be specified");
-    }
     let actions = [
         options.create,
         options.list,
@@ -121,7 +118,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let names = "--list, --describe, --create, --alter or --delete";
     one_action(&actions, names)?;
     check(&options, console)?;
-    let mut client = options.connection.open("sordini-topics", console).await?;
+    let mut client = options
+        .connection
+        .guessing_if(options.list || options.describe)
+        .open("sordini-topics", console)
+        .await?;
     if options.create {
         create(&options, &mut client, console).await
     } else if options.undelete {

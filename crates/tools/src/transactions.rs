@@ -75,15 +75,15 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let request = ListTransactionsRequest::default()
                 .with_duration_filter(duration_filter.unwrap_or(-1).max(-1))
                 .with_transactional_id_pattern(transactional_id_pattern.map(Into::into));
-            let mut client = connection.open(CLIENT_ID, console).await?;
+            let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             list(&request, &mut client, console).await
         }
         Action::Describe { transactional_id } => {
-            let mut client = connection.open(CLIENT_ID, console).await?;
+            let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe(&transactional_id, &mut client, console).await
         }
         Action::DescribeProducers { partition: OnePartition { topic, partition }, broker_id } => {
-            let mut client = connection.open(CLIENT_ID, console).await?;
+            let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe_producers((topic, partition), broker_id, &mut client, console).await
         }
         Action::FindHanging(options) => hanging::run(options, &connection, console).await,

@@ -10,6 +10,9 @@ pub struct Config {
     pub group: Option<String>,
     /// Where a partition without a committed offset begins: [`EARLIEST`], [`LATEST`] or an offset.
     pub start: i64,
+    /// The consumer lets the cluster create a missing topic, if `auto.create.topics.enable` allows that.
+    #[doc(hidden)]
+    pub creates_topic: bool,
     pub(super) is_read_committed: bool,
     pub(super) checks_crcs: bool,
     pub(super) fetch_min_bytes: i32,
@@ -36,6 +39,7 @@ impl Config {
         let mut config = Self {
             group: None,
             start: LATEST,
+            creates_topic: true,
             is_read_committed: false,
             checks_crcs: true,
             fetch_min_bytes: 1,

@@ -12,7 +12,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -78,6 +78,19 @@ impl Cluster {
 
     pub(super) fn bootstrap_servers(&self) -> String {
         joined(self.nodes.iter().map(|it| it.broker.address), ",")
+    }
+
+    /// Writes the properties with which the tools are the sandbox's super user. A cluster without authentication or ACLs needs none.
+    pub(super) fn write_command_config(&self) -> Result<Option<NamedTempFile>, Failure> {
+        let Some((_, password)) = self.nodes.first().and_then(|it| it.internal.as_ref()) else {
+            return Ok(None);
+        };
+        let admin_servers = joined(self.nodes.iter().map(Node::admin_address), ",");
+        let text = settings::of_tools(&self.bootstrap_servers(), &admin_servers, password);
+        // Only the owner can read the file, and it is removed when it is dropped.
+        let written =
+            NamedTempFile::new().and_then(|file| std::fs::write(&file, text).map(|()| file));
+        written.map(Some).or_else(|err| refuse(format!("cannot write a temporary file: {err}")))
     }
 
     pub(super) fn schema_registry_urls(&self) -> Vec<String> {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use super::{node::Node, settings::jaas};
+use super::{node::Node, settings::of_super_user};
 
 /// A key type and a key for the group, the transaction and the share coordinator.
 const COORDINATORS: [(i8, &str); 3] =
@@ -144,9 +144,7 @@ async fn connect(node: &Node) -> Result<Client, client::Error> {
     settings.request_timeout = Duration::from_secs(10);
     settings.waits = false;
     if let Some((_, password)) = &node.internal {
-        settings.set("security.protocol", "SASL_PLAINTEXT")?;
-        settings.set("sasl.mechanism", "PLAIN")?;
-        settings.set("sasl.jaas.config", &jaas(password))?;
+        of_super_user(password).iter().try_for_each(|(key, value)| settings.set(key, value))?;
     }
     Client::connect(&node.admin_address().to_string(), settings, |_| ()).await
 }

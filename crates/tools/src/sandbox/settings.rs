@@ -9,7 +9,7 @@ use config::properties;
 use network::text_file;
 
 use super::{Options, node::Node};
-use crate::{Failure, refuse, usage};
+use crate::{Failure, connection::target::redirect_key, refuse, usage};
 
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
@@ -98,12 +98,26 @@ pub(super) fn of_node(
             ));
         }
     }
-    let line = |(key, value): (&String, &String)| format!("{}={}\n", escape(key), escape(value));
-    Ok(all.iter().map(line).collect())
+    Ok(all.iter().map(|(key, value)| line(key, value)).collect())
+}
+
+/// The client properties of the super user.
+pub(super) fn of_super_user(password: &str) -> [(&'static str, String); 3] {
+    [
+        ("security.protocol", "SASL_PLAINTEXT".to_owned()),
+        ("sasl.mechanism", "PLAIN".to_owned()),
+        ("sasl.jaas.config", jaas(password)),
+    ]
+}
+
+/// The content of the tools' file. It leads them from the clients' `servers` to `admin_servers`, where the super user has its account.
+pub(super) fn of_tools(servers: &str, admin_servers: &str, password: &str) -> String {
+    let account = of_super_user(password).map(|(key, value)| line(key, &value));
+    account.concat() + &line(&redirect_key(servers), admin_servers)
 }
 
 /// The JAAS text of the super user, for both ends of a connection.
-pub(super) fn jaas(password: &str) -> String {
+fn jaas(password: &str) -> String {
     format!(
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"{USER}\" password=\"{password}\" \
          user_{USER}=\"{password}\";"
@@ -154,6 +168,10 @@ fn secure(all: &mut Settings, password: &str) {
     if has_authorizer || others.is_some() {
         set("super.users", &format!("User:{USER}{}", others.unwrap_or_default()));
     }
+}
+
+fn line(key: &str, value: &str) -> String {
+    format!("{}={}\n", escape(key), escape(value))
 }
 
 /// A key or a value as a properties file has it.

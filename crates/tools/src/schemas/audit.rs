@@ -21,8 +21,9 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let mut settings = connection.settings("sordini-schemas")?;
     let mut config = Config::read(&[], &mut settings)?;
+    config.creates_topic = false;
     let timeout = settings.api_timeout;
-    let mut client = crate::connect(connection.servers()?, settings, console).await?;
+    let mut client = connection.connect(settings, console).await?;
     let mut findings = faults_of_topic(&mut client, topic).await?;
     let offsets =
         offset(&mut client, topic, EARLIEST).await?..offset(&mut client, topic, LATEST).await?;

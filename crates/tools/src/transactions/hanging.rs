@@ -38,7 +38,7 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     options.check().map_err(|why| Failure::Refused(why.to_owned()))?;
-    let mut client = connection.open(CLIENT_ID, console).await?;
+    let mut client = connection.guessing().open(CLIENT_ID, console).await?;
     let partitions = options.partitions(&mut client).await;
     let partitions = partitions.map_err(failed_to(match options.topic {
         Some(_) => "describe 1 topics",

@@ -1,0 +1,244 @@
+//! The options that say where a tool's cluster is, and how to authenticate to it.
+//!
+//! A tool never guesses its cluster, unless it calls [`Connection::guessing`]. [`target`] has the rules of the choice.
+
+pub(crate) mod target;
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::Args;
+use client::{Client, Settings, registry::Registry};
+
+use self::target::{CONFIG_VARIABLE, Environment, Origin, SERVERS_VARIABLE, Target};
+use crate::{Failure, console::Console, not_together, usage};
+
+type Properties = Vec<(String, String)>;
+
+const REGISTRY_URL: &str = "schema.registry.url";
+
+/// Where the cluster is and how to talk to it.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Connection {
+    /// The brokers to connect to first; by default those in KAFKA_BOOTSTRAP_SERVERS
+    #[arg(short, long, value_name = "host:port,...")]
+    bootstrap_server: Option<String>,
+    /// Client properties: TLS, SASL, client.id, timeouts. For the brokers in KAFKA_BOOTSTRAP_SERVERS, the default is the file that
+    /// SORDINI_COMMAND_CONFIG names
+    #[arg(short, long, value_name = "file")]
+    pub(crate) command_config: Option<PathBuf>,
+    /// If no broker responds, try again for up to default.api.timeout.ms, as Kafka's tools do
+    // May be given twice: the image's scripts give it, and so may their caller.
+    #[arg(long, overrides_with = "wait")]
+    pub(crate) wait: bool,
+    #[arg(skip)]
+    only_reads: bool,
+}
+
+/// The connection of a tool that can call controllers in place of brokers.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct EitherConnection {
+    #[command(flatten)]
+    pub(crate) common: Connection,
+    /// The controllers to connect to first, in place of brokers
+    #[arg(short = 'C', long, value_name = "host:port,...")]
+    pub(crate) bootstrap_controller: Option<String>,
+}
+
+impl Connection {
+    pub(crate) fn new(servers: Option<String>, config: Option<PathBuf>, wait: bool) -> Self {
+        Self { bootstrap_server: servers, command_config: config, wait, only_reads: false }
+    }
+
+    /// The connection of a command that changes nothing. It tries `localhost:9092` if no cluster is named.
+    pub(crate) fn guessing(&self) -> Self {
+        self.guessing_if(true)
+    }
+
+    /// Like [`Self::guessing`], for a tool of which only some actions change nothing.
+    pub(crate) fn guessing_if(&self, only_reads: bool) -> Self {
+        Self { only_reads, ..self.clone() }
+    }
+
+    /// The connection with `servers` in place of a missing `--bootstrap-server`.
+    pub(crate) fn or_servers(&self, servers: Option<String>) -> Self {
+        Self { bootstrap_server: self.bootstrap_server.clone().or(servers), ..self.clone() }
+    }
+
+    /// Connects as the tool `client_id`. Says so if it has to wait.
+    pub(crate) async fn open(
+        &self,
+        client_id: &str,
+        console: &mut Console,
+    ) -> Result<Client, Failure> {
+        self.open_within(None, client_id, console).await
+    }
+
+    /// Like [`Self::open`]. `timeout_ms` replaces `default.api.timeout.ms`.
+    pub(crate) async fn open_within(
+        &self,
+        timeout_ms: Option<u64>,
+        client_id: &str,
+        console: &mut Console,
+    ) -> Result<Client, Failure> {
+        let mut settings = self.settings(client_id)?;
+        if let Some(ms) = timeout_ms {
+            settings.api_timeout = Duration::from_millis(ms);
+        }
+        self.connect(settings, console).await
+    }
+
+    /// Like [`Self::open`], with settings that the tool has changed.
+    pub(crate) async fn connect(
+        &self,
+        settings: Settings,
+        console: &mut Console,
+    ) -> Result<Client, Failure> {
+        let servers = self.announce_servers(console)?;
+        let timeout = settings.api_timeout.as_millis();
+        let waiting = |err: &client::Error| {
+            console.error(&format!("{err} Trying again for {timeout} ms."));
+        };
+        Ok(Client::connect(&servers, settings, waiting).await?)
+    }
+
+    /// Returns the bootstrap servers, and prints what the user would not expect of their choice.
+    pub(crate) fn announce_servers(&self, console: &mut Console) -> Result<String, Failure> {
+        let target = self.target()?;
+        target.notice.iter().for_each(|notice| console.error(notice));
+        let redirect = target::redirect_key(&target.servers);
+        let redirected = read(&target)?.into_iter().find(|(key, _)| *key == redirect);
+        Ok(redirected.map_or(target.servers, |(_, servers)| servers))
+    }
+
+    /// Fails if no cluster is named. A tool calls this before slow work or other checks.
+    pub(crate) fn require_servers(&self) -> Result<(), Failure> {
+        self.target().map(drop)
+    }
+
+    pub(crate) fn is_guess(&self) -> bool {
+        self.target().is_ok_and(|it| it.origin == Origin::Guess)
+    }
+
+    pub(crate) fn settings(&self, client_id: &str) -> Result<Settings, Failure> {
+        let mut settings = Settings::new(client_id);
+        for (key, value) in self.properties(None, &[])? {
+            settings.set(&key, &value)?;
+        }
+        settings.waits = self.wait;
+        Ok(settings)
+    }
+
+    /// The client properties in the order in which they apply: those of the variable's file, and then [`Self::given_properties`].
+    pub(crate) fn properties(
+        &self,
+        file: Option<&PathBuf>,
+        pairs: &[String],
+    ) -> Result<Properties, Failure> {
+        self.after_defaults(self.given_properties(file, pairs)?)
+    }
+
+    /// Puts the properties of the variable's file, if that applies, before `given`.
+    pub(crate) fn after_defaults(&self, given: Properties) -> Result<Properties, Failure> {
+        let defaults = read(&self.target()?)?.into_iter();
+        let defaults = defaults.filter(|(key, _)| !key.starts_with(target::REDIRECT_PREFIX));
+        Ok(defaults.chain(given).collect())
+    }
+
+    /// The client properties of the command line: from `file`, from `--command-config`, then the `key=value` pairs.
+    pub(crate) fn given_properties(
+        &self,
+        file: Option<&PathBuf>,
+        pairs: &[String],
+    ) -> Result<Properties, Failure> {
+        let mut properties = Vec::new();
+        for file in file.into_iter().chain(&self.command_config) {
+            properties.extend(client::resolved_properties(file)?);
+        }
+        for pair in pairs {
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            properties.push((key.to_owned(), value.to_owned()));
+        }
+        Ok(properties)
+    }
+
+    /// The schema registry, if `--registry` is given. `urls` is that option's value, which may be empty.
+    pub(crate) fn registry(
+        &self,
+        urls: Option<&str>,
+        properties: &[(String, String)],
+    ) -> Result<Option<Registry>, Failure> {
+        // The registry's default address is a guess, which must not get the credentials of the variable's file.
+        if urls == Some("") && !names_registry(properties) && self.target()?.config.is_some() {
+            return usage(format!(
+                "--registry needs a URL, because the file that {CONFIG_VARIABLE} names has no {REGISTRY_URL}."
+            ));
+        }
+        let registry = urls.map(|urls| Registry::new(urls, properties, self.wait));
+        Ok(registry.transpose()?)
+    }
+
+    fn target(&self) -> Result<Target, Failure> {
+        Target::choose(self, &environment()).map_err(Failure::Usage)
+    }
+}
+
+impl EitherConnection {
+    /// See [`Connection::guessing`].
+    pub(crate) fn guessing(&self) -> Self {
+        self.guessing_if(true)
+    }
+
+    pub(crate) fn guessing_if(&self, only_reads: bool) -> Self {
+        Self { common: self.common.guessing_if(only_reads), ..self.clone() }
+    }
+
+    pub(crate) async fn open(
+        &self,
+        client_id: &str,
+        console: &mut Console,
+    ) -> Result<Client, Failure> {
+        not_together(
+            ("bootstrap-server", self.common.bootstrap_server.is_some()),
+            ("bootstrap-controller", self.bootstrap_controller.is_some()),
+        )?;
+        let connection = self.common.or_servers(self.bootstrap_controller.clone());
+        let mut client = connection.open(client_id, console).await?;
+        if self.bootstrap_controller.is_some() {
+            client.turn_to_active_controller().await?;
+        }
+        Ok(client)
+    }
+
+    /// Whether an option names the cluster.
+    pub(crate) fn has_address(&self) -> bool {
+        self.common.bootstrap_server.is_some() || self.bootstrap_controller.is_some()
+    }
+}
+
+/// The properties of the variable's file for a tool that calls only a schema registry. They are empty unless the file names the registry.
+pub(crate) fn registry_properties() -> Result<Properties, Failure> {
+    let file = environment().config_file().map_err(Failure::Usage)?;
+    let properties = file.as_ref().map(read_variables_file).transpose()?;
+    Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
+}
+
+fn names_registry(properties: &[(String, String)]) -> bool {
+    properties.iter().any(|(key, value)| key == REGISTRY_URL && !value.trim().is_empty())
+}
+
+fn environment() -> Environment {
+    Environment { servers: env::var_os(SERVERS_VARIABLE), config: env::var_os(CONFIG_VARIABLE) }
+}
+
+fn read(target: &Target) -> Result<Properties, Failure> {
+    target.config.as_ref().map_or(Ok(Vec::new()), read_variables_file)
+}
+
+fn read_variables_file(file: impl AsRef<Path>) -> Result<Properties, Failure> {
+    client::resolved_properties(file.as_ref())
+        .or_else(|err| usage(format!("{CONFIG_VARIABLE} names a file that cannot be used: {err}")))
+}
