@@ -3,19 +3,22 @@
 mod admission;
 mod authentication;
 mod connection;
+mod console_node;
 mod dispatch;
 mod error_response;
 mod files;
 mod forwarding;
 mod handshake;
+mod health;
 mod listener;
 mod outbox;
 mod own_address;
 mod port;
-pub(crate) mod relay;
+mod relay;
 mod reply;
 mod voters;
 
+pub(crate) use console_node::ConsoleNode;
 pub(crate) use listener::Listener;
 pub(crate) use own_address::is_own_address;
 pub(crate) use port::ReservedPort;

@@ -34,6 +34,9 @@ use crate::{host::Host, process::lock};
 /// The console's searches that may run at a time. The other CPUs are for producers and consumers.
 const SCANS_MAX: usize = 2;
 
+/// The reports on the cluster's health that are made at a time. Each one queries all brokers.
+const HEALTH_CHECKS_MAX: usize = 4;
+
 pub(crate) struct Services {
     pub(crate) host: Arc<Host>,
     pub(crate) groups: Arc<Runtime<GroupCoordinator>>,
@@ -51,6 +54,7 @@ pub(crate) struct Services {
     pub(crate) history: History,
     pub(crate) last_states: LastStates,
     pub(crate) scans: Slots,
+    pub(crate) health_checks: Slots,
     following: Mutex<()>,
 }
 
@@ -80,6 +84,7 @@ impl Services {
             history: History::default(),
             last_states: LastStates::default(),
             scans: Slots::new(SCANS_MAX),
+            health_checks: Slots::new(HEALTH_CHECKS_MAX),
             following: Mutex::default(),
         }
     }

@@ -73,6 +73,8 @@ tags! {
     BALANCER = 20_104 in AlterPartitionReassignments;
     /// A call that checks a topic's replicas, and its progress.
     SCRUB = 20_105 in AlterReplicaLogDirs;
+    /// Empty in a client's request. In the response: the report on the cluster's health.
+    HEALTH = 20_106 in DescribeCluster;
 }
 
 #[cfg(test)]

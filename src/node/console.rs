@@ -1,147 +1,43 @@
-//! The broker as the console sees it.
+//! Joins the console to its broker, and to the authentication of its HTTP listener.
 
-use std::{fmt, io, pin::Pin, sync::Arc};
+use std::sync::Arc;
 
-use axum::http;
-use bytes::Bytes;
-use cluster::ClusterImage;
-use config::{Config, HttpListener};
-use console::node::{Login, Node, Request, User, Visitor};
-use protocol::{api::ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
-use security::{acl::access::Access, http::Credentials};
+use config::HttpListener;
+use console::node::{Login, Visitor};
+use security::http::Credentials;
 
-use crate::{
-    broker::Broker, host::router::Route, http::authentication::Authenticator, server::relay,
-    services::registry::Call,
-};
+use crate::{broker::Broker, http::authentication::Authenticator, server::ConsoleNode};
 
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(super) fn node(broker: &Arc<Broker>, listener: &HttpListener) -> ConsoleNode {
+    let authenticator = Arc::new(Authenticator::new(broker, listener));
+    ConsoleNode::new(
+        broker,
+        listener.clone(),
+        Box::new(move |visitor, credentials| {
+            Box::pin(log_in(Arc::clone(&authenticator), visitor, credentials))
+        }),
+    )
+}
 
-pub(super) struct ConsoleNode {
-    broker: Arc<Broker>,
-    listener: HttpListener,
+async fn log_in(
     authenticator: Arc<Authenticator>,
-}
-
-impl ConsoleNode {
-    pub(super) fn new(broker: &Arc<Broker>, listener: &HttpListener) -> Self {
-        Self {
-            broker: Arc::clone(broker),
-            listener: listener.clone(),
-            authenticator: Arc::new(Authenticator::new(broker, listener)),
-        }
-    }
-
-    /// The console has its own, shorter timeouts.
-    async fn call_remote(&self, user: &User, id: i32, request: Request) -> io::Result<Bytes> {
-        let (query, body) = match request.clone() {
-            Request::Kafka(frame) => (None, frame),
-            Request::Query { name, body } => (Some(name.into()), body),
-        };
-        let relayed = ConsoleRequest {
-            principal: user.principal.as_str().to_owned().into(),
-            client_address: user.address.to_string().into(),
-            by_token: user.by_token,
-            listener: self.listener.security.name.clone().into(),
-            query,
-            body,
-        };
-        let response = match self.broker.router().call(Route::Broker(id), &relayed).await {
-            Err(err) if err.is_kafka() => {
-                return relay::serve_for_kafka(&self.broker, user, id, request).await;
-            }
-            response => response.map_err(io::Error::other)?,
-        };
-        match ErrorCode::try_from_code(response.error_code) {
-            None => Ok(response.body),
-            Some(code) => Err(refused(code)),
-        }
-    }
-}
-
-impl Node for ConsoleNode {
-    fn config(&self) -> Arc<Config> {
-        Arc::clone(&self.broker.config())
-    }
-
-    fn listener(&self) -> &HttpListener {
-        &self.listener
-    }
-
-    fn image(&self) -> Arc<ClusterImage> {
-        self.broker.image()
-    }
-
-    fn access(&self, user: &User) -> Access {
-        (self.broker).access(&user.principal, user.address.ip(), ApiKey::Console)
-    }
-
-    fn authenticate<'a>(
-        &'a self,
-        visitor: &'a Visitor,
-        credentials: Option<Credentials>,
-    ) -> BoxFuture<'a, Option<Login>> {
-        Box::pin(async move {
-            let user = match &credentials {
-                Some(Credentials::Password { user, .. }) => Some(user.clone()),
-                _ => None,
-            };
-            // Before the check: a password that changes meanwhile must end this login.
-            let account = user.map(|user| (self.authenticator.account(&user), user));
-            let identity = self.authenticator.authenticate(visitor, credentials).await.ok()?;
-            let authenticator = Arc::clone(&self.authenticator);
-            let is_valid = move || match &account {
-                Some((account, user)) => authenticator.account(user) == *account,
-                None => (identity.expires_at).is_none_or(|end| network::clock::now() < end),
-            };
-            Some(Login {
-                principal: identity.principal,
-                by_token: identity.by_token,
-                is_valid: Box::new(is_valid),
-            })
-        })
-    }
-
-    fn call<'a>(
-        &'a self,
-        user: &'a User,
-        id: i32,
-        request: Request,
-    ) -> BoxFuture<'a, io::Result<Bytes>> {
-        Box::pin(async move {
-            if id != self.broker.node_id() {
-                return self.call_remote(user, id, request).await;
-            }
-            let served = relay::serve(&self.broker, user, &self.listener.security.name, request);
-            served.await.map_err(refused)
-        })
-    }
-
-    fn registry_listener(&self) -> Option<&HttpListener> {
-        self.broker.fixed_config().registry.listener.as_ref()
-    }
-
-    fn registry<'a>(
-        &'a self,
-        user: &'a User,
-        request: http::Request<Bytes>,
-    ) -> BoxFuture<'a, http::Response<Bytes>> {
-        Box::pin(async move {
-            let served = async {
-                let call = Call::new(request, user.principal.clone(), user.address.ip())?;
-                self.broker.services.registry.serve(call).await
-            };
-            served.await.unwrap_or_else(|err| err.response())
-        })
-    }
-}
-
-impl fmt::Debug for ConsoleNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "broker {}", self.broker.node_id())
-    }
-}
-
-fn refused(code: ErrorCode) -> io::Error {
-    io::Error::other(format!("it refuses the request with {code:?}"))
+    visitor: Visitor,
+    credentials: Option<Credentials>,
+) -> Option<Login> {
+    let user = match &credentials {
+        Some(Credentials::Password { user, .. }) => Some(user.clone()),
+        _ => None,
+    };
+    // Before the check: a password that changes meanwhile must end this login.
+    let account = user.map(|user| (authenticator.account(&user), user));
+    let identity = authenticator.authenticate(&visitor, credentials).await.ok()?;
+    let is_valid = move || match &account {
+        Some((account, user)) => authenticator.account(user) == *account,
+        None => (identity.expires_at).is_none_or(|end| network::clock::now() < end),
+    };
+    Some(Login {
+        principal: identity.principal,
+        by_token: identity.by_token,
+        is_valid: Box::new(is_valid),
+    })
 }

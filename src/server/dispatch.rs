@@ -22,7 +22,7 @@ use protocol::{
 };
 
 use super::{
-    error_response, forwarding, relay,
+    error_response, forwarding, health, relay,
     reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
@@ -160,7 +160,7 @@ table! {
         Codec(Req::AlterUserScramCredentials(req)) => alter_user_scram_credentials::handle(broker, ctx, req).await,
         Codec(Req::DescribeQuorum(req)) => describe_quorum::handle(broker, ctx, req).await,
         Codec(Req::UpdateFeatures(req)) => update_features::handle(broker, ctx, req).await,
-        Codec(Req::DescribeCluster(req)) => describe_cluster::handle(broker, ctx, req).await,
+        Codec(Req::DescribeCluster(req)) => health::describe_cluster(broker, ctx, req).await,
         Codec(Req::DescribeProducers(req)) => describe_producers::handle(broker, ctx, req),
         Codec(Req::UnregisterBroker(req)) => unregister_broker::handle(broker, ctx, req).await,
         Codec(Req::DescribeTransactions(req)) => describe_transactions::handle(broker, ctx, req).await,

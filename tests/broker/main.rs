@@ -27,6 +27,7 @@ mod file_systems;
 mod followers;
 mod full_disks;
 mod groups;
+mod health;
 mod hung_disks;
 mod idempotence;
 #[cfg(feature = "tiered")]

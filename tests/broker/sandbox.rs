@@ -262,6 +262,28 @@ fn clients_need_a_password_and_an_acl_and_other_users_see_no_password() {
 }
 
 #[test]
+fn the_tools_need_no_options_in_a_sandbox_with_passwords_and_acls() {
+    let script = r#""$0" topics --create --topic a && "$0" topics --list --exclude-internal && "$0" cluster health --wait"#;
+    let (code, output) = run(&[
+        "--nodes=3",
+        "--override=listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "--override=sasl.enabled.mechanisms=PLAIN",
+        "--override=listener.name.plaintext.plain.sasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required user_a=b;",
+        "--override=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--",
+        "sh",
+        "-c",
+        script,
+        PROGRAM,
+    ]);
+    assert!(
+        code == 0 && output.contains("Status: healthy\nBrokers: 3 of 3\nTopics: 1\n"),
+        "{output}"
+    );
+}
+
+#[test]
 fn an_authorizer_alone_denies_anonymous_clients() {
     let script = r#""$0" topics -b "$KAFKA_BOOTSTRAP_SERVERS" --create --topic a"#;
     let authorizer =

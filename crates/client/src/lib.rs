@@ -16,6 +16,8 @@
 pub mod balancing;
 pub mod consumer;
 #[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
 pub mod kubernetes;
 pub mod producer;
 pub mod registry;

@@ -81,6 +81,11 @@ impl Cx {
         }
     }
 
+    /// The context of a client that a Kafka listener has authenticated.
+    pub(crate) fn without_page(console: Arc<Console>, user: User) -> Self {
+        Self { console, session: None, user, path: "/".to_owned(), params: Params::default() }
+    }
+
     pub(crate) fn config(&self) -> Arc<Config> {
         self.console.node.config()
     }

@@ -6,6 +6,7 @@
 //! ```text
 //! guard     the login, the read-only mode, the content security policy
 //! pages     a file for each section: facts in, findings and HTML out
+//! health    the overview's findings as text, for `sordini cluster health`
 //! ui        the parts of pages
 //! context   a page's requests to the cluster, all in its user's name
 //! slots     the shares of users in pages, streams and scans
@@ -26,6 +27,8 @@
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
 //! - The server renders everything, so no number passes through JavaScript's floats, and pages work without script.
 
+#[doc(hidden)]
+pub mod health;
 pub mod node;
 pub mod records;
 pub mod reports;
@@ -63,15 +66,21 @@ struct Console {
 
 /// The console's routes. Every request needs a [`node::Visitor`] as an extension. The caller refuses foreign hosts and origins.
 pub fn routes(node: Arc<dyn Node>) -> Router {
-    let console = Arc::new(Console {
-        node,
-        sessions: Mutex::default(),
-        pages: Slots::new(PAGES_MAX),
-        streams: Slots::new(STREAMS_MAX),
-    });
+    let console = Console::new(node);
     pages::routes()
         .layer(from_fn_with_state(Arc::clone(&console), guard::admit))
         .merge(login::routes().with_state(console))
         .merge(assets::routes())
         .layer(axum::middleware::map_response(guard::add_headers))
+}
+
+impl Console {
+    fn new(node: Arc<dyn Node>) -> Arc<Self> {
+        Arc::new(Self {
+            node,
+            sessions: Mutex::default(),
+            pages: Slots::new(PAGES_MAX),
+            streams: Slots::new(STREAMS_MAX),
+        })
+    }
 }

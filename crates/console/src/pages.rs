@@ -8,7 +8,7 @@ mod clients;
 mod events;
 mod groups;
 mod nodes;
-mod overview;
+pub(crate) mod overview;
 mod queues;
 mod records;
 mod schemas;

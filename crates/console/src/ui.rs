@@ -12,6 +12,7 @@ mod chart;
 mod failure;
 mod page;
 mod parts;
+mod plain;
 mod table;
 mod visible;
 
@@ -24,6 +25,7 @@ pub(crate) use self::{
         Finding, Level, action, badge, card, code, command, empty, facts, findings, grid, meter,
         stats,
     },
+    plain::plain_text,
     table::{
         Order::{Ascending, Descending},
         Table,

@@ -1,6 +1,7 @@
 //! `sordini cluster`: the equivalent of `kafka-cluster.sh`.
 
 mod decommission;
+mod health;
 
 use std::io::{self, IsTerminal};
 
@@ -39,6 +40,8 @@ enum Action {
         #[arg(long)]
         include_fenced_brokers: bool,
     },
+    /// Print the findings of the console's overview. Exits with 0 only if the cluster is healthy
+    Health(health::Options),
     /// Move all replicas off a broker, living or dead, so that it can be removed
     Decommission(decommission::Options),
     /// Forget a broker that will not come back
@@ -76,6 +79,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Action::ListEndpoints { connection, include_fenced_brokers } => {
             list_endpoints(&connection, include_fenced_brokers, console).await
         }
+        Action::Health(options) => health::run(options, console).await,
         Action::Decommission(options) => decommission::run(options, console).await,
         Action::Unregister { connection, id, force } => {
             let mut client = connection.open("sordini-cluster", console).await?;

@@ -16,7 +16,7 @@ use crate::{
     broker::{Broker, listeners::certificates::Certificates},
     http,
     metrics::Metrics,
-    node::{console::ConsoleNode, health::Health},
+    node::{console, health::Health},
     request::Role,
     server::{Listener, ReservedPort},
 };
@@ -168,7 +168,7 @@ impl HttpPort {
                 security.name
             );
         }
-        let routes = http::console::routes(Arc::new(ConsoleNode::new(broker, &self.listener)));
+        let routes = http::console::routes(Arc::new(console::node(broker, &self.listener)));
         self.serve(broker, "the console", routes, connections)
     }
 

@@ -1,9 +1,13 @@
 //! The first page. It shows whether the cluster is the cause of a problem, also while no controller is active.
+//!
+//! `sordini cluster health` prints the same [`Overview`].
 
 use std::collections::BTreeSet;
 
 use axum::{Router, routing::get};
+use client::health::Counts;
 use maud::{Markup, html};
+use security::acl::ResourceType;
 
 use super::{
     clients, events,
@@ -28,45 +32,68 @@ use crate::{
 
 const EVENTS_MAX: usize = 8;
 
+/// The findings on the whole cluster, and the facts that the page shows beside them.
+pub(crate) struct Overview {
+    /// Never empty.
+    pub(crate) findings: Vec<Finding>,
+    /// The resources on which the user lacks DESCRIBE. The findings leave them out.
+    pub(crate) missing_permissions: Vec<&'static str>,
+    pub(crate) survey: Survey,
+    listing: Listing,
+}
+
+impl Overview {
+    pub(crate) async fn gather(cx: &Cx) -> Self {
+        let (survey, listing, checks, (of_transactions, silent), clients) = tokio::join!(
+            Survey::take(cx),
+            Listing::examined(cx, None),
+            Checks::gather(cx, None),
+            transactions::headlines(cx),
+            clients::findings(cx)
+        );
+        let missing_permissions = missing_permissions(cx, &survey);
+        let mut findings = findings::of_cluster(&survey);
+        findings.extend(checks.headlines(cx));
+        findings.extend(of_transactions);
+        findings.extend(listing.headlines_without_refusals());
+        findings.extend(clients);
+        findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
+        if findings.is_empty() {
+            findings.push(all_is_well(&survey, &missing_permissions));
+        }
+        let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
+        findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
+        Self { findings, missing_permissions, survey, listing }
+    }
+
+    pub(crate) fn counts(&self, cx: &Cx) -> Counts {
+        let image = cx.image();
+        let config = cx.config();
+        let access = cx.access();
+        let own = image.topics().filter(|it| !topics::is_internal(&config, &it.name));
+        let own = own.filter(|it| access.sees_topic(&it.name));
+        let (topics, partitions) =
+            own.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
+        let brokers = &self.survey.brokers;
+        let running = brokers.values().filter(|it| !it.is_fenced && it.silence.is_none());
+        Counts { brokers: brokers.len(), running_brokers: running.count(), topics, partitions }
+    }
+}
+
 pub(super) fn routes() -> Router {
     Router::new().route("/", get(page))
 }
 
 async fn page(cx: Cx) -> Result<Page, Failure> {
     let latest = Events { group: None, topic: None, limit: EVENTS_MAX };
-    let (survey, events, listing, checks, (of_transactions, silent), clients) = tokio::join!(
-        Survey::take(&cx),
-        events::card(&cx, &latest),
-        Listing::examined(&cx, None),
-        Checks::gather(&cx, None),
-        transactions::headlines(&cx),
-        clients::findings(&cx)
-    );
-    let mut findings = findings::of_cluster(&survey);
-    findings.extend(checks.headlines(&cx));
-    findings.extend(of_transactions);
-    findings.extend(listing.headlines_without_refusals());
-    findings.extend(clients);
-    findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
-    if findings.is_empty() {
-        findings.push(all_is_well(&survey));
-    }
-    let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
-    findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
-
-    let image = cx.image();
-    let config = cx.config();
-    let access = cx.access();
-    let own = image.topics().filter(|it| !topics::is_internal(&config, &it.name));
-    let own = own.filter(|it| access.sees_topic(&it.name));
-    let (topic_count, partitions) =
-        own.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
+    let (overview, events) = tokio::join!(Overview::gather(&cx), events::card(&cx, &latest));
+    let Counts { brokers, running_brokers, topics: topic_count, partitions } = overview.counts(&cx);
+    let Overview { findings, survey, listing, .. } = overview;
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| survey.sum(metric));
     let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
     let rate = |line: &Line| known(line.last().map(|it| fmt::byte_rate(it.into())));
-    let running = survey.brokers.values().filter(|it| !it.is_fenced && it.silence.is_none());
     let disks = survey.brokers.iter().flat_map(|(id, broker)| Disk::all(*id, broker));
     let disks: Vec<Disk<'_>> = disks.collect();
 
@@ -74,7 +101,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         (ui::findings(findings))
         @if topic_count == 0 { (first_steps(&cx)) }
         (ui::stats(&[
-            ("Brokers", html! { a href="/nodes" { (running.count()) " of " (survey.brokers.len()) } }),
+            ("Brokers", html! { a href="/nodes" { (running_brokers) " of " (brokers) } }),
             ("Topics", html! { a href="/topics" { (count(topic_count)) } }),
             ("Partitions", html! {
                 (count(partitions))
@@ -108,17 +135,38 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
     (!ids.is_empty()).then(|| finding(Level::Unknown, sentence))
 }
 
+/// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
+/// so those names and the wildcard show whether any can be hidden.
+fn missing_permissions(cx: &Cx, survey: &Survey) -> Vec<&'static str> {
+    let image = cx.image();
+    let access = cx.access();
+    let sees_all = |kind: ResourceType, sees: &dyn Fn(&str) -> bool| {
+        let named = image.acls.iter().filter(|it| it.resource_type == kind).map(|it| &*it.name);
+        BTreeSet::from_iter(named.chain(["*"])).into_iter().all(sees)
+    };
+    let permissions = [
+        ("the cluster", !matches!(survey.quorum, Quorum::Forbidden)),
+        ("all topics", image.topics().all(|it| access.sees_topic(&it.name))),
+        ("all groups", sees_all(ResourceType::GROUP, &|id| access.sees_group(id))),
+        (
+            "all transactional ids",
+            sees_all(ResourceType::TRANSACTIONAL_ID, &|id| access.sees_transactional_id(id)),
+        ),
+    ];
+    permissions.into_iter().filter(|(_, has)| !has).map(|(resource, _)| resource).collect()
+}
+
 /// Says only what was checked, which depends on the user's permissions.
-fn all_is_well(survey: &Survey) -> Finding {
+fn all_is_well(survey: &Survey, missing_permissions: &[&str]) -> Finding {
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
-    let sentence = match survey.quorum {
-        Quorum::Forbidden => html! {
-            (brokers) ", and every partition that you may see is in sync. No topic, group or transaction that you may see has a warning."
-        },
-        _ => html! {
+    let sentence = match missing_permissions {
+        [] => html! {
             "The cluster is healthy: " (brokers)
             @if 0 < survey.health.partitions { ", every partition is in sync," }
             " and no node, topic, group or transaction has a warning."
+        },
+        _ => html! {
+            (brokers) ", and every partition that you may see is in sync. No topic, group or transaction that you may see has a warning."
         },
     };
     finding(Level::Good, sentence)

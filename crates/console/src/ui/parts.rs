@@ -27,7 +27,7 @@ pub(crate) struct Finding {
 }
 
 impl Level {
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::Info => "info",

@@ -1,0 +1,41 @@
+//! The overview's findings as plain text, for `sordini cluster health`.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use client::health::{self, Report, Status};
+
+use crate::{
+    Console,
+    context::Cx,
+    node::{Node, User},
+    pages::overview::Overview,
+    ui::{self, Finding, Level},
+};
+
+/// Examines the cluster in the name of `user`, as the overview does. The node need not serve a console.
+pub async fn report(node: Arc<dyn Node>, user: User) -> Report {
+    let cx = Cx::without_page(Console::new(node), user);
+    let overview = Overview::gather(&cx).await;
+    let counts = Some(overview.counts(&cx));
+    let is_stopping = overview.survey.brokers.values().any(|it| it.is_stopping);
+    let mut findings = overview.findings;
+    if !overview.missing_permissions.is_empty() {
+        let missing = overview.missing_permissions.join(", ");
+        let sentence =
+            maud::html! { "Not everything was checked. This needs DESCRIBE on " (missing) "." };
+        findings.push(Finding { level: Level::Unknown, sentence });
+    }
+    findings.sort_by_key(|it| Reverse(it.level));
+    let status = match findings.first().map(|it| it.level) {
+        Some(Level::Critical | Level::Warning) => Status::Unhealthy,
+        // The overview only remarks on a planned stop, but a script must not go on to stop the next broker.
+        _ if is_stopping => Status::Unhealthy,
+        Some(Level::Unknown) | None => Status::Unknown,
+        Some(Level::Info | Level::Good) => Status::Healthy,
+    };
+    let findings = findings.into_iter().map(|it| health::Finding {
+        level: it.level.name().to_owned(),
+        message: ui::plain_text(it.sentence),
+    });
+    Report { status, findings: findings.collect(), counts }
+}

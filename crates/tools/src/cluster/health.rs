@@ -1,0 +1,108 @@
+//! `sordini cluster health`: prints the findings of the console's overview. Kafka has no such command.
+//!
+//! A broker applies the rules, with the caller's permissions. This file only waits and prints.
+
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use client::{
+    Client, Error, Settings,
+    health::{Report, Status},
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{Connection, Failure, console::Console};
+
+/// The pause between two checks. Each check queries all brokers.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  the cluster is healthy
+  1  its health is not known, or the command line is wrong
+  3  the cluster is not healthy";
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = EXIT_CODES,
+    mut_arg("wait", |it| it.help("Check again until the cluster is healthy, also if no broker responds yet"))
+)]
+pub(super) struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// Give up after this time; by default after default.api.timeout.ms, which is a minute
+    #[arg(long, value_name = "ms", value_parser = value_parser!(u32).range(1..))]
+    timeout: Option<u32>,
+    /// Print one JSON document
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    let connection = options.connection.guessing();
+    let mut settings = connection.settings("sordini-cluster")?;
+    let waits = std::mem::take(&mut settings.waits);
+    let limit = options.timeout.map_or(settings.api_timeout, |ms| Duration::from_millis(ms.into()));
+    let servers = connection.announce_servers(console)?;
+
+    let mut last = None;
+    let checks = async {
+        loop {
+            let report = check(&servers, &settings).await?;
+            let is_done = report.status == Status::Healthy || !waits;
+            if !is_done && last.is_none() {
+                let why = report.findings.first().map_or("", |it| &it.message);
+                console.error(&format!("Waiting for up to {} ms. {why}", limit.as_millis()));
+            }
+            last = Some(report);
+            if is_done {
+                return Ok::<(), Error>(());
+            }
+            sleep(INTERVAL).await;
+        }
+    };
+    timeout(limit, checks).await.unwrap_or(Ok(()))?;
+    let report = last.unwrap_or_else(|| {
+        Report::unknown(format!("No broker has reported within {} ms.", limit.as_millis()))
+    });
+
+    let printed = if options.json { print_json(&report, console) } else { print(&report, console) };
+    let printed = printed.and_then(|()| console.flush());
+    // A reader that closes standard output early, as `head` does, must not turn a failure into exit code 0.
+    match report.status {
+        Status::Healthy => printed,
+        Status::Unknown => Err(Failure::Said(1)),
+        Status::Unhealthy => Err(Failure::Said(3)),
+    }
+}
+
+/// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
+async fn check(servers: &str, settings: &Settings) -> Result<Report, Error> {
+    let report = async { Client::connect(servers, settings.clone(), |_| ()).await?.health().await };
+    match report.await {
+        Err(err @ (Error::Address(_) | Error::Setting(_))) => Err(err),
+        Err(err) => Ok(Report::unknown(err.to_string())),
+        report => report,
+    }
+}
+
+fn print(report: &Report, console: &mut Console) -> Result<(), Failure> {
+    let status = match report.status {
+        Status::Healthy => "healthy",
+        Status::Unhealthy => "unhealthy",
+        Status::Unknown => "unknown",
+    };
+    console.line(&format!("Status: {status}"))?;
+    if let Some(counts) = report.counts {
+        console.line(&format!("Brokers: {} of {}", counts.running_brokers, counts.brokers))?;
+        console.line(&format!("Topics: {}", counts.topics))?;
+        console.line(&format!("Partitions: {}", counts.partitions))?;
+    }
+    console.line("")?;
+    report.findings.iter().try_for_each(|it| console.line(&format!("{}: {}", it.level, it.message)))
+}
+
+fn print_json(report: &Report, console: &mut Console) -> Result<(), Failure> {
+    console.bytes(&report.encode())?;
+    console.line("")
+}

@@ -1,0 +1,107 @@
+//! `sordini cluster health`.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    net::{Ipv4Addr, SocketAddr},
+    process::{Command, Stdio},
+};
+
+use serde_json::{Value, json};
+
+use crate::{
+    common::{TestBroker, http::CONSOLE, nodes::store, ports::free_address, wait::until_ok},
+    console::until_shown,
+    tools::run,
+};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
+
+#[test]
+fn the_command_says_what_the_overview_says() {
+    let first = TestBroker::start_with_controller(&[CONSOLE]);
+    let mut second = first.join(&[]);
+    first.client().create_topic_replicated("orders", &[1, 2], &[("min.insync.replicas", "2")]);
+    // The second broker serves no console.
+    let (code, report) = health(second.address, "--wait");
+    assert_eq!((code, &report["status"]), (0, &json!("healthy")), "{report}");
+    let counts = json!({"brokers": 2, "running_brokers": 2, "topics": 1, "partitions": 1});
+    assert_eq!(report["counts"], counts);
+    until_shown(&first.console(), "/", report["findings"][0]["message"].as_str().unwrap());
+
+    second.stop();
+    let sentence = "1 partition refuses acks=all: orders-0.";
+    until_shown(&first.console(), "/", sentence);
+    let (code, report) = health(first.address, "--wait --timeout 5000");
+    assert_eq!((code, &report["status"]), (3, &json!("unhealthy")), "{report}");
+    let (out, _, code) = run(&["cluster", "health", "-b", &first.address.to_string()], "");
+    assert!(code == 3 && out.starts_with("Status: unhealthy\nBrokers: 1 of 2\n"), "{out}");
+    assert!(out.contains(sentence), "{out}");
+}
+
+#[test]
+fn a_cluster_that_is_not_there_is_unknown_and_is_waited_for() {
+    let address = free_address(Ipv4Addr::LOCALHOST);
+    for options in ["", "--wait --timeout 100"] {
+        let (code, report) = health(address, options);
+        assert_eq!((code, &report["status"]), (1, &json!("unknown")), "{report}");
+    }
+    let mut command = Command::new(PROGRAM);
+    command.args(["cluster", "health", "--wait", "-b", &address.to_string()]).env_clear();
+    let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut errors = BufReader::new(waiting.stderr.take().unwrap()).lines();
+    assert!(errors.next().unwrap().unwrap().starts_with("Waiting for up to 60000 ms."));
+    let _broker = TestBroker::start_with(&[("listeners", &format!("PLAINTEXT://{address}"))]);
+    assert!(waiting.wait().unwrap().success());
+}
+
+#[test]
+fn a_cluster_is_healthy_only_for_a_caller_who_may_see_all_of_it() {
+    let keystore = store("server-all.pem");
+    let broker = TestBroker::start_with(&[
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0"),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        (
+            "listener.name.sasl_ssl.plain.sasl.jaas.config",
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=secret;",
+        ),
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.location", &keystore),
+        crate::registry::security::AUTHORIZER,
+        ("super.users", "User:ANONYMOUS"),
+    ]);
+    broker.client().create_topic("orders", 1);
+    let secured = broker.running.as_ref().unwrap().address("SASL_SSL").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("alice.properties");
+    let properties = format!(
+        "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=secret\n\
+         ssl.endpoint.identification.algorithm=\nssl.truststore.location={}",
+        store("ca.pem")
+    );
+    fs::write(&file, properties).unwrap();
+    let until_reported = |expected_code: i32, part: &str| {
+        until_ok(|| match health(secured, &format!("-c {}", file.display())) {
+            (code, report) if code == expected_code && report.to_string().contains(part) => Ok(()),
+            (code, report) => Err(format!("{code}, without {part:?}: {report}")),
+        });
+    };
+    let add = |acl: &str| {
+        let line = format!("acls -b {} --add --operation Describe {acl}", broker.address);
+        assert_eq!(run(&Vec::from_iter(line.split(' ')), "").2, 0, "{acl}");
+    };
+    until_reported(1, "This needs DESCRIBE on the cluster.");
+    add("--allow-principal User:alice --cluster");
+    until_reported(1, "This needs DESCRIBE on all topics, all groups, all transactional ids.");
+    add("--allow-principal User:alice --topic * --group * --transactional-id *");
+    until_reported(0, "The cluster is healthy");
+    add("--deny-principal User:alice --group billing");
+    until_reported(1, "This needs DESCRIBE on all groups.");
+}
+
+/// The exit code and the JSON document.
+fn health(address: SocketAddr, options: &str) -> (i32, Value) {
+    let line = format!("cluster health --json -b {address} {options}");
+    let (out, err, code) = run(&Vec::from_iter(line.split_whitespace()), "");
+    (code, out.parse().unwrap_or_else(|_| panic!("{out}{err}")))
+}
