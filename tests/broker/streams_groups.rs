@@ -54,7 +54,10 @@ fn member() -> StreamsGroupHeartbeatRequest {
     }
 }
 
-fn join(client: &mut Client, topology: StreamsGroupTopologyValue) -> StreamsGroupHeartbeatResponse {
+pub(crate) fn join(
+    client: &mut Client,
+    topology: StreamsGroupTopologyValue,
+) -> StreamsGroupHeartbeatResponse {
     let deadline = Instant::now() + PATIENCE;
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
     while client.call(4, &find).coordinators[0].error_code != 0 {
@@ -98,7 +101,7 @@ fn describe(client: &mut Client, group_id: &'static str) -> DescribedGroup {
 }
 
 /// Counts words: `lines` goes by way of a topic of its own into a store.
-fn words() -> StreamsGroupTopologyValue {
+pub(crate) fn words() -> StreamsGroupTopologyValue {
     let config =
         |value: &str| vec![KeyValue { key: "cleanup.policy".to_owned(), value: value.to_owned() }];
     let internal = |name: &str, policy| TopicInfo {

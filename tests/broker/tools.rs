@@ -19,6 +19,7 @@
 
 mod environment;
 mod input;
+mod json;
 mod names;
 mod perf;
 mod spellings;

@@ -10,10 +10,13 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use security::sasl::client::SaslCredentials;
+use security::sasl::{client::SaslCredentials, scram::Hash};
+use serde_json::{Value, json};
 
 use self::plan::{Plan, Policy, Step};
-use crate::{Connection, Failure, console::Console, refuse, required};
+use crate::{
+    Connection, Failure, acls::Binding, console::Console, json_flag::JsonFlag, refuse, required,
+};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -31,9 +34,12 @@ pub struct Options {
     /// Count the accounts and ACLs of the files as this tool's own, even if they existed before
     #[arg(long)]
     adopt: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply_to("--dry-run", options.dry_run, console)?;
     let wanted = match files::read(required(options.directory.as_deref(), "directory")?) {
         Ok(wanted) => wanted,
         Err(errors) => {
@@ -64,8 +70,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         if !options.dry_run {
             cluster::apply(&mut client, &step).await?;
         }
-        for line in lines(&step) {
+        for (line, change) in changes(&step) {
             count += 1;
+            console.item(change);
             // A closed pipe ends a tool with success, so it must not end this one half way.
             let _ = console.line(&line).and_then(|()| console.flush());
         }
@@ -77,20 +84,23 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     })
 }
 
-/// A marker gets a line only where it is the whole change.
-fn lines(step: &Step<'_>) -> Vec<String> {
-    let each = |verb, acls: &[_]| acls.iter().map(|acl| format!("{verb} ACL: {acl}")).collect();
+/// The changes of a step, as text and as JSON. A marker counts only where it is the whole change.
+fn changes(step: &Step<'_>) -> Vec<(String, Value)> {
+    let account = |verb: &str, user: &str, hash: Option<Hash>| {
+        let mechanism = hash.map(Hash::mechanism);
+        let subject = mechanism.map_or("account".to_owned(), |it| format!("{it} password"));
+        let change = json!({"action": verb, "user": user, "mechanism": mechanism, "acl": null});
+        vec![(format!("{verb} {subject}: {user}"), change)]
+    };
+    let each = |verb: &str, acls: &[&Binding]| {
+        let change = |acl: &Binding| json!({"action": verb, "user": null, "mechanism": null, "acl": acl.json()});
+        acls.iter().map(|acl| (format!("{verb} ACL: {acl}"), change(acl))).collect()
+    };
     match step {
-        Step::AdoptUser(user) => vec![format!("adopt account: {user}")],
-        Step::AddPassword(user, hash, _) => {
-            vec![format!("add {} password: {user}", hash.mechanism())]
-        }
-        Step::SetPassword(user, hash, _) => {
-            vec![format!("set {} password: {user}", hash.mechanism())]
-        }
-        Step::RemovePassword(user, hash) => {
-            vec![format!("remove {} password: {user}", hash.mechanism())]
-        }
+        Step::AdoptUser(user) => account("adopt", user, None),
+        Step::AddPassword(user, hash, _) => account("add", user, Some(*hash)),
+        Step::SetPassword(user, hash, _) => account("set", user, Some(*hash)),
+        Step::RemovePassword(user, hash) => account("remove", user, Some(*hash)),
         Step::AdoptAcls(acls) => each("adopt", acls),
         Step::AddAcls(acls) => each("add", acls),
         Step::RemoveAcls(acls) => each("remove", acls),

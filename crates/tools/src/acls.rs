@@ -15,8 +15,11 @@ use security::{
     escape::Escaped,
     principal::Principal,
 };
+use serde_json::{Value, json};
 
-use crate::{EitherConnection, Failure, console::Console, one_action, refuse, usage};
+use crate::{
+    EitherConnection, Failure, console::Console, json_flag::JsonFlag, one_action, refuse, usage,
+};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -87,6 +90,8 @@ pub struct Options {
     /// Do not prompt before entries are removed
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 /// A resource as entries name it, in the order of lists. `None` stands for every name.
@@ -118,6 +123,21 @@ impl Resource {
         Self { kind: ResourceType::ANY, name: None, pattern_type: PatternType::ANY };
 }
 
+impl Binding {
+    pub(crate) fn json(&self) -> Value {
+        let Self { resource, entry } = self;
+        json!({
+            "resource_type": resource.kind.to_string(),
+            "resource_name": resource.name,
+            "pattern_type": resource.pattern_type.to_string(),
+            "principal": entry.principal,
+            "host": entry.host,
+            "operation": entry.operation.to_string(),
+            "permission_type": entry.permission.to_string(),
+        })
+    }
+}
+
 impl fmt::Display for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Entry { principal, host, operation, permission } = &self.entry;
@@ -136,6 +156,7 @@ type Lists = BTreeMap<Resource, BTreeSet<Entry>>;
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.list, options.add, options.remove];
     one_action(&actions, "--list, --add, --remove. ")?;
+    options.json.apply_to("--list", options.list, console)?;
     options.check()?;
     let lists = options.lists()?;
     let mut client =
@@ -412,6 +433,7 @@ async fn list(
 
 fn print(lists: &Lists, console: &mut Console) -> Result<(), Failure> {
     for (resource, entries) in lists {
+        bindings((resource, entries)).iter().for_each(|acl| console.item(acl.json()));
         console.line(&format!("Current ACLs for resource `{}`:", shown(resource)))?;
         print_entries("", entries, console)?;
         console.line("")?;

@@ -3,16 +3,20 @@
 use clap::Args;
 use kafka_protocol::messages::{ApiVersionsResponse, api_versions_response::ApiVersion};
 use protocol::api::ApiKey;
+use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console};
+use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
 
 #[derive(Debug, Args)]
 pub struct Options {
     #[command(flatten)]
     connection: Connection,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply(console);
     let mut client = options.connection.guessing().open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;
     for broker in metadata.brokers {
@@ -20,14 +24,25 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         let id = broker.node_id.0;
         let node =
             format!("{}:{} (id: {id} rack: {rack} isFenced: false)", &*broker.host, broker.port);
+        let item = |apis: Option<Value>| {
+            json!({
+                "id": id,
+                "host": &*broker.host,
+                "port": broker.port,
+                "rack": broker.rack.as_deref(),
+                "apis": apis,
+            })
+        };
         // As Kafka's tool. Health checks rely on the exit code 0 where brokers advertise addresses for other networks.
         let versions = match client.peer(id).await {
             Ok(peer) => peer.versions(),
             Err(err) => {
-                console.line(&format!("{node} -> ERROR: {err}"))?;
+                console.item(item(None));
+                console.notice(&format!("{node} -> ERROR: {err}"))?;
                 continue;
             }
         };
+        console.item(item(Some(sorted(versions).into_iter().map(api_json).collect())));
         console.line(&format!("{node} -> ("))?;
         for line in lines(versions) {
             console.tabbed(&line)?;
@@ -39,8 +54,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 /// A line for each request that the broker serves, or that is known here and not served.
 fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
-    let mut served: Vec<&ApiVersion> = versions.api_keys.iter().collect();
-    served.sort_by_key(|served| served.api_key);
+    let served = sorted(versions);
     let count = served.len();
     let line = |(at, served): (usize, &ApiVersion)| {
         let comma = if at + 1 < count { "," } else { "" };
@@ -49,12 +63,7 @@ fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
         let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         match ApiKey::try_from(served.api_key) {
             Ok(key) => {
-                let known = key.in_codec().map(|key| key.valid_versions());
-                let known = known.map(|known| (known.min, known.max));
-                let (oldest, newest) = known.unwrap_or((min, max));
-                let usable = max.min(newest);
-                let usable =
-                    if min.max(oldest) <= usable { usable.to_string() } else { "none".to_owned() };
+                let usable = usable(key, served).map_or("none".to_owned(), |it| it.to_string());
                 let name = format!("{key:?}");
                 format!("\t{name}({}): {range} [usable: {usable}]{comma}", served.api_key)
             }
@@ -62,6 +71,31 @@ fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
         }
     };
     served.into_iter().enumerate().map(line).collect()
+}
+
+fn api_json(served: &ApiVersion) -> Value {
+    let key = ApiKey::try_from(served.api_key).ok();
+    json!({
+        "key": served.api_key,
+        "name": key.map(|key| format!("{key:?}")),
+        "min_version": served.min_version,
+        "max_version": served.max_version,
+        "usable_version": key.and_then(|key| usable(key, served)),
+    })
+}
+
+fn sorted(versions: &ApiVersionsResponse) -> Vec<&ApiVersion> {
+    let mut served: Vec<&ApiVersion> = versions.api_keys.iter().collect();
+    served.sort_by_key(|served| served.api_key);
+    served
+}
+
+/// The newest version that both the broker and this program know.
+fn usable(key: ApiKey, served: &ApiVersion) -> Option<i16> {
+    let (min, max) = (served.min_version, served.max_version);
+    let known = key.in_codec().map(|key| key.valid_versions());
+    let (oldest, newest) = known.map_or((min, max), |known| (known.min, known.max));
+    Some(max.min(newest)).filter(|usable| min.max(oldest) <= *usable)
 }
 
 #[cfg(test)]

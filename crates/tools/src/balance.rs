@@ -12,11 +12,13 @@ use client::{Client, Error};
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, one_action, reassign_partitions::plan::to_json,
+    Connection, Failure, console::Console, json_flag::JsonFlag, one_action,
+    reassign_partitions::plan::to_json,
 };
 
 #[derive(Debug, Args)]
 #[command(mut_arg("wait", |it| it.help("With --execute: show the progress until the balancing has ended")))]
+#[command(mut_arg("json", |it| it.help("With --describe: print JSON. With --plan: print only a file for `reassign-partitions --execute`")))]
 pub struct Options {
     #[command(flatten)]
     connection: Connection,
@@ -26,9 +28,8 @@ pub struct Options {
     /// Show the moves of a balancing with their reasons, and the load afterwards; changes nothing
     #[arg(long)]
     plan: bool,
-    /// With --plan: print only a file for `reassign-partitions --execute`
-    #[arg(long, requires = "plan")]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
     /// Start one balancing, whatever the mode
     #[arg(long)]
     execute: bool,
@@ -39,6 +40,7 @@ pub struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.describe, options.plan, options.execute, options.cancel];
+    options.json.apply_to("--describe or --plan", options.describe || options.plan, console)?;
     one_action(&actions, "--describe, --plan, --execute or --cancel")?;
     let mut client = options
         .connection
@@ -49,11 +51,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         report::describe(&client.call_balancer(&Call::Describe).await?, console)
     } else if options.plan {
         let status = plan(&mut client, console).await?;
-        if options.json {
-            console.bytes(format!("{}\n", reassignment(&status)).as_bytes())
-        } else {
-            report::plan(&status, console)
-        }
+        console.document(&reassignment(&status));
+        report::plan(&status, console)
     } else if options.execute {
         execute(&mut client, options.connection.wait, console).await
     } else {

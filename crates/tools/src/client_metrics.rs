@@ -2,6 +2,7 @@
 
 use clap::Args;
 use client::Client;
+use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
@@ -9,6 +10,7 @@ use crate::{
     Connection, Failure,
     configs::{self, Kind},
     console::Console,
+    json_flag::JsonFlag,
     not_together, one_action,
 };
 
@@ -46,9 +48,12 @@ pub struct Options {
     /// The prefixes of the metrics' names, or * for all
     #[arg(long, value_name = "prefix,...")]
     metrics: Vec<String>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     options.check()?;
     let client = &mut options
         .connection
@@ -60,7 +65,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         if names.is_empty() {
             return console.line("");
         }
-        return names.iter().try_for_each(|name| console.line(name));
+        return console.list(names);
     }
     if options.describe {
         return describe(options.name, client, console).await;
@@ -126,7 +131,7 @@ async fn describe(
     let mut names = configs::known(Kind::ClientMetrics, client).await?;
     if let Some(name) = name {
         if !names.contains(&name) {
-            return console.line(&format!(
+            return console.notice(&format!(
                 "The client metric resource {name} doesn't exist and doesn't have dynamic config."
             ));
         }
@@ -134,7 +139,10 @@ async fn describe(
     }
     for name in names {
         console.line(&format!("Client metrics configs for {name} are:"))?;
-        for config in configs::configs(Kind::ClientMetrics, &name, client).await? {
+        let configs = configs::configs(Kind::ClientMetrics, &name, client).await?;
+        let values = configs.iter().map(|it| (it.name.as_str(), it.value.as_deref()));
+        console.item(json!({"name": name, "configs": Value::from_iter(values)}));
+        for config in configs {
             let value = config.value.unwrap_or_default();
             console.line(&format!("  {}={}", &*config.name, &*value))?;
         }

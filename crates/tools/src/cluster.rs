@@ -11,12 +11,14 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, UnregisterBrokerRequest,
     describe_cluster_response::DescribeClusterBroker,
 };
+use serde_json::json;
 
 use crate::{
     EitherConnection, Failure, api_versions,
     console::Console,
+    json_flag::JsonFlag,
     not_together, refuse,
-    table::{fixed, growing},
+    table::{Cell, cells, fixed, growing},
 };
 
 #[derive(Debug, Args)]
@@ -31,6 +33,8 @@ enum Action {
     ClusterId {
         #[command(flatten)]
         connection: EitherConnection,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// List the brokers, or the controllers, and where they listen
     ListEndpoints {
@@ -39,6 +43,8 @@ enum Action {
         /// Also list brokers that are registered but not alive
         #[arg(long)]
         include_fenced_brokers: bool,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Print the findings of the console's overview. Exits with 0 only if the cluster is healthy
     Health(health::Options),
@@ -69,14 +75,18 @@ enum Action {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     match options.action {
-        Action::ClusterId { connection } => {
+        Action::ClusterId { connection, json } => {
+            json.apply(console);
             let mut client = connection.guessing().open("sordini-cluster", console).await?;
-            match client.cluster_id().await? {
+            let id = client.cluster_id().await?;
+            console.document(&json!({"cluster_id": id.as_deref()}));
+            match id {
                 Some(id) => console.line(&format!("Cluster ID: {}", &*id)),
                 None => console.line("No cluster ID found. The Kafka version is probably too old."),
             }
         }
-        Action::ListEndpoints { connection, include_fenced_brokers } => {
+        Action::ListEndpoints { connection, include_fenced_brokers, json } => {
+            json.apply(console);
             list_endpoints(&connection, include_fenced_brokers, console).await
         }
         Action::Health(options) => health::run(options, console).await,
@@ -159,14 +169,14 @@ async fn list_endpoints(
     ];
     let rows = nodes.iter().map(|node| {
         let state = if node.is_fenced { "fenced" } else { "unfenced" };
-        vec![
-            node.broker_id.0.to_string(),
-            node.host.to_string(),
-            node.port.to_string(),
-            node.rack.as_deref().unwrap_or("null").to_owned(),
-            state.to_owned(),
-            endpoint_type.to_owned(),
-        ]
+        Vec::from(cells![
+            node.broker_id.0,
+            node.host.as_str(),
+            node.port,
+            Cell::or(node.rack.as_deref(), "null"),
+            lists_brokers.then_some(state),
+            endpoint_type,
+        ])
     });
     console.table(&columns, &rows.collect::<Vec<_>>())
 }

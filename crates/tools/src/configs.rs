@@ -18,9 +18,13 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use protocol::topic_name;
+use serde_json::{Value, json};
 
 use self::names::EntityNames;
-use crate::{EitherConnection, Failure, console::Console, joined, one_action, refuse, words};
+use crate::{
+    EitherConnection, Failure, console::Console, joined, json_flag::JsonFlag, one_action, refuse,
+    words,
+};
 
 /// Where a value of a broker comes from that was set for all brokers.
 const DYNAMIC_DEFAULT_BROKER: i8 = 3;
@@ -92,6 +96,8 @@ pub struct Options {
     /// Set configurations the broker does not know: it takes them as they are
     #[arg(long, hide = true)]
     force: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 impl Options {
@@ -190,6 +196,7 @@ struct Entity {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     one_action(&[options.describe, options.alter], "--describe, --alter")?;
+    options.json.apply_to("--describe", options.describe, console)?;
     let target = match quotas::subject(&options)? {
         Some(subject) => Target::Quotas(subject),
         None => Target::Configs(entity(&options)?),
@@ -433,7 +440,7 @@ async fn describe(
     let names = match &entity.name {
         Some(name) if name.is_empty() || known.contains(name) => vec![name.clone()],
         Some(name) => {
-            return console.line(&format!(
+            return console.notice(&format!(
                 "The {} '{name}' doesn't exist and doesn't have dynamic config.",
                 entity.kind.singular()
             ));
@@ -448,12 +455,18 @@ async fn describe(
             (false, false) => format!("Dynamic configs for {} {name} are:", entity.kind.singular()),
         })?;
         let source = if is_default { DYNAMIC_DEFAULT_BROKER } else { entity.kind.own_source() };
-        for config in configs(entity.kind, name, client).await? {
-            if all && !is_default || config.config_source == source {
-                let source = (!all || is_default).then_some(source);
-                console.line(&line(&config, source))?;
-            }
+        let mut configs = configs(entity.kind, name, client).await?;
+        configs.retain(|it| all && !is_default || it.config_source == source);
+        for config in &mut configs {
+            // The defaults of all brokers leave out the values of the broker that responds.
+            config.synonyms.retain(|it| !is_default || it.source == source);
+            console.line(&line(config))?;
         }
+        let kind = entity.kind.singular().replace('-', "_");
+        console.item(json!({
+            "entity": {kind: (!is_default).then_some(name)},
+            "configs": Value::from_iter(configs.iter().map(|it| (it.name.as_str(), config_json(it)))),
+        }));
     }
     Ok(())
 }
@@ -514,11 +527,22 @@ pub(super) fn describe_request(kind: Kind, names: &[String]) -> DescribeConfigsR
     DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect())
 }
 
-/// A configuration's line. `of` narrows the synonyms of a broker's default to the values set for all brokers.
-fn line(config: &DescribeConfigsResourceResult, of: Option<i8>) -> String {
+fn config_json(config: &DescribeConfigsResourceResult) -> Value {
+    let is_public = !config.is_sensitive;
+    let synonym = |it: &DescribeConfigsSynonym| {
+        let value = it.value.as_deref().filter(|_| is_public);
+        json!({"source": source_name(it.source), "name": &*it.name, "value": value})
+    };
+    json!({
+        "value": config.value.as_deref().filter(|_| is_public),
+        "source": source_name(config.config_source),
+        "is_sensitive": config.is_sensitive,
+        "synonyms": Value::from_iter(config.synonyms.iter().map(synonym)),
+    })
+}
+
+fn line(config: &DescribeConfigsResourceResult) -> String {
     let synonyms = config.synonyms.iter();
-    let synonyms =
-        synonyms.filter(|synonym| of != Some(DYNAMIC_DEFAULT_BROKER) || Some(synonym.source) == of);
     let synonyms = synonyms.map(|synonym| synonym_text(synonym, config.is_sensitive));
     format!(
         "  {}={} sensitive={} synonyms={{{}}}",
@@ -530,7 +554,12 @@ fn line(config: &DescribeConfigsResourceResult, of: Option<i8>) -> String {
 }
 
 fn synonym_text(synonym: &DescribeConfigsSynonym, is_sensitive: bool) -> String {
-    let source = match synonym.source {
+    let value = if is_sensitive { "null" } else { shown(synonym.value.as_deref()) };
+    format!("{}:{}={value}", source_name(synonym.source), &*synonym.name)
+}
+
+fn source_name(source: i8) -> &'static str {
+    match source {
         1 => "DYNAMIC_TOPIC_CONFIG",
         2 => "DYNAMIC_BROKER_CONFIG",
         3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
@@ -540,9 +569,7 @@ fn synonym_text(synonym: &DescribeConfigsSynonym, is_sensitive: bool) -> String 
         7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
         8 => "DYNAMIC_GROUP_CONFIG",
         _ => "UNKNOWN",
-    };
-    let value = if is_sensitive { "null" } else { shown(synonym.value.as_deref()) };
-    format!("{source}:{}={value}", &*synonym.name)
+    }
 }
 
 fn shown(value: Option<&str>) -> &str {

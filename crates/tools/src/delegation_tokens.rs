@@ -13,8 +13,12 @@ use kafka_protocol::{
 };
 
 use security::token::{from_text, to_text};
+use serde_json::json;
 
-use crate::{Connection, Failure, console::Console, joined, one_action, refuse, required};
+use crate::{
+    Connection, Failure, console::Console, joined, json_flag::JsonFlag, one_action, refuse,
+    required,
+};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -50,11 +54,14 @@ pub struct Options {
     /// The HMAC of the token to renew or to expire
     #[arg(long, value_name = "base64")]
     hmac: Option<String>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.create, options.renew, options.expire, options.describe];
     one_action(&actions, "--create, --renew, --expire or --describe")?;
+    options.json.apply_to("--describe", options.describe, console)?;
     if options.create {
         create(&options, console).await
     } else if options.renew {
@@ -161,27 +168,36 @@ async fn describe(options: &Options, console: &mut Console) -> Result<(), Failur
     let described = client.any(3, &request).await?;
     check(described.error_code)?;
     console.line(&format!("Total number of tokens : {}", described.tokens.len()))?;
-    let rows: Vec<_> = described
-        .tokens
-        .iter()
-        .map(|token| {
-            let renewers = token.renewers.iter();
-            let renewers = renewers.map(|it| principal(&it.principal_type, &it.principal_name));
-            [
-                token.token_id.to_string(),
-                to_text(&token.hmac),
-                principal(&token.principal_type, &token.principal_name),
-                principal(
-                    &token.token_requester_principal_type,
-                    &token.token_requester_principal_name,
-                ),
-                format!("[{}]", joined(renewers, ", ")),
-                date(token.issue_timestamp),
-                date(token.expiry_timestamp),
-                date(token.max_timestamp),
-            ]
-        })
-        .collect();
+    let mut rows = Vec::new();
+    for token in &described.tokens {
+        let hmac = to_text(&token.hmac);
+        let owner = principal(&token.principal_type, &token.principal_name);
+        let requester =
+            principal(&token.token_requester_principal_type, &token.token_requester_principal_name);
+        let renewers = token.renewers.iter();
+        let renewers: Vec<_> =
+            renewers.map(|it| principal(&it.principal_type, &it.principal_name)).collect();
+        console.item(json!({
+            "token_id": &*token.token_id,
+            "hmac": hmac,
+            "owner": owner,
+            "requester": requester,
+            "renewers": renewers,
+            "issue_timestamp": token.issue_timestamp,
+            "expiry_timestamp": token.expiry_timestamp,
+            "max_timestamp": token.max_timestamp,
+        }));
+        rows.push([
+            token.token_id.to_string(),
+            hmac,
+            owner,
+            requester,
+            format!("[{}]", joined(renewers, ", ")),
+            date(token.issue_timestamp),
+            date(token.expiry_timestamp),
+            date(token.max_timestamp),
+        ]);
+    }
     table(&rows, console)
 }
 

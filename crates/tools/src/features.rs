@@ -7,8 +7,14 @@ use client::{Client, refused};
 use kafka_protocol::messages::{
     ApiVersionsResponse, UpdateFeaturesRequest, update_features_request::FeatureUpdateKey,
 };
+use serde_json::json;
 
-use crate::{EitherConnection, Failure, console::Console};
+use crate::{
+    EitherConnection, Failure,
+    console::Console,
+    json_flag::JsonFlag,
+    table::{known, or_dash},
+};
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -34,7 +40,7 @@ pub struct Options {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show the features with their supported and finalized levels
-    Describe,
+    Describe(JsonFlag),
     /// Raise the levels of features
     Upgrade {
         #[command(flatten)]
@@ -76,7 +82,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let connection = &options.connection;
     let downgrade = |is_unsafe| if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     let (verb, kind, dry_run, levels) = match options.action {
-        Action::Describe => {
+        Action::Describe(json) => {
+            json.apply(console);
             let mut client = connection.guessing().open("sordini-features", console).await?;
             return describe(client.versions().await?, console);
         }
@@ -103,11 +110,17 @@ fn describe(versions: &ApiVersionsResponse, console: &mut Console) -> Result<(),
         let row = features.entry(&feature.name).or_default();
         row.2 = feature.max_version_level;
     }
-    let epoch = match versions.finalized_features_epoch {
-        -1 => "-".to_owned(),
-        epoch => epoch.to_string(),
-    };
+    let epoch = known(versions.finalized_features_epoch);
     for (name, (min, max, level)) in features {
+        console.item(json!({
+            "feature": name,
+            "supported_min_version": min,
+            "supported_max_version": max,
+            "finalized_version_level": level,
+            "finalized_version_name": (name == "metadata.version").then(|| level_text(name, level)),
+            "epoch": epoch,
+        }));
+        let epoch = or_dash(epoch);
         console.line(&format!(
             "Feature: {name:<42}SupportedMinVersion: {:<17}SupportedMaxVersion: {:<17}FinalizedVersionLevel: {:<17}Epoch: {epoch}",
             level_text(name, min),

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use protocol::error::ErrorCode;
+use serde_json::json;
 
-use crate::{Connection, Failure, console::Console, refuse};
+use crate::{Connection, Failure, console::Console, json_flag::JsonFlag, refuse};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -28,6 +29,8 @@ pub struct Options {
     /// Leave out internal topics
     #[arg(long)]
     exclude_internal_topics: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -36,6 +39,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     {
         return refuse("--topic-partitions cannot be used with --topic or --partitions");
     }
+    options.json.apply(console);
     let time = time(&options.time)?;
     let patterns = patterns::Patterns::new(&options)?;
     let mut client = options.connection.guessing().open("sordini-get-offsets", console).await?;
@@ -67,7 +71,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     for ((topic, index), listed) in client.list_offsets(&wanted).await? {
         match listed {
             Ok(listed) if listed.offset < 0 => (),
-            Ok(listed) => console.line(&format!("{topic}:{index}:{}", listed.offset))?,
+            Ok(listed) => {
+                console.item(json!({"topic": topic, "partition": index, "offset": listed.offset}));
+                console.line(&format!("{topic}:{index}:{}", listed.offset))?;
+            }
             Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => {
                 return refuse(format!("The broker does not support the time '{}'", options.time));
             }

@@ -12,7 +12,10 @@ pub(super) mod time;
 use clap::Args;
 use client::Client;
 
-use crate::{Connection, Failure, console::Console, not_together, one_action, topic_filter, usage};
+use crate::{
+    Connection, Failure, console::Console, json_flag::JsonFlag, not_together, one_action,
+    topic_filter, usage,
+};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -77,6 +80,8 @@ pub struct Options {
     export: bool,
     #[command(flatten)]
     goals: reset::Goals,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -90,6 +95,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     ];
     let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets, --validate-regex";
     one_action(&actions, names)?;
+    options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     if let Some(regex) = &options.validate_regex {
         return console.line(&match topic_filter::TopicFilter::new(regex, false) {
             Ok(_) => format!("The regular expression `{regex}` is valid."),

@@ -1,14 +1,18 @@
-//! Commands that the tools for share groups and for streams groups have in common.
+//! Commands and columns that the tools for the kinds of groups have in common.
 
 use client::{Client, Error, Refusal, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
+use serde_json::json;
 
 use crate::{
     Failure,
     console::Console,
-    table::{fixed, growing},
+    table::{Cell, Column, fixed, growing, or_dash},
     words,
 };
+
+pub(super) const COORDINATOR: Column = growing("COORDINATOR (ID)", 25).keyed("coordinator");
+pub(super) const MEMBER_COUNT: Column = fixed("#MEMBERS", 0).keyed("member_count");
 
 /// Lists the groups of a type. With `state`, the value of `--state`, it shows their states too, and only groups in the states
 /// that it names.
@@ -21,7 +25,7 @@ pub(super) async fn list(
     let wanted = words(state.unwrap_or_default());
     let wanted: Vec<String> = wanted.map(str::to_owned).collect();
     let groups = client.list_groups(&wanted, &[kind.to_owned()]).await?;
-    if state.is_none() {
+    if state.is_none() && !console.is_json() {
         for group in &groups {
             console.line(&group.group_id)?;
         }
@@ -60,6 +64,13 @@ pub(super) async fn delete(id: &str, client: &mut Client) -> Result<Result<(), R
     });
     let code = outcome.await?.results.first().map_or(0, |it| it.error_code);
     Ok(refused(code, None))
+}
+
+/// The cell under [`COORDINATOR`]. Kafka's tools differ in the `gap` between the address and the id.
+pub(super) async fn coordinator(id: i32, gap: &str, client: &mut Client) -> Result<Cell, Failure> {
+    let address = client.brokers().await?.remove(&id);
+    let text = format!("{}{gap}({id})", or_dash(address.as_ref()));
+    Ok(Cell::new(text, json!({"id": id, "address": address})))
 }
 
 /// The STATUS cell of `--delete-offsets`.

@@ -12,7 +12,7 @@ use network::text_file;
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, json_file, refuse};
+use crate::{Connection, Failure, console::Console, json_file, json_flag::JsonFlag, refuse};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -39,6 +39,8 @@ pub struct Options {
     /// The broker whose replica an unclean election takes, instead of the best one
     #[arg(long, value_name = "broker id")]
     replica: Option<i32>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -58,6 +60,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             ));
         }
     };
+    options.json.apply_to("--dry-run", options.dry_run, console)?;
     let scopes = [
         options.topic.is_some(),
         options.path_to_json_file.is_some(),

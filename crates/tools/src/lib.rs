@@ -27,6 +27,7 @@ mod features;
 mod get_offsets;
 mod groups;
 mod json_file;
+mod json_flag;
 mod kinds_of_groups;
 mod kubernetes;
 mod leader_election;
@@ -207,8 +208,9 @@ impl Command {
         let result = runtime.block_on(dispatch(self, &mut console));
         // A thread that waits for standard input or for a name server must not hold up the end.
         runtime.shutdown_background();
-        let result = result.and_then(|()| console.flush());
-        conclude(result, &manner, name, &mut console)
+        let is_refused = matches!(result, Err(Failure::Client(client::Error::Refused(_))));
+        let printed = console.finish(result.is_ok() || is_refused && manner.refusal_is_success);
+        conclude(result.and(printed), &manner, name, &mut console)
     }
 
     fn manner(&self) -> Manner {
@@ -319,8 +321,10 @@ fn conclude(
     let text = format!("{prefix}{text}");
     match manner.stream {
         // If standard output is closed, that failure cannot be reported.
-        Stream::Out => drop(console.line(&text).and_then(|()| console.flush())),
-        Stream::OutParagraph => drop(console.paragraph(&text).and_then(|()| console.flush())),
+        Stream::Out => drop(console.notice(&text).and_then(|()| console.flush())),
+        Stream::OutParagraph => {
+            drop(console.notice_paragraph(&text).and_then(|()| console.flush()))
+        }
         Stream::Err => console.error(&text),
     }
     code

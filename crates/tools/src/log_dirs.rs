@@ -8,9 +8,12 @@ use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
     describe_log_dirs_response::DescribeLogDirsResult,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console, joined, required, words};
+use crate::{
+    Connection, Failure, console::Console, joined, json_flag::JsonFlag, required, table::known,
+    words,
+};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -30,12 +33,15 @@ pub struct Options {
     /// The topics; all if not given
     #[arg(long, value_name = "topic,...", default_value = "", hide_default_value = true)]
     topic_list: String,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     required(options.describe.then_some(&()), "describe")?;
     let mut client = options.connection.guessing().open("sordini-log-dirs", console).await?;
     let brokers = chosen(&options.brokers, &mut client).await?;
+    options.json.apply(console);
     console.line("Querying brokers for log directories information")?;
 
     let topics: BTreeSet<&str> = words(&options.topic_list).collect();
@@ -48,6 +54,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     for broker in &brokers {
         let response = client.at(*broker, 4, &request).await?;
         refused(response.error_code, None)?;
+        response.results.iter().for_each(|dir| console.item(directory_json(*broker, dir)));
         let dirs: Vec<String> = response.results.iter().map(directory).collect();
         responses.push(format!("{{\"broker\":{broker},\"logDirs\":[{}]}}", dirs.join(",")));
     }
@@ -56,6 +63,29 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         joined(brokers, ",")
     ))?;
     console.line(&format!("{{\"brokers\":[{}],\"version\":1}}", responses.join(",")))
+}
+
+/// The JSON that Kafka's tool prints has another style of keys, and joins a topic's name with the partition's index.
+fn directory_json(broker: i32, dir: &DescribeLogDirsResult) -> Value {
+    let partitions = dir.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            json!({
+                "topic": topic.name.as_str(),
+                "partition": it.partition_index,
+                "size_bytes": it.partition_size,
+                "offset_lag": known(it.offset_lag),
+                "is_future": it.is_future_key,
+            })
+        })
+    });
+    json!({
+        "broker": broker,
+        "log_dir": &*dir.log_dir,
+        "error": refused(dir.error_code, None).err().map(|it| it.with_exception()),
+        "total_bytes": known(dir.total_bytes),
+        "usable_bytes": known(dir.usable_bytes),
+        "partitions": Value::from_iter(partitions),
+    })
 }
 
 /// Kafka's keys stand in Kafka's order, which a map would not keep.

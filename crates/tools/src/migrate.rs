@@ -19,14 +19,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use client::Settings;
+use serde_json::{Value, json};
 
 use self::{
     cluster::Survey,
-    finding::Kind,
+    finding::{Finding, Kind},
     releases::Release,
     status::{Direction, Status},
 };
-use crate::{Connection, Failure, console::Console};
+use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
 
 const CLIENT_ID: &str = "sordini-migrate";
 
@@ -51,6 +52,8 @@ enum Action {
         /// The file of each node, or a copy of it
         #[arg(value_name = "server.properties")]
         files: Vec<PathBuf>,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Show which program runs each node. Exits with 0 if the next node may be swapped or none is left, and with 3 if not yet
     Status {
@@ -62,6 +65,8 @@ enum Action {
         /// The release of Apache Kafka to go back to, such as 3.9
         #[arg(long, value_name = "release", value_parser = Release::named)]
         release_version: Option<Release>,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Prepare a stopped node for Apache Kafka. Run it on the node's machine, as the node's user
     Revert {
@@ -85,14 +90,17 @@ struct Connections {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     match options.action {
-        Action::Check { connections, env, files } => {
+        Action::Check { connections, env, files, json } => {
+            json.apply(console);
             check(&connections, &env, &files, console).await
         }
-        Action::Status { connections, back, release_version } => {
+        Action::Status { connections, back, release_version, json } => {
+            json.apply(console);
             let direction = if back { Direction::Back } else { Direction::Forward };
             let cluster = connections.survey(console).await?.cluster;
             let status = Status::of(&cluster, direction, release_version);
             let code = if status.is_ready { 0 } else { NOT_YET };
+            console.document(&status.json);
             conclude(&status.lines, code, console)
         }
         Action::Revert { file, release_version } => {
@@ -119,6 +127,7 @@ async fn check(
     }
     let findings = rules::findings(&survey.cluster, &files);
     let has_obstacle = findings.iter().any(|it| it.kind != Kind::Note);
+    console.document(&json!({"can_move": !has_obstacle, "findings": Value::from_iter(findings.iter().map(Finding::json))}));
     conclude(&finding::report(&findings), has_obstacle.into(), console)
 }
 

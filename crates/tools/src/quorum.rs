@@ -11,10 +11,18 @@ use kafka_protocol::messages::{
 };
 use network::clock;
 use protocol::address::host_and_port;
+use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use crate::{EitherConnection, Failure, console::Console, joined, table, usage};
+use crate::{
+    EitherConnection, Failure,
+    console::Console,
+    joined,
+    json_flag::JsonFlag,
+    table::{Cell, cells, known},
+    usage,
+};
 
 const CLIENT_ID: &str = "sordini-metadata-quorum";
 
@@ -39,6 +47,8 @@ enum Action {
         /// Show times as "5 ms ago"
         #[arg(long)]
         human_readable: bool,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Make a running observer a voter. Run this on its machine, with its server.properties as --command-config
     AddController {
@@ -53,7 +63,8 @@ enum Action {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let connection = &options.connection;
     match options.action {
-        Action::Describe { status, replication, human_readable } => {
+        Action::Describe { status, replication, human_readable, json } => {
+            json.apply(console);
             describe(connection, status, replication, human_readable, console).await
         }
         Action::AddController { dry_run } => voters::add(connection, dry_run, console).await,
@@ -77,12 +88,19 @@ async fn describe(
     let cluster_id = client.cluster_id().await?;
     let (quorum, nodes) = state(&mut client).await?;
     if replication {
-        for line in replication_lines(&quorum, human_readable, clock::now()) {
-            console.tabbed(&line)?;
-        }
-        return Ok(());
+        return print_replication(&quorum, human_readable, clock::now(), console);
     }
     let lag = lag(&quorum);
+    console.document(&json!({
+        "cluster_id": cluster_id.as_deref(),
+        "leader_id": known(quorum.leader_id.0),
+        "leader_epoch": quorum.leader_epoch,
+        "high_watermark": known(quorum.high_watermark),
+        "max_follower_lag": lag.0,
+        "max_follower_lag_time_ms": known(lag.1),
+        "current_voters": Value::from_iter(quorum.current_voters.iter().map(|it| voter_json(it, &nodes))),
+        "current_observers": Value::from_iter(quorum.observers.iter().map(|it| voter_json(it, &[]))),
+    }));
     let list = |replicas: &[ReplicaState], nodes: &[Node]| {
         let texts = replicas.iter().map(|replica| voter_text(replica, nodes));
         format!("[{}]", joined(texts, ", "))
@@ -142,51 +160,61 @@ fn lag(quorum: &describe_quorum_response::PartitionData) -> (i64, i64) {
     (records, ms)
 }
 
+fn voter_json(voter: &ReplicaState, nodes: &[Node]) -> Value {
+    json!({"id": voter.replica_id.0, "directory_id": directory_id(voter), "endpoints": endpoints(voter, nodes)})
+}
+
 fn voter_text(voter: &ReplicaState, nodes: &[Node]) -> String {
     let mut fields = vec![format!("\"id\": {}", voter.replica_id.0)];
-    if voter.replica_directory_id != Uuid::nil() {
-        fields.push(format!("\"directoryId\": \"{}\"", encode_uuid(voter.replica_directory_id)));
-    }
-    let node = nodes.iter().find(|node| node.node_id == voter.replica_id);
-    if let Some(node) = node.filter(|node| !node.listeners.is_empty()) {
-        let endpoint = |listener: &describe_quorum_response::Listener| {
-            format!("\"{}\"", endpoint_text(&listener.name, &listener.host, listener.port))
-        };
-        let endpoints: Vec<String> = node.listeners.iter().map(endpoint).collect();
-        fields.push(format!("\"endpoints\": [{}]", endpoints.join(", ")));
+    fields.extend(directory_id(voter).map(|id| format!("\"directoryId\": \"{id}\"")));
+    let endpoints = endpoints(voter, nodes);
+    if !endpoints.is_empty() {
+        fields.push(format!("\"endpoints\": [\"{}\"]", endpoints.join("\", \"")));
     }
     format!("{{{}}}", fields.join(", "))
+}
+
+/// The voters of a static quorum have none.
+fn directory_id(voter: &ReplicaState) -> Option<String> {
+    Some(voter.replica_directory_id).filter(|id| *id != Uuid::nil()).map(encode_uuid)
+}
+
+fn endpoints(voter: &ReplicaState, nodes: &[Node]) -> Vec<String> {
+    let node = nodes.iter().find(|node| node.node_id == voter.replica_id);
+    let listeners = node.into_iter().flat_map(|node| &node.listeners);
+    listeners.map(|it| endpoint_text(&it.name, &it.host, it.port)).collect()
 }
 
 fn endpoint_text(name: &str, host: &str, port: u16) -> String {
     format!("{name}://{}", host_and_port(host, port.into()))
 }
 
-fn replication_lines(
+fn print_replication(
     quorum: &describe_quorum_response::PartitionData,
     human_readable: bool,
     now: i64,
-) -> Vec<String> {
+    console: &mut Console,
+) -> Result<(), Failure> {
     let is_leader = |state: &&ReplicaState| state.replica_id == quorum.leader_id;
     let leader = quorum.current_voters.iter().find(is_leader);
     let end = leader.map_or(0, |leader| leader.log_end_offset);
     let followers = quorum.current_voters.iter().filter(|state| !is_leader(state));
     let time = |time: i64| {
         if human_readable && 0 <= time {
-            format!("{} ms ago", now - time)
+            Cell::new(format!("{} ms ago", now - time), time)
         } else {
-            time.to_string()
+            Cell::unless_negative(time)
         }
     };
     let row = |state: &ReplicaState, status: &str| {
-        [
-            state.replica_id.0.to_string(),
-            encode_uuid(state.replica_directory_id),
-            state.log_end_offset.to_string(),
-            (end - state.log_end_offset).to_string(),
+        cells![
+            state.replica_id.0,
+            Cell::new(encode_uuid(state.replica_directory_id), directory_id(state)),
+            Cell::unless_negative(state.log_end_offset),
+            end - state.log_end_offset,
             time(state.last_fetch_timestamp),
             time(state.last_caught_up_timestamp),
-            status.to_owned(),
+            status,
         ]
     };
     let headings = [
@@ -202,5 +230,5 @@ fn replication_lines(
     rows.extend(leader.map(|state| row(state, "Leader")));
     rows.extend(followers.map(|state| row(state, "Follower")));
     rows.extend(quorum.observers.iter().map(|state| row(state, "Observer")));
-    table::tabbed(headings, rows)
+    console.tabbed_table(headings, rows)
 }

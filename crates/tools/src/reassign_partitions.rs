@@ -15,17 +15,24 @@ use std::{
 use clap::Args;
 use client::{Client, Partition, Refusal};
 use protocol::error::ErrorCode;
+use serde_json::json;
 
 use self::{
     cluster::Home,
     plan::{Plan, Replica},
 };
 use crate::{
-    EitherConnection, Failure, console::Console, joined, json_file::read, required, usage,
+    EitherConnection, Failure, console::Console, joined, json_file::read, json_flag::JsonFlag,
+    required, usage,
 };
 
 /// Between two attempts to move a replica to a directory of a broker that does not have it yet.
 const PAUSE: Duration = Duration::from_millis(100);
+
+// The statuses in the JSON of `--verify`.
+const IN_PROGRESS: &str = "in-progress";
+const COMPLETED: &str = "completed";
+const DIFFERS: &str = "differs";
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -76,6 +83,8 @@ pub struct Options {
     /// Refuse to change the number of replicas
     #[arg(long)]
     disallow_replication_factor_change: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +99,8 @@ enum Action {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let action = options.action()?;
     options.check(action)?;
+    let has_json = matches!(action, Action::List | Action::Verify | Action::Generate);
+    options.json.apply_to("--list, --verify or --generate", has_json, console)?;
     let plan = match &options.reassignment_json_file {
         Some(file) => Plan::parse(&read(file)?).map_err(Failure::Refused)?,
         None => Plan::default(),
@@ -194,10 +205,13 @@ async fn generate(
     let proposed =
         plan::propose(&current, &racks, u64::from(std::process::id())).map_err(Failure::Refused)?;
     let homes = cluster::homes(plan::replicas(&current), client).await?;
+    let current = plan::to_json(&current, &homes);
+    let proposed = plan::to_json(&proposed, &BTreeMap::new());
+    console.document(&format!(r#"{{"current":{current},"proposed":{proposed}}}"#));
     console.line("Current partition replica assignment")?;
-    console.line(&plan::to_json(&current, &homes))?;
+    console.line(&current)?;
     console.paragraph("Proposed partition reassignment configuration")?;
-    console.line(&plan::to_json(&proposed, &BTreeMap::new()))
+    console.line(&proposed)
 }
 
 async fn execute(
@@ -276,58 +290,93 @@ async fn verify(
     console.line("Status of partition reassignment:")?;
     let targets: BTreeMap<&Partition, &Vec<i32>> =
         plan.partitions.iter().map(|(it, to)| (it, to)).collect();
+    let mut partitions = Vec::new();
     for (partition, target) in targets {
         let name = name(partition);
         let there = current.get(partition).map_or(&[][..], Vec::as_slice);
-        console.line(&match () {
+        let (status, line) = match () {
             () if underway.contains_key(partition) => {
-                format!("Reassignment of partition {name} is still in progress.")
+                (IN_PROGRESS, format!("Reassignment of partition {name} is still in progress."))
             }
-            () if there == target => format!("Reassignment of partition {name} is completed."),
-            () => format!(
-                "There is no active reassignment of partition {name}, but replica set is {} rather than {}.",
-                joined(there, ","),
-                joined(target, ",")
+            () if there == target => {
+                (COMPLETED, format!("Reassignment of partition {name} is completed."))
+            }
+            () => (
+                DIFFERS,
+                format!(
+                    "There is no active reassignment of partition {name}, but replica set is {} rather than {}.",
+                    joined(there, ","),
+                    joined(target, ",")
+                ),
             ),
-        })?;
+        };
+        console.line(&line)?;
+        let (topic, index) = partition;
+        partitions.push(json!({"topic": topic, "partition": index, "status": status, "replicas": there, "target_replicas": target}));
     }
     let homes = cluster::homes(plan.directories.keys().cloned(), client).await?;
     if plan.directories.is_empty() {
         console.line("")?;
     }
     let mut is_moving = false;
+    let mut log_dirs = Vec::new();
     for (replica, target) in &plan.directories {
         let home = homes.get(replica);
         is_moving |= home.is_some_and(|home| home.future.is_some());
-        console.line(&state(replica, target, home))?;
+        let (status, line) = state(replica, target, home);
+        console.line(&line)?;
+        log_dirs.push(json!({
+            "topic": replica.0,
+            "partition": replica.1,
+            "broker": replica.2,
+            "status": status,
+            "log_dir": home.map(|it| &it.current),
+            "future_log_dir": home.and_then(|it| it.future.as_ref()),
+            "target_log_dir": target,
+        }));
     }
-    if underway.is_empty() && !is_moving && !options.preserve_throttles {
+    let clears = underway.is_empty() && !is_moving && !options.preserve_throttles;
+    if clears {
         take_limits_off(plan, client, console).await?;
     }
+    console.document(
+        &json!({"partitions": partitions, "log_dirs": log_dirs, "are_throttles_cleared": clears}),
+    );
     Ok(())
 }
 
-/// How far the move of a replica to another directory is.
-fn state((topic, index, broker): &Replica, target: &str, home: Option<&Home>) -> String {
+/// How far the move of a replica to another directory is, as a status and as a sentence.
+fn state(
+    (topic, index, broker): &Replica,
+    target: &str,
+    home: Option<&Home>,
+) -> (&'static str, String) {
     let replica = format!("{topic}-{index}-{broker}");
     let Some(Home { current, future }) = home else {
-        return format!(
+        let line = format!(
             "Partition {topic}-{index} is not found in any live log dir on broker {broker}. There is likely an offline log \
              directory on the broker."
         );
+        return (DIFFERS, line);
     };
     match future.as_deref() {
         Some(future) if future == target => {
-            format!("Reassignment of replica {replica} is still in progress.")
+            (IN_PROGRESS, format!("Reassignment of replica {replica} is still in progress."))
         }
-        Some(future) => format!(
-            "Partition {topic}-{index} on broker {broker} is being moved to log dir {future} instead of {target}."
+        Some(future) => (
+            DIFFERS,
+            format!(
+                "Partition {topic}-{index} on broker {broker} is being moved to log dir {future} instead of {target}."
+            ),
         ),
         None if current == target => {
-            format!("Reassignment of replica {replica} completed successfully.")
+            (COMPLETED, format!("Reassignment of replica {replica} completed successfully."))
         }
-        None => format!(
-            "Partition {topic}-{index} on broker {broker} is not being moved from log dir {current} to {target}."
+        None => (
+            DIFFERS,
+            format!(
+                "Partition {topic}-{index} on broker {broker} is not being moved from log dir {current} to {target}."
+            ),
         ),
     }
 }
@@ -377,6 +426,13 @@ async fn list(client: &mut Client, console: &mut Console) -> Result<(), Failure>
     }
     console.line("Current partition reassignments:")?;
     for (partition, moving) in &underway {
+        console.item(json!({
+            "topic": partition.0,
+            "partition": partition.1,
+            "replicas": moving.replicas,
+            "adding_replicas": moving.adding,
+            "removing_replicas": moving.removing,
+        }));
         let part = |word: &str, ids: &[i32]| match ids {
             [] => String::new(),
             _ => format!(" {word}: {}.", joined(ids, ",")),

@@ -10,8 +10,11 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
 use client::registry::{self as rest, Definition, Entry, LATEST, Reference, Registry};
 use registry::{json::Json, schema::Format};
+use serde_json::json;
 
-use crate::{Connection, Failure, connection, console::Console, joined, required};
+use crate::{
+    Connection, Failure, connection, console::Console, joined, json_flag::JsonFlag, required,
+};
 
 /// The exit code for a schema that is invalid or incompatible.
 const BAD_SCHEMA: u8 = 1;
@@ -111,9 +114,12 @@ pub struct Options {
     /// Delete for good what is soft-deleted. Records with these schemas can no longer be read
     #[arg(long)]
     permanent: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply(console);
     refuse_idle_options(&options)?;
     if options.audit {
         let connection =
@@ -150,7 +156,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             None => format!("Set the global compatibility level to {level}."),
         })
     } else {
-        console.line(&registry.compatibility(subject).await?)
+        let level = registry.compatibility(subject).await?;
+        console.document(&json!({"subject": subject, "compatibility": level}));
+        console.line(&level)
     }
 }
 
@@ -163,6 +171,15 @@ fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
     let of_describe = (describe, "--describe");
     let of_audit = (options.audit, "--audit");
     let of_others = (!options.audit, "another action than --audit");
+    let has_json = list
+        || (describe && !options.schema_only)
+        || check
+        || options.get_compatibility
+        || options.audit;
+    let of_json = (
+        has_json,
+        "--list, --check, --get-compatibility, --audit, or --describe without --schema-only",
+    );
     for (name, is_given, (has_effect, actions)) in [
         ("bootstrap-server", options.bootstrap_server.is_some(), of_audit),
         ("topic", options.topic.is_some(), of_audit),
@@ -177,6 +194,7 @@ fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
         ("include-deleted", options.include_deleted, of_deleted),
         ("schema-only", options.schema_only, of_describe),
         ("permanent", options.permanent, (delete, "--delete")),
+        ("json", options.json.is_given, of_json),
     ] {
         if is_given && !has_effect {
             return Err(Failure::Usage(format!("--{name} needs {actions}")));
@@ -194,10 +212,9 @@ async fn list(
     let Some(subject) = &options.subject else {
         let mut subjects = registry.subjects(deleted).await?;
         subjects.sort();
-        return subjects.iter().try_for_each(|it| console.line(it));
+        return console.list(subjects);
     };
-    let mut versions = registry.versions(subject, deleted).await?.into_iter();
-    versions.try_for_each(|it| console.line(&it.to_string()))
+    console.list(registry.versions(subject, deleted).await?)
 }
 
 async fn describe(
@@ -212,6 +229,14 @@ async fn describe(
         (None, Some(subject)) => registry.version(subject, version, deleted).await?,
         (None, None) => return Err(Failure::Usage("--describe needs --subject or --id".into())),
     };
+    console.document(&json!({
+        "subject": entry.subject,
+        "version": entry.version,
+        "id": entry.id,
+        "type": entry.definition.format,
+        "references": entry.definition.references,
+        "schema": entry.definition.text,
+    }));
     if !options.schema_only {
         for line in heading(&entry) {
             console.line(&line)?;
@@ -261,7 +286,9 @@ async fn check(
     let schema = definition(options)?;
     let verdict = registry.check(subject, options.version, &schema, options.normalize);
     let verdict = verdict.await.map_err(|err| failure(err, console))?;
+    let document = |is_new: bool| json!({"is_compatible": verdict.is_compatible, "is_new_subject": is_new, "reasons": verdict.messages});
     if !verdict.is_compatible {
+        console.document(&document(false));
         let first = format!("The schema is not compatible with subject {subject}.");
         let reasons = verdict.messages.iter().map(|it| format!("  {it}"));
         let mut lines = std::iter::once(first).chain(reasons);
@@ -270,12 +297,16 @@ async fn check(
         return Err(Failure::Said(BAD_SCHEMA));
     }
     // Any schema is compatible with a misspelt subject.
-    console.line(&match registry.versions(subject, false).await {
-        Ok(_) => format!("The schema is compatible with subject {subject}."),
-        Err(err) if err.is_not_found() => {
-            format!("Subject {subject} does not exist. The schema would be its first version.")
-        }
+    let is_new = match registry.versions(subject, false).await {
+        Ok(_) => false,
+        Err(err) if err.is_not_found() => true,
         Err(err) => return Err(err.into()),
+    };
+    console.document(&document(is_new));
+    console.line(&if is_new {
+        format!("Subject {subject} does not exist. The schema would be its first version.")
+    } else {
+        format!("The schema is compatible with subject {subject}.")
     })
 }
 

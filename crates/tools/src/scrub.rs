@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use clap::Args;
 use client::{
     refused,
-    scrub::{Call, Progress},
+    scrub::{Call, DamagedFile, Progress},
 };
+use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console, required};
+use crate::{Connection, Failure, console::Console, json_flag::JsonFlag, required};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -19,6 +20,8 @@ pub struct Options {
     /// The topic to check
     #[arg(long)]
     topic: Option<String>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -26,6 +29,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let topic = required(options.topic.as_ref(), "topic")?.clone();
     let mut client = options.connection.open("sordini-scrub", console).await?;
     let metadata = client.metadata(Some(&[&topic])).await?;
+    options.json.apply(console);
     let mut replicas: BTreeMap<i32, usize> = BTreeMap::new();
     for described in &metadata.topics {
         refused(described.error_code, None)?;
@@ -46,7 +50,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 Err(err @ client::Error::Refused(_)) => return Err(err.into()),
                 // Metadata lists a broker for some seconds after it has stopped. The other brokers' results still count.
                 Err(err) => {
-                    console.line(&format!("Broker {id} does not respond: {err}"))?;
+                    console.notice(&format!("Broker {id} does not respond: {err}"))?;
                     brokers.remove(&id);
                 }
             }
@@ -66,6 +70,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let mut is_whole = true;
+    let mut results = Vec::new();
     for (id, count) in replicas {
         let Progress { checked_logs, checked_bytes, found, damaged, .. } =
             brokers.remove(&id).unwrap_or_default();
@@ -74,7 +79,16 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             console.line(&format!("  {file}"))?;
         }
         is_whole &= count <= checked_logs && damaged.is_empty();
+        results.push(json!({
+            "broker": id,
+            "replica_count": count,
+            "checked_replica_count": checked_logs,
+            "checked_bytes": checked_bytes,
+            "found_file_count": found,
+            "damaged_files": Value::from_iter(damaged.iter().map(file_json)),
+        }));
     }
+    console.document(&json!({"is_intact": is_whole, "brokers": results}));
     if is_whole {
         console.line("All replicas are intact now.")
     } else {
@@ -82,4 +96,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "Some replicas are damaged, or were not checked. A broker checks none if it is away, has restarted or runs Apache Kafka.",
         ))
     }
+}
+
+fn file_json(file: &DamagedFile) -> Value {
+    let offsets = file.offsets.iter().map(|it| json!({"start": it.start, "end": it.end}));
+    json!({"path": file.path, "offsets": Value::from_iter(offsets), "repair_error": file.reason})
 }

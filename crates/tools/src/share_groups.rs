@@ -9,6 +9,7 @@ use client::Client;
 use crate::{
     Connection, Failure,
     console::Console,
+    json_flag::JsonFlag,
     kinds_of_groups::{self, status},
     one_action,
     table::{fixed, growing},
@@ -79,6 +80,8 @@ pub struct Options {
     /// Move to the first record from this time on
     #[arg(long, value_name = "YYYY-MM-DDThh:mm:ss.sss")]
     to_datetime: Option<String>,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -91,6 +94,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     ];
     let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets.";
     one_action(&actions, names)?;
+    options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
         return usage("One of the following options is required: --group, --all-groups.");
     }

@@ -13,13 +13,14 @@ use controller::{
 };
 use network::clock;
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use serde_json::{Value, json};
 use storage::{
     directory::{self, Directory},
     disk,
     properties::{NodeIdentity, decode_uuid, encode_uuid},
 };
 
-use crate::{Failure, console::Console, features as levels, refuse};
+use crate::{Failure, console::Console, features as levels, json_flag::JsonFlag, refuse};
 
 /// Enough for formatting: no log is opened.
 const FILES_MAX: usize = 16;
@@ -43,6 +44,8 @@ enum Action {
         /// The node's configuration
         #[arg(short, long, value_name = "server.properties")]
         config: PathBuf,
+        #[command(flatten)]
+        json: JsonFlag,
     },
 }
 
@@ -88,7 +91,10 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
             }
         }
         Action::Format(options) => format_directories(&options, console),
-        Action::Info { config } => info(&load(Some(config))?, console),
+        Action::Info { config, json } => {
+            json.apply(console);
+            info(&load(Some(config))?, console)
+        }
     }
 }
 
@@ -265,13 +271,16 @@ fn check_kraft_version(
 fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
     let disk = disk::real();
     let mut formatted = true;
+    let mut directories = Vec::new();
     for path in config.all_dirs() {
         let id = directory::cluster_id(&*disk, path).map_err(Failure::refused)?;
         formatted &= id.is_some();
+        directories.push(json!({"directory": path.to_string_lossy(), "cluster_id": id}));
         console.line(&match id {
             Some(id) => format!("{} belongs to the cluster {id}", path.display()),
             None => format!("{} is not formatted", path.display()),
         })?;
     }
+    console.document(&Value::from(directories));
     if formatted { Ok(()) } else { Err(Failure::Said(1)) }
 }

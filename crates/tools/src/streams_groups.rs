@@ -9,7 +9,8 @@ use client::Client;
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, one_action, usage,
+    Connection, Failure, console::Console, groups::reset::Goals, json_flag::JsonFlag,
+    kinds_of_groups, one_action, usage,
 };
 
 /// The broker's name for the type of these groups.
@@ -75,12 +76,15 @@ pub struct Options {
     export: bool,
     #[command(flatten)]
     goals: Goals,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let actions = [options.list, options.describe, options.delete, options.reset_offsets];
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
+    options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
         return usage("One of the following options is required: --group, --all-groups.");
     }

@@ -1,8 +1,11 @@
 //! Tables in columns of a least width, the way Kafka's tools lay them out (pure).
 //!
 //! Cells are escaped before they are measured, so that columns stay aligned and a tab in a name begins no column.
+//!
+//! For `--json`, a row is an object with a key for each column, whether or not the text shows that column.
 
 use security::escape::Escaped;
+use serde_json::Value;
 
 /// A column: its heading, and how wide it is at least.
 #[derive(Debug, Clone, Copy)]
@@ -12,6 +15,15 @@ pub(super) struct Column {
     /// The column is as wide as its widest cell, rather than letting a long one push the others aside.
     grows: bool,
     is_shown: bool,
+    /// The key in JSON, if it is not the heading in snake case.
+    key: Option<&'static str>,
+}
+
+/// A value with its text.
+#[derive(Debug, Clone)]
+pub(super) struct Cell {
+    pub(super) text: String,
+    pub(super) value: Value,
 }
 
 impl Column {
@@ -19,10 +31,56 @@ impl Column {
     pub(super) fn only_if(self, is_shown: bool) -> Column {
         Column { is_shown, ..self }
     }
+
+    /// Gives the column another key in JSON than its heading.
+    pub(super) const fn keyed(self, key: &'static str) -> Column {
+        Column { key: Some(key), ..self }
+    }
 }
 
+impl Cell {
+    /// A value whose text is not the usual one.
+    pub(super) fn new(text: impl Into<String>, value: impl Into<Value>) -> Cell {
+        Cell { text: text.into(), value: value.into() }
+    }
+
+    /// A value whose absence the text shows as `missing`.
+    pub(super) fn or(value: Option<impl Into<Value>>, missing: &str) -> Cell {
+        value.map_or_else(|| Cell::new(missing, Value::Null), Cell::from)
+    }
+
+    /// A number for which the protocol has -1 if it is unknown. The text shows that too.
+    pub(super) fn unless_negative(number: impl Into<i64>) -> Cell {
+        let number = number.into();
+        Cell::new(number.to_string(), known(number))
+    }
+}
+
+impl<T: Into<Value>> From<T> for Cell {
+    fn from(value: T) -> Cell {
+        let value = value.into();
+        let text = match &value {
+            Value::Null => "-".to_owned(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        Cell { text, value }
+    }
+}
+
+/// An array of cells, from values of different types.
+macro_rules! cells {
+    ($($value:expr),* $(,)?) => { [$($crate::table::Cell::from($value)),*] };
+}
+pub(super) use cells;
+
 /// Columns, and the rows under them.
-pub(super) type Table = (Vec<Column>, Vec<Vec<String>>);
+pub(super) type Table = (Vec<Column>, Vec<Vec<Cell>>);
+
+/// A number of the protocol, unless it is negative, which stands for an unknown one.
+pub(super) fn known<T: Default + PartialOrd>(number: T) -> Option<T> {
+    (T::default() <= number).then_some(number)
+}
 
 /// The cell for a value that may be unknown.
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
@@ -31,7 +89,7 @@ pub(super) fn or_dash(value: Option<impl ToString>) -> String {
 
 /// A column that long cells run out of.
 pub(super) const fn fixed(heading: &'static str, width: usize) -> Column {
-    Column { heading, width, grows: false, is_shown: true }
+    Column { heading, width, grows: false, is_shown: true, key: None }
 }
 
 /// A column that is as wide as its widest cell.
@@ -39,13 +97,18 @@ pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
     Column { grows: true, ..fixed(heading, width) }
 }
 
+/// A column that only JSON has.
+pub(super) const fn json_only(key: &'static str) -> Column {
+    Column { is_shown: false, ..fixed(key, 0) }
+}
+
 /// Lays out rows under their headings: cells are filled up to the column's width and joined with a blank.
 ///
 /// The last column is filled up too where it has a width; Kafka's tools leave such blanks at the ends of lines.
-pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
-    let shown_cells = |row: &Vec<String>| {
+pub(super) fn lines(columns: &[Column], rows: &[Vec<Cell>]) -> Vec<String> {
+    let shown_cells = |row: &Vec<Cell>| {
         let cells = row.iter().zip(columns).filter(|(_, it)| it.is_shown);
-        cells.map(|(cell, _)| Escaped(cell).to_string()).collect()
+        cells.map(|(cell, _)| Escaped(&cell.text).to_string()).collect()
     };
     let rows: Vec<Vec<String>> = rows.iter().map(shown_cells).collect();
     let columns: Vec<&Column> = columns.iter().filter(|it| it.is_shown).collect();
@@ -85,6 +148,23 @@ pub(super) fn tabbed<const N: usize>(
     rows.iter().map(line).collect()
 }
 
+/// The rows as JSON objects. A column without a heading only serves the layout, and is left out.
+pub(super) fn objects(columns: &[Column], rows: &[Vec<Cell>]) -> Vec<Value> {
+    let key = |it: &Column| it.key.map_or_else(|| snake_case(it.heading), str::to_owned);
+    let keys: Vec<String> = columns.iter().map(key).collect();
+    let object = |row: &Vec<Cell>| {
+        let fields = keys.iter().zip(row).filter(|(key, _)| !key.is_empty());
+        fields.map(|(key, cell)| (key, cell.value.clone())).collect()
+    };
+    rows.iter().map(object).collect()
+}
+
+/// Both `LOG-END-OFFSET` and `LogEndOffset` become `log_end_offset`.
+fn snake_case(heading: &str) -> String {
+    let words = regex::regex!("[A-Z]?[a-z]+|[A-Z]+").find_iter(heading);
+    words.map(|word| word.as_str().to_lowercase()).collect::<Vec<_>>().join("_")
+}
+
 /// `format!` panics at a width above 65,535, which an escaped name can reach.
 fn padded(cell: &str, width: usize) -> String {
     cell.to_owned() + &" ".repeat(width.saturating_sub(cell.chars().count()))
@@ -97,10 +177,7 @@ mod tests {
     #[test]
     fn short_cells_are_filled_up_and_long_ones_run_over_or_widen_the_column() {
         let columns = [growing("A", 3), fixed("B", 3), fixed("C", 0)];
-        let rows = [
-            vec!["1".to_owned(), "2".to_owned(), "3".to_owned()],
-            vec!["first".to_owned(), "second".to_owned(), "third".to_owned()],
-        ];
+        let rows = [cells![1, 2, 3], cells!["first", "second", "third"]].map(Vec::from);
         assert_eq!(lines(&columns, &rows), ["A     B   C", "1     2   3", "first second third"]);
     }
 
@@ -108,7 +185,25 @@ mod tests {
     fn a_cell_is_as_wide_as_its_escaped_text_however_long_that_is() {
         let rows = [["\0".repeat(30_000)]];
         assert_eq!(tabbed(["A"], rows.clone())[0].len(), 180_001);
-        let rows = rows.map(Vec::from);
+        let rows = rows.map(|[text]| vec![Cell::from(text)]);
         assert_eq!(lines(&[growing("A", 0)], &rows)[0].len(), 180_000);
+    }
+
+    #[test]
+    fn an_object_has_the_values_of_all_columns_under_keys_in_snake_case() {
+        let columns = [
+            fixed("CLIENT-ID", 0),
+            fixed("LogEndOffset", 0),
+            fixed("Duration(min)", 0),
+            fixed("#MEMBERS", 0).keyed("member_count"),
+            json_only("is_open"),
+            fixed("", 0),
+        ];
+        let rows = [Vec::from(cells!["-\n", None::<i64>, Cell::unless_negative(-1), 2, true, ""])];
+        assert_eq!(lines(&columns, &rows)[1], r"-\n - -1 2 ");
+        let object = serde_json::json!({
+            "client_id": "-\n", "log_end_offset": null, "duration_min": null, "member_count": 2, "is_open": true
+        });
+        assert_eq!(objects(&columns, &rows), [object]);
     }
 }

@@ -18,8 +18,8 @@ use protocol::error::ErrorCode;
 
 pub(crate) use self::describe::configs;
 use crate::{
-    Connection, Failure, console::Console, not_together, one_action, refuse, required,
-    topic_filter::TopicFilter, usage,
+    Connection, Failure, console::Console, json_flag::JsonFlag, not_together, one_action, refuse,
+    required, topic_filter::TopicFilter, usage,
 };
 
 #[derive(Debug, Args)]
@@ -104,6 +104,8 @@ pub struct Options {
     /// The most partitions in one response of the broker
     #[arg(long, value_name = "count", default_value_t = 2000)]
     partition_size_limit_per_response: i32,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
@@ -117,6 +119,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     ];
     let names = "--list, --describe, --create, --alter or --delete";
     one_action(&actions, names)?;
+    options.json.apply_to("--list or --describe", options.list || options.describe, console)?;
     check(&options, console)?;
     let mut client = options
         .connection
@@ -311,7 +314,7 @@ async fn list(
         // As Kafka's tool does.
         return console.line("");
     }
-    names.iter().try_for_each(|name| console.line(name))
+    console.list(names)
 }
 
 async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {

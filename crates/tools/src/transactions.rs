@@ -7,8 +7,14 @@ use clap::{Args, Subcommand};
 use client::{Client, Error, Partition};
 use kafka_protocol::messages::ListTransactionsRequest;
 use network::clock;
+use serde_json::{Value, json};
 
-use crate::{Connection, Failure, console::Console, table};
+use crate::{
+    Connection, Failure,
+    console::Console,
+    json_flag::JsonFlag,
+    table::{Cell, cells, known},
+};
 
 const CLIENT_ID: &str = "sordini-transactions";
 
@@ -30,12 +36,16 @@ enum Action {
         /// Only transactional ids that match this regular expression
         #[arg(long, value_name = "regex")]
         transactional_id_pattern: Option<String>,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Describe a transactional id as its coordinator knows it
     Describe {
         /// The transactional id
         #[arg(long, value_name = "id")]
         transactional_id: String,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Describe the producers of a partition
     DescribeProducers {
@@ -44,6 +54,8 @@ enum Action {
         /// Query the replica on this broker instead of the leader
         #[arg(long, value_name = "broker")]
         broker_id: Option<i32>,
+        #[command(flatten)]
+        json: JsonFlag,
     },
     /// Find transactions that are open in a partition and that no coordinator will end
     FindHanging(hanging::Options),
@@ -70,19 +82,30 @@ struct OnePartition {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let Options { connection, action } = options;
+    if let Action::List { json, .. }
+    | Action::Describe { json, .. }
+    | Action::DescribeProducers { json, .. }
+    | Action::FindHanging(hanging::Options { json, .. }) = &action
+    {
+        json.apply(console);
+    }
     match action {
-        Action::List { duration_filter, transactional_id_pattern } => {
+        Action::List { duration_filter, transactional_id_pattern, .. } => {
             let request = ListTransactionsRequest::default()
                 .with_duration_filter(duration_filter.unwrap_or(-1).max(-1))
                 .with_transactional_id_pattern(transactional_id_pattern.map(Into::into));
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             list(&request, &mut client, console).await
         }
-        Action::Describe { transactional_id } => {
+        Action::Describe { transactional_id, .. } => {
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe(&transactional_id, &mut client, console).await
         }
-        Action::DescribeProducers { partition: OnePartition { topic, partition }, broker_id } => {
+        Action::DescribeProducers {
+            partition: OnePartition { topic, partition },
+            broker_id,
+            ..
+        } => {
             let mut client = connection.guessing().open(CLIENT_ID, console).await?;
             describe_producers((topic, partition), broker_id, &mut client, console).await
         }
@@ -104,15 +127,15 @@ async fn list(
     let listed = client.list_transactions(request).await;
     let listed = listed.map_err(failed_to("list transactions"))?;
     let rows = listed.iter().map(|(coordinator, state)| {
-        [
-            state.transactional_id.to_string(),
-            coordinator.to_string(),
-            state.producer_id.0.to_string(),
-            state.transaction_state.to_string(),
+        cells![
+            state.transactional_id.as_str(),
+            *coordinator,
+            state.producer_id.0,
+            state.transaction_state.as_str()
         ]
     });
     let headings = ["TransactionalId", "Coordinator", "ProducerId", "TransactionState"];
-    print(headings, rows, console)
+    console.tabbed_table(headings, rows)
 }
 
 async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Result<(), Failure> {
@@ -129,17 +152,22 @@ async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Resul
         partitions.extend(indexes.map(|index| (topic.topic.to_string(), *index)));
     }
     partitions.sort();
-    let start_ms = Some(state.transaction_start_time_ms).filter(|ms| 0 <= *ms);
-    let row = [
-        coordinator.to_string(),
-        id.to_owned(),
-        state.producer_id.0.to_string(),
-        state.producer_epoch.to_string(),
-        state.transaction_state.to_string(),
-        state.transaction_timeout_ms.to_string(),
-        or_none(start_ms),
-        or_none(start_ms.map(|ms| clock::now().saturating_sub(ms))),
-        partitions.iter().map(name).collect::<Vec<_>>().join(","),
+    let start_ms = known(state.transaction_start_time_ms);
+    let objects =
+        partitions.iter().map(|(topic, index)| json!({"topic": topic, "partition": index}));
+    let row = cells![
+        coordinator,
+        id,
+        state.producer_id.0,
+        state.producer_epoch,
+        state.transaction_state.as_str(),
+        state.transaction_timeout_ms,
+        Cell::or(start_ms, "None"),
+        Cell::or(start_ms.map(|ms| clock::now().saturating_sub(ms)), "None"),
+        Cell::new(
+            partitions.iter().map(name).collect::<Vec<_>>().join(","),
+            Value::from_iter(objects)
+        ),
     ];
     let headings = [
         "CoordinatorId",
@@ -152,7 +180,7 @@ async fn describe(id: &str, client: &mut Client, console: &mut Console) -> Resul
         "TransactionDurationMs",
         "TopicPartitions",
     ];
-    print(headings, [row], console)
+    console.tabbed_table(headings, [row])
 }
 
 async fn describe_producers(
@@ -166,13 +194,13 @@ async fn describe_producers(
     let producers = client.describe_producers(&[partition], broker).await;
     let producers = producers.map_err(failed_to(what))?;
     let rows = producers.values().flatten().map(|producer| {
-        [
-            producer.producer_id.0.to_string(),
-            producer.producer_epoch.to_string(),
-            producer.coordinator_epoch.to_string(),
-            producer.last_sequence.to_string(),
-            producer.last_timestamp.to_string(),
-            or_none(Some(producer.current_txn_start_offset).filter(|offset| 0 <= *offset)),
+        cells![
+            producer.producer_id.0,
+            producer.producer_epoch,
+            Cell::unless_negative(producer.coordinator_epoch),
+            Cell::unless_negative(producer.last_sequence),
+            Cell::unless_negative(producer.last_timestamp),
+            Cell::or(known(producer.current_txn_start_offset), "None"),
         ]
     });
     let headings = [
@@ -183,16 +211,7 @@ async fn describe_producers(
         "LastTimestamp",
         "CurrentTransactionStartOffset",
     ];
-    print(headings, rows, console)
-}
-
-fn print<const N: usize>(
-    headings: [&str; N],
-    rows: impl IntoIterator<Item = [String; N]>,
-    console: &mut Console,
-) -> Result<(), Failure> {
-    let lines = table::tabbed(headings, rows);
-    lines.iter().try_for_each(|line| console.tabbed(line))
+    console.tabbed_table(headings, rows)
 }
 
 /// Puts an error into the sentence of Kafka's tool.
@@ -202,8 +221,4 @@ fn failed_to(what: impl std::fmt::Display) -> impl FnOnce(Error) -> Failure {
 
 fn name((topic, index): &Partition) -> String {
     format!("{topic}-{index}")
-}
-
-fn or_none(number: Option<i64>) -> String {
-    number.map_or("None".to_owned(), |number| number.to_string())
 }

@@ -72,6 +72,15 @@ fn verify_names_missing_damaged_and_unknown_objects_and_changes_nothing() {
         PROBLEMS,
         &[&missing, &keys[1], &keys[2], &unknown, &foreign, "found 4 problems"],
     );
+    // The progress on standard error follows the document.
+    let said = cluster.expect("verify --json", PROBLEMS, &[]);
+    let report: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
+    let kinds = report["problems"].as_array().unwrap().iter().map(|it| it["kind"].clone());
+    assert_eq!(Value::from_iter(kinds), json!(["damaged", "damaged", "damaged", "unknown"]));
+    assert_eq!(
+        (&report["problems"][0]["partition"], &report["notes"][0]["topic"]),
+        (&json!(0), &json!("t"))
+    );
     cluster.expect("verify --topic t --read-records", PROBLEMS, &[&keys[3], "found 5 problems"]);
     cluster.expect(
         "verify --topic typo",

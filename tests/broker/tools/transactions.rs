@@ -14,7 +14,7 @@ use crate::common::{
 };
 
 /// Without verification a partition takes records of a transaction that its coordinator does not know.
-const SETTINGS: [(&str, &str); 4] = [
+pub(super) const SETTINGS: [(&str, &str); 4] = [
     ("transaction.partition.verification.enable", "false"),
     ("transaction.state.log.num.partitions", "1"),
     ("transaction.state.log.replication.factor", "1"),
@@ -83,7 +83,7 @@ fn a_hanging_transaction_is_found_on_a_follower_and_its_abort_releases_consumers
 }
 
 /// The producer id and epoch of a new transactional id. Its coordinator is waited for.
-fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
+pub(super) fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
     let find =
         FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![name.into()]);
     let init = InitProducerIdRequest::default()

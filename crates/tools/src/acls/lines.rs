@@ -152,6 +152,8 @@ fn check_effect(options: &Options) -> Result<(), &'static str> {
         || !options.user_principal.is_empty();
     if options.list || options.remove || !options.principal.is_empty() {
         Err("a line only adds ACLs, so it cannot have --list, --remove or --principal")
+    } else if options.json.is_given {
+        Err("a line prints nothing, so it cannot have --json")
     } else if options.connection.has_address() || options.connection.common.command_config.is_some()
     {
         Err("a line cannot have options of the connection")

@@ -1,9 +1,10 @@
-//! The balancer's status as text.
+//! The balancer's status as text and as JSON.
 
 use balancer::{
     Move,
     status::{BrokerStatus, Load, Status, format_size},
 };
+use serde_json::{Value, json};
 
 use crate::{
     Failure,
@@ -13,6 +14,7 @@ use crate::{
 };
 
 pub(super) fn describe(status: &Status, console: &mut Console) -> Result<(), Failure> {
+    console.document(&status_json(status));
     for (name, value) in &status.settings {
         console.line(&format!("{name}={value}"))?;
     }
@@ -107,6 +109,51 @@ fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
     }
 }
 
+/// [`Status`] serializes as the protocol needs it, which scripts must not depend on.
+fn status_json(status: &Status) -> Value {
+    let broker = |it: &BrokerStatus| {
+        let load = |load: &Load| {
+            json!({
+                "replica_count": load.replicas,
+                "leader_count": load.leaders,
+                "size_bytes": load.size_bytes,
+                "disk_share": it.disk_share(load),
+                "write_bytes_per_second": load.write_rate,
+            })
+        };
+        json!({
+            "id": it.id,
+            "rack": it.rack,
+            "state": it.state,
+            "is_decommissioned": it.is_decommissioned,
+            "now": load(&it.now),
+            "after": load(&it.after),
+        })
+    };
+    let a_move = |it: &Move, copied_bytes: Option<u64>| {
+        json!({
+            "topic": it.topic,
+            "partition": it.index,
+            "from": it.before,
+            "to": it.after,
+            "reason": it.reason,
+            "size_bytes": it.size_bytes,
+            "copied_bytes": copied_bytes,
+        })
+    };
+    json!({
+        "settings": Value::from_iter(status.settings.clone()),
+        "is_balancing": status.is_balancing,
+        "replication_factors": Value::from_iter(status.factors.clone()),
+        "brokers": Value::from_iter(status.brokers.iter().map(broker)),
+        "moving": Value::from_iter(status.moving.iter().map(|it| a_move(&it.started, Some(it.copied_bytes)))),
+        "planned": Value::from_iter(status.planned.iter().map(|it| a_move(it, None))),
+        "planned_count": status.planned_count,
+        "remaining_bytes": status.remaining_bytes,
+        "obstacles": status.obstacles,
+    })
+}
+
 fn table(
     headings: &[&'static str],
     rows: &[Vec<String>],
@@ -114,6 +161,6 @@ fn table(
 ) -> Result<(), Failure> {
     let columns: Vec<_> = headings.iter().map(|it| growing(it, it.len())).collect();
     // Two blanks part the columns, because cells have blanks too.
-    let padded = |row: &Vec<String>| row.iter().map(|cell| format!("{cell} ")).collect();
+    let padded = |row: &Vec<String>| Vec::from_iter(row.iter().map(|cell| format!("{cell} ")));
     console.table_paragraph(&columns, &Vec::from_iter(rows.iter().map(padded)))
 }

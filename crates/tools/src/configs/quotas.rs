@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     describe_client_quotas_response::EntryData as Described,
 };
 use security::quotas::key::{CLIENT_ID, IP, Key, USER};
+use serde_json::{Value, json};
 
 use super::{Options, added, deleted};
 use crate::{Failure, console::Console, refuse};
@@ -229,6 +230,11 @@ pub(super) async fn show(
     console: &mut Console,
 ) -> Result<(), Failure> {
     for entry in describe(&subject.0, client).await? {
+        let parts = entry.entity.iter();
+        let parts = parts.map(|it| (it.entity_type.replace('-', "_"), it.entity_name.as_deref()));
+        let quotas = entry.values.iter().map(|it| (it.key.as_str(), it.value));
+        console
+            .item(json!({"entity": Value::from_iter(parts), "quotas": Value::from_iter(quotas)}));
         console.line(&line(&entry))?;
     }
     Ok(())

@@ -12,6 +12,7 @@ use security::{
         scram::{Hash, ITERATIONS},
     },
 };
+use serde_json::{Value, json};
 
 use super::{Options, added, deleted};
 use crate::{Failure, console::Console, refuse};
@@ -140,9 +141,13 @@ pub(super) async fn show(
         }
         refused(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter().map(|info| {
-            let mechanism = Hash::from_code(info.mechanism).map_or("UNKNOWN", Hash::mechanism);
-            format!("{mechanism}=iterations={}", info.iterations)
+            (Hash::from_code(info.mechanism).map_or("UNKNOWN", Hash::mechanism), info.iterations)
         });
+        let credentials = infos
+            .clone()
+            .map(|(mechanism, count)| json!({"mechanism": mechanism, "iterations": count}));
+        console.item(json!({"entity": {"user": &*result.user}, "scram_credentials": Value::from_iter(credentials)}));
+        let infos = infos.map(|(mechanism, count)| format!("{mechanism}=iterations={count}"));
         console.line(&format!(
             "SCRAM credential configs for user-principal '{}' are {}",
             &*result.user,

@@ -6,13 +6,15 @@ use std::{
 };
 
 use client::{Assignment, Client, Error, Group, LATEST, Member, Partition};
+use serde_json::Value;
 
 use super::{Options, chosen};
 use crate::{
     Failure,
     console::Console,
     joined,
-    table::{Table, fixed, growing, or_dash},
+    kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
+    table::{Cell, Table, cells, fixed, growing},
 };
 
 pub(super) async fn run(
@@ -48,7 +50,9 @@ fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
             console.error_paragraph(&format!("Warning: Consumer group '{id}' is rebalancing."));
         }
-        "Dead" => console.paragraph(&format!("Error: Consumer group '{id}' does not exist."))?,
+        "Dead" => {
+            console.notice_paragraph(&format!("Error: Consumer group '{id}' does not exist."))?
+        }
         _ => (),
     }
     Ok(())
@@ -69,15 +73,15 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
         let lag = committed.zip(end).map(|(at, end)| end.offset - at.offset);
         let epoch = committed.map(|at| at.leader_epoch).filter(|&epoch| 0 <= epoch);
-        let mut row = vec![
-            group.id.clone(),
-            partition.0.clone(),
-            partition.1.to_string(),
-            or_dash(epoch),
-            or_dash(committed.map(|at| at.offset)),
-            or_dash(end.map(|end| end.offset)),
-            or_dash(lag),
-        ];
+        let mut row = Vec::from(cells![
+            group.id.as_str(),
+            partition.0.as_str(),
+            partition.1,
+            epoch,
+            committed.map(|at| at.offset),
+            end.map(|end| end.offset),
+            lag,
+        ]);
         row.extend(member_cells(member));
         rows.push(row);
     };
@@ -91,8 +95,8 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         row(partition, None);
     }
     for member in members.into_iter().filter(|member| member.assignment.is_empty()) {
-        let mut row = vec![group.id.clone()];
-        row.extend(std::iter::repeat_n("-".to_owned(), 6));
+        let mut row = vec![Cell::from(group.id.as_str())];
+        row.extend(std::iter::repeat_n(Cell::from(Value::Null), 6));
         row.extend(member_cells(Some(member)));
         rows.push(row);
     }
@@ -120,7 +124,7 @@ fn members(group: &Group, verbose: bool) -> Table {
         growing("GROUP-INSTANCE-ID", 17).only_if(with_instances),
         growing("HOST", 15),
         growing("CLIENT-ID", 15),
-        fixed("#PARTITIONS", 15),
+        fixed("#PARTITIONS", 15).keyed("partition_count"),
         fixed("CURRENT-EPOCH", 15).only_if(verbose),
         growing("CURRENT-ASSIGNMENT", 20).only_if(verbose),
         fixed("TARGET-EPOCH", 15).only_if(verbose),
@@ -129,19 +133,19 @@ fn members(group: &Group, verbose: bool) -> Table {
         fixed("", 0).only_if(!verbose),
     ];
     let row = |member: &Member| {
-        vec![
-            group.id.clone(),
-            member.id.clone(),
-            member.instance_id.clone().unwrap_or_default(),
-            member.host.clone(),
-            member.client_id.clone(),
-            partitions(&member.assignment).len().to_string(),
-            or_dash(member.epoch),
-            shown(&member.assignment),
-            or_dash(group.epochs.map(|(_, target)| target)),
-            member.target.as_ref().map_or("-".to_owned(), shown),
-            String::new(),
-        ]
+        Vec::from(cells![
+            group.id.as_str(),
+            member.id.as_str(),
+            Cell::or(member.instance_id.as_deref(), ""),
+            member.host.as_str(),
+            member.client_id.as_str(),
+            partitions(&member.assignment).len(),
+            member.epoch,
+            assignment_cell(&member.assignment),
+            group.epochs.map(|(_, target)| target),
+            member.target.as_ref().map_or(Cell::from(Value::Null), assignment_cell),
+            "",
+        ])
     };
     (columns, busiest_first(group).into_iter().map(row).collect())
 }
@@ -157,35 +161,32 @@ fn busiest_first(group: &Group) -> Vec<&Member> {
 }
 
 async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
-    let brokers = client.brokers().await?;
-    let address = brokers.get(&group.coordinator).map_or("-", String::as_str);
     let columns = vec![
         growing("GROUP", 15),
-        growing("COORDINATOR (ID)", 25),
+        COORDINATOR,
         fixed("ASSIGNMENT-STRATEGY", 20),
         fixed("STATE", 20),
         fixed("GROUP-EPOCH", 15).only_if(verbose),
         fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
-        fixed("#MEMBERS", 0),
+        MEMBER_COUNT,
     ];
-    let assignor = or_dash(Some(&group.assignor).filter(|name| !name.is_empty()));
-    let row = vec![
-        group.id.clone(),
-        format!("{address}  ({})", group.coordinator),
-        assignor,
-        group.state.clone(),
-        or_dash(group.epochs.map(|(epoch, _)| epoch)),
-        or_dash(group.epochs.map(|(_, target)| target)),
-        group.members.len().to_string(),
+    let row = cells![
+        group.id.as_str(),
+        coordinator(group.coordinator, "  ", client).await?,
+        Some(group.assignor.as_str()).filter(|name| !name.is_empty()),
+        group.state.as_str(),
+        group.epochs.map(|(epoch, _)| epoch),
+        group.epochs.map(|(_, target)| target),
+        group.members.len(),
     ];
-    Ok((columns, vec![row]))
+    Ok((columns, vec![row.into()]))
 }
 
-fn member_cells(member: Option<&Member>) -> [String; 3] {
-    [
-        or_dash(member.map(|member| &member.id)),
-        or_dash(member.map(|member| &member.host)),
-        or_dash(member.map(|member| &member.client_id)),
+fn member_cells(member: Option<&Member>) -> [Cell; 3] {
+    cells![
+        member.map(|member| member.id.as_str()),
+        member.map(|member| member.host.as_str()),
+        member.map(|member| member.client_id.as_str()),
     ]
 }
 
@@ -199,11 +200,10 @@ fn partitions(assignment: &Assignment) -> Vec<Partition> {
 }
 
 /// `ga:0,1;gb:0`
-fn shown(assignment: &Assignment) -> String {
-    let topic = |(topic, indexes): (&String, &Vec<i32>)| {
-        let mut indexes = indexes.clone();
-        indexes.sort_unstable();
-        format!("{topic}:{}", joined(indexes, ","))
-    };
-    if assignment.is_empty() { "-".to_owned() } else { joined(assignment.iter().map(topic), ";") }
+fn assignment_cell(assignment: &Assignment) -> Cell {
+    let mut sorted = assignment.clone();
+    sorted.values_mut().for_each(|indexes| indexes.sort_unstable());
+    let topics = sorted.iter().map(|(topic, indexes)| format!("{topic}:{}", joined(indexes, ",")));
+    let text = if sorted.is_empty() { "-".to_owned() } else { joined(topics, ";") };
+    Cell::new(text, Value::from_iter(sorted))
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(
     let groups: Vec<ListedGroup> = groups.into_iter().filter(is_consumer_group).collect();
     let with_state = options.state.is_some();
     let with_type = options.kind.is_some();
-    if !with_state && !with_type {
+    if !with_state && !with_type && !console.is_json() {
         for group in &groups {
             console.line(&group.group_id)?;
         }

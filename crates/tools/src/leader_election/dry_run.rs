@@ -8,10 +8,10 @@ use kafka_protocol::messages::ElectLeadersResponse;
 use crate::{
     Failure,
     console::Console,
-    table::{Column, fixed, growing, or_dash},
+    table::{Cell, Column, cells, fixed, growing, json_only, known},
 };
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
     growing("TOPIC", 5),
     growing("PARTITION", 9),
     growing("REPLICA", 7),
@@ -19,6 +19,7 @@ const COLUMNS: [Column; 7] = [
     growing("LAST-EPOCH", 10),
     growing("GIVES-UP", 8),
     fixed("STATE", 0),
+    json_only("waits_for"),
 ];
 
 const ADVICE: &str = "GIVES-UP counts the records of the other logs shown. A broker that is away may have more: start it if you can. \
@@ -45,23 +46,41 @@ pub(super) fn print(
             1 => format!("1 partition waits for {reason}."),
             count => format!("Each of {count} partitions waits for {reason}."),
         })?;
-        let rows =
-            partitions.iter().flat_map(|(name, replicas)| replicas.iter().map(|it| row(*name, it)));
+        let rows = partitions
+            .iter()
+            .flat_map(|(name, replicas)| replicas.iter().map(|it| row(*name, it, &reason)));
         console.table(&COLUMNS, &Vec::from_iter(rows))?;
         console.line("")?;
     }
     console.line(ADVICE)
 }
 
-fn row((topic, index): (&str, i32), replica: &Replica) -> Vec<String> {
+fn row((topic, index): (&str, i32), replica: &Replica, reason: &str) -> Vec<Cell> {
     let log = replica.log;
-    vec![
-        topic.to_owned(),
-        index.to_string(),
-        replica.broker_id.to_string(),
-        or_dash(log.map(|it| it.end_offset)),
-        or_dash(log.map(|it| it.last_epoch).filter(|it| 0 <= *it)),
-        or_dash(log.map(|it| it.given_up)),
-        replica.state.clone(),
-    ]
+    Vec::from(cells![
+        topic,
+        index,
+        replica.broker_id,
+        log.map(|it| it.end_offset),
+        log.and_then(|it| known(it.last_epoch)),
+        log.map(|it| it.given_up),
+        replica.state.as_str(),
+        reason,
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_without_a_log_has_no_offsets_in_json() {
+        let replica = Replica { broker_id: 2, state: "away".to_owned(), log: None };
+        let objects = crate::table::objects(&COLUMNS, &[row(("t", 0), &replica, "a log")]);
+        let expected = serde_json::json!({
+            "topic": "t", "partition": 0, "replica": 2, "log_end_offset": null, "last_epoch": null, "gives_up": null,
+            "state": "away", "waits_for": "a log",
+        });
+        assert_eq!(objects, [expected]);
+    }
 }

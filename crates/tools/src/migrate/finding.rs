@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::{Value, json};
+
 use crate::joined;
 
 /// A list in a sentence names at most this many items.
@@ -33,6 +35,17 @@ impl Kind {
         remedy: impl Into<String>,
     ) -> Finding {
         Finding { kind: self, node, fact: fact.into(), remedy: remedy.into() }
+    }
+}
+
+impl Finding {
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "kind": format!("{:?}", self.kind).to_lowercase(),
+            "node": self.node,
+            "fact": self.fact,
+            "remedy": Some(&self.remedy).filter(|it| !it.is_empty()),
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The report of `sordini migrate status` (pure).
 
 use protocol::program::Part;
+use serde_json::{Value, json};
 
 use super::{
     facts::{Cluster, Node, Software},
@@ -10,7 +11,7 @@ use super::{
 };
 use crate::{
     joined,
-    table::{self, Column, fixed, growing, or_dash},
+    table::{self, Cell, Column, cells, fixed, growing},
 };
 
 const COLUMNS: [Column; 6] = [
@@ -36,6 +37,7 @@ pub(super) enum Direction {
 #[derive(Debug)]
 pub(super) struct Status {
     pub(super) lines: Vec<String>,
+    pub(super) json: Value,
     /// The next node may be swapped, or the move is complete and the cluster is healthy.
     pub(super) is_ready: bool,
 }
@@ -57,8 +59,17 @@ impl Status {
             reasons.push(Kind::Obstacle.of(None, "The way back is closed.", ""));
         }
 
-        let rows = cluster.nodes.iter().map(|(id, it)| row(cluster, *id, it));
-        let mut lines = table::lines(&COLUMNS, &rows.collect::<Vec<_>>());
+        let rows: Vec<_> = cluster.nodes.iter().map(|(id, it)| row(cluster, *id, it)).collect();
+        let json = json!({
+            "nodes": table::objects(&COLUMNS, &rows),
+            "active_controller": cluster.leader.map(|(id, epoch)| json!({"node": id, "epoch": epoch})),
+            "nodes_to_swap": left,
+            "is_ready": reasons.is_empty(),
+            "findings": Value::from_iter(reasons.iter().map(Finding::json)),
+            "is_way_back_open": way_back.is_ok(),
+            "way_back": way_back.as_ref().unwrap_or_else(|closed| closed),
+        });
+        let mut lines = table::lines(&COLUMNS, &rows);
         lines.push(String::new());
         lines.push(match cluster.leader.zip(cluster.active_controller()) {
             Some(((id, epoch), node)) => {
@@ -84,7 +95,7 @@ impl Status {
             lines.push(line.trim_end().to_owned());
         }
         lines.push(way_back.unwrap_or_else(|closed| closed));
-        Status { lines, is_ready: reasons.is_empty() }
+        Status { lines, json, is_ready: reasons.is_empty() }
     }
 }
 
@@ -141,9 +152,9 @@ fn way_back(cluster: &Cluster, release: Option<Release>) -> Result<String, Strin
     }
 }
 
-fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<String> {
+fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<Cell> {
     let roles = [(node.is_broker, "broker"), (node.is_controller, "controller")];
-    let roles = roles.into_iter().filter(|it| it.0).map(|it| it.1);
+    let roles: Vec<&str> = roles.into_iter().filter(|it| it.0).map(|it| it.1).collect();
     let version = match &node.software {
         Some(Software::Sordini { version, .. }) if !version.is_empty() => Some(version.clone()),
         _ => node.release().map(|it| it.to_string()),
@@ -157,14 +168,15 @@ fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<String> {
         }
         _ => ("observer", node.progress),
     };
-    vec![
-        id.to_string(),
-        joined(roles, ","),
-        program(node).to_owned(),
-        version.unwrap_or_else(|| UNKNOWN.to_owned()),
-        part.to_owned(),
-        or_dash(progress.map(|it| it.lag)),
-    ]
+    let word = |word: &str| Cell::new(word, (word != UNKNOWN).then_some(word));
+    Vec::from(cells![
+        id,
+        Cell::new(roles.join(","), roles),
+        word(program(node)),
+        Cell::or(version, UNKNOWN),
+        word(part),
+        progress.map(|it| it.lag),
+    ])
 }
 
 fn program(node: &Node) -> &'static str {
@@ -206,6 +218,17 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
     }
 
     #[test]
+    fn json_has_the_order_to_swap_and_null_for_what_is_unknown() {
+        let json = Status::of(&Cluster::sample("3bc wbc 3c sb ?c"), Forward, None).json;
+        assert_eq!((&json["nodes_to_swap"], &json["is_ready"]), (&json!([3, 1]), &json!(false)));
+        let waiting = json!({
+            "node": 2, "roles": ["broker", "controller"], "program": "sordini", "version": "1.2.3", "quorum": "waiting", "lag": null
+        });
+        assert_eq!(json["nodes"][1], waiting);
+        assert_eq!(json["nodes"][4].get("program"), Some(&Value::Null));
+    }
+
+    #[test]
     fn brokers_move_first_and_go_back_last() {
         check("kc kc kbc kb sb kb", Forward, true, "nodes 4, 6, 2, 3, 1.");
         check("sc sc sc sb", Back, true, "nodes 2, 3, 1, 4.");
@@ -226,7 +249,7 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
         cluster.are_voters_unknown = true;
         cluster.nodes.values_mut().for_each(|it| it.is_voter = false);
         cluster.node(3).is_only_broker = true;
-        let parts = cluster.nodes.iter().map(|(id, it)| row(&cluster, *id, it).remove(4));
+        let parts = cluster.nodes.iter().map(|(id, it)| row(&cluster, *id, it).remove(4).text);
         let wanted = ["unknown", "unknown", "observer", "observer", "unknown"];
         assert_eq!(parts.collect::<Vec<_>>(), wanted);
         let status = Status::of(&cluster, Forward, None);

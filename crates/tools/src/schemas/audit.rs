@@ -10,6 +10,7 @@ use registry::{
     rest::audit,
     state::{ReplayOutcome, State},
 };
+use serde_json::json;
 
 use super::BAD_SCHEMA;
 use crate::{Connection, Failure, console::Console, consume::records_of, topics};
@@ -33,6 +34,13 @@ pub(super) async fn run(
     findings.extend(audit::findings(&state).iter().map(ToString::to_string));
 
     let counts = state.counts();
+    console.document(&json!({
+        "topic": topic,
+        "subject_count": counts.subjects,
+        "version_count": counts.versions,
+        "id_count": counts.ids,
+        "findings": findings,
+    }));
     let verdict = match findings.len() {
         0 => "Nothing would break.".to_owned(),
         1 => "There is 1 finding.".to_owned(),

@@ -2,13 +2,15 @@
 
 use client::{Client, Error};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
+use serde_json::Value;
 
 use super::{Options, chosen};
 use crate::{
     Failure,
     console::Console,
     joined,
-    table::{fixed, growing, or_dash},
+    kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
+    table::{Cell, cells, fixed, growing, or_dash},
 };
 
 pub(super) async fn run(
@@ -38,7 +40,7 @@ async fn offsets(
 ) -> Result<(), Failure> {
     let progress = client.share_progress(id).await?;
     if progress.is_empty() {
-        return console.paragraph(&format!("Share group '{id}' has no offset information."));
+        return console.notice_paragraph(&format!("Share group '{id}' has no offset information."));
     }
     let columns = [
         growing("GROUP", 15),
@@ -49,14 +51,8 @@ async fn offsets(
         fixed("LAG", 0),
     ];
     let rows = progress.into_iter().map(|((topic, index), reached)| {
-        vec![
-            id.to_owned(),
-            topic,
-            index.to_string(),
-            reached.leader_epoch.to_string(),
-            or_dash(reached.start_offset),
-            or_dash(reached.lag),
-        ]
+        let epoch = Cell::unless_negative(reached.leader_epoch);
+        Vec::from(cells![id, topic, index, epoch, reached.start_offset, reached.lag])
     });
     console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
@@ -72,27 +68,28 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
         growing("CONSUMER-ID", 15),
         growing("HOST", 15),
         growing("CLIENT-ID", 15),
-        growing("#PARTITIONS", 15),
+        growing("#PARTITIONS", 15).keyed("partition_count"),
         growing("MEMBER-EPOCH", 15).only_if(verbose),
         fixed("ASSIGNMENT", 0),
     ];
     let row = |member: &Member| {
         let topics = &member.assignment.topic_partitions;
         let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let topics =
+        let text =
             topics.iter().map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
-        let assignment = joined(topics, ";");
-        vec![
-            id.clone(),
-            member.member_id.to_string(),
-            member.client_host.to_string(),
-            member.client_id.to_string(),
-            count.to_string(),
-            member.member_epoch.to_string(),
-            or_dash(Some(assignment).filter(|it| !it.is_empty())),
-        ]
+        let text = or_dash(Some(joined(text, ";")).filter(|it| !it.is_empty()));
+        let assignment = topics.iter().map(|it| (it.topic_name.as_str(), it.partitions.as_slice()));
+        Vec::from(cells![
+            id.as_str(),
+            member.member_id.as_str(),
+            member.client_host.as_str(),
+            member.client_id.as_str(),
+            count,
+            member.member_epoch,
+            Cell::new(text, Value::from_iter(assignment)),
+        ])
     };
-    let rows: Vec<Vec<String>> = group.members.iter().map(row).collect();
+    let rows: Vec<Vec<Cell>> = group.members.iter().map(row).collect();
     console.table_paragraph(&columns, &rows)
 }
 
@@ -106,24 +103,22 @@ async fn state(
     if group.members.is_empty() {
         console.error_paragraph(&format!("Share group '{id}' has no active members."));
     }
-    let coordinator = client.coordinator(&id).await?;
-    let brokers = client.brokers().await?;
-    let address = brokers.get(&coordinator).map_or("-", String::as_str);
+    let coordinator = coordinator(client.coordinator(&id).await?, "  ", client).await?;
     let columns = [
         growing("GROUP", 15),
-        growing("COORDINATOR (ID)", 25),
+        COORDINATOR,
         growing("STATE", 15),
         growing("GROUP-EPOCH", 15).only_if(verbose),
         growing("ASSIGNMENT-EPOCH", 15).only_if(verbose),
-        fixed("#MEMBERS", 0),
+        MEMBER_COUNT,
     ];
-    let row = vec![
+    let row = cells![
         id,
-        format!("{address}  ({coordinator})"),
-        group.group_state.to_string(),
-        group.group_epoch.to_string(),
-        group.assignment_epoch.to_string(),
-        group.members.len().to_string(),
+        coordinator,
+        group.group_state.as_str(),
+        group.group_epoch,
+        group.assignment_epoch,
+        group.members.len()
     ];
-    console.table_paragraph(&columns, &[row])
+    console.table_paragraph(&columns, &[Vec::from(row)])
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Client, EARLIEST, Error, LATEST, ListedOffset, Partition, Refusal};
 use protocol::streams::{Assignment, DescribedGroup, TaskIds};
+use serde_json::{Value, json};
 
 use super::Options;
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
     console::Console,
     groups::reset::all_at,
     joined,
-    table::{Table, fixed, growing, or_dash},
+    kinds_of_groups::{COORDINATOR, MEMBER_COUNT, coordinator},
+    table::{Cell, Table, cells, fixed, growing},
 };
 
 pub(super) async fn run(
@@ -65,7 +67,7 @@ async fn offsets(
         fixed("CURRENT-OFFSET", 15).only_if(verbose),
         fixed("LEADER-EPOCH", 15).only_if(verbose),
         fixed("LOG-END-OFFSET", 15).only_if(verbose),
-        fixed("OFFSET-LAG", if verbose { 15 } else { 0 }),
+        fixed("OFFSET-LAG", if verbose { 15 } else { 0 }).keyed("lag"),
     ];
     let rows = partitions.iter().map(|partition| {
         let known = committed.get(partition);
@@ -76,15 +78,16 @@ async fn offsets(
         let end = listed(&ends);
         let reached = known.map(|it| it.offset).or_else(|| listed(&starts));
         let epoch = known.map(|it| it.leader_epoch).filter(|epoch| 0 <= *epoch);
-        vec![
-            id.to_owned(),
-            partition.0.clone(),
-            partition.1.to_string(),
-            or_dash(known.map(|it| it.offset)),
-            or_dash(epoch),
-            or_dash(end),
-            or_dash(end.zip(reached).map(|(end, reached)| end - reached)),
-        ]
+        let lag = end.zip(reached).map(|(end, reached)| end - reached);
+        Vec::from(cells![
+            id,
+            partition.0.as_str(),
+            partition.1,
+            known.map(|it| it.offset),
+            epoch,
+            end,
+            lag
+        ])
     });
     let rows = rows.collect();
     Ok((columns, rows))
@@ -104,17 +107,17 @@ fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
     ];
     let rows = group.members.iter().map(|member| {
         let protocol = if member.is_classic { "classic" } else { "streams" };
-        vec![
-            id.to_owned(),
-            group.assignment_epoch.to_string(),
-            member.topology_epoch.to_string(),
-            member.member_id.to_string(),
-            protocol.to_owned(),
-            member.member_epoch.to_string(),
-            member.process_id.to_string(),
-            member.client_id.to_string(),
-            shown(&member.assignment),
-        ]
+        Vec::from(cells![
+            id,
+            group.assignment_epoch,
+            member.topology_epoch,
+            member.member_id.as_str(),
+            protocol,
+            member.member_epoch,
+            member.process_id.as_str(),
+            member.client_id.as_str(),
+            Cell::new(shown(&member.assignment), assignment_json(&member.assignment)),
+        ])
     });
     let rows = rows.collect();
     (columns, rows)
@@ -126,26 +129,38 @@ async fn state(
     verbose: bool,
     client: &mut Client,
 ) -> Result<Table, Failure> {
-    let coordinator = client.coordinator(id).await?;
-    let brokers = client.brokers().await?;
-    let address = brokers.get(&coordinator).map_or("-", String::as_str);
+    let coordinator = coordinator(client.coordinator(id).await?, " ", client).await?;
     let columns = vec![
         growing("GROUP", 15),
-        growing("COORDINATOR (ID)", 25),
+        COORDINATOR,
         fixed("STATE", 25),
         fixed("GROUP-EPOCH", 15).only_if(verbose),
         fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
-        fixed("#MEMBERS", 0),
+        MEMBER_COUNT,
     ];
-    let row = vec![
-        id.to_owned(),
-        format!("{address} ({coordinator})"),
-        group.group_state.to_string(),
-        group.group_epoch.to_string(),
-        group.assignment_epoch.to_string(),
-        group.members.len().to_string(),
+    let row = cells![
+        id,
+        coordinator,
+        group.group_state.as_str(),
+        group.group_epoch,
+        group.assignment_epoch,
+        group.members.len()
     ];
-    Ok((columns, vec![row]))
+    Ok((columns, vec![row.into()]))
+}
+
+/// The partitions of each subtopology, for each role.
+fn assignment_json(assignment: &Assignment) -> Value {
+    let tasks = |tasks: &[TaskIds]| {
+        Value::from_iter(
+            tasks.iter().map(|it| (it.subtopology_id.as_str(), it.partitions.as_slice())),
+        )
+    };
+    json!({
+        "active": tasks(&assignment.active_tasks),
+        "standby": tasks(&assignment.standby_tasks),
+        "warmup": tasks(&assignment.warmup_tasks),
+    })
 }
 
 /// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use clap::Args;
+use serde_json::{Value, json};
 use storage::properties::encode_uuid;
 use tiered::{
     bucket::ListedSegment,
@@ -18,7 +19,7 @@ use super::{
     survey::{Copies, Survey, offsets_of},
     topic_names,
 };
-use crate::{Failure, console::Console};
+use crate::{Failure, console::Console, json_flag::JsonFlag};
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -30,9 +31,22 @@ pub(super) struct Options {
     /// Download and check all batches and indexes, and not only the manifests and the objects' sizes
     #[arg(long)]
     read_records: bool,
+    #[command(flatten)]
+    json: JsonFlag,
+}
+
+/// A problem or a note.
+struct Finding<'a> {
+    /// The first word of its line.
+    kind: &'static str,
+    topic: &'a str,
+    partition: Option<i32>,
+    /// The rest of its line.
+    message: String,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply(console);
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(None, topic).await?;
@@ -55,12 +69,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut problems = Vec::new();
     for (id, why) in checked.iter().flatten() {
         if let Some(it) = survey.catalog.segment(*id).filter(|it| survey.is_in_use(it)) {
-            problems.push(format!(
-                "DAMAGED {}-{}, {}: {why}",
-                it.topic,
-                it.partition.index,
-                offsets(&offsets_of(it))
-            ));
+            let (topic, index) = (it.topic.as_str(), it.partition.index);
+            let message = format!("{topic}-{index}, {}: {why}", offsets(&offsets_of(it)));
+            problems.push(Finding { kind: "DAMAGED", topic, partition: Some(index), message });
         }
     }
     let unknown =
@@ -72,16 +83,27 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let remains = progress.each("Looking for deleted objects", &deleted, remaining).await?;
     unknown.extend(deleted.iter().zip(remains).filter_map(|(it, remains)| remains.then_some(*it)));
     problems.extend(unknown.iter().map(|it| {
-        format!("UNKNOWN {}-{}: no metadata describes {it}", it.topic(), it.partition().index)
+        let (topic, index) = (it.topic(), it.partition().index);
+        let message = format!("{topic}-{index}: no metadata describes {it}");
+        Finding { kind: "UNKNOWN", topic, partition: Some(index), message }
     }));
     problems.extend(partition_problems(survey, &histories));
     // Retention may have deleted them meanwhile.
     let mut others = Vec::from_iter(&histories.others);
     others.retain(|other| !other.segments.iter().all(|it| survey.catalog.is_deleted(it.id)));
-    problems.extend(others.iter().map(|it| format!("HISTORY {it}")));
+    problems.extend(others.iter().map(|it| {
+        let first = &it.segments[0];
+        Finding {
+            kind: "HISTORY",
+            topic: &first.topic,
+            partition: Some(first.partition.index),
+            message: it.to_string(),
+        }
+    }));
 
-    for line in problems.iter().chain(&notes(survey, &listed)) {
-        progress.line(line)?;
+    let notes = notes(survey, &listed);
+    for it in problems.iter().chain(&notes) {
+        progress.line(&format!("{} {}", it.kind, it.message))?;
     }
     progress.line(&format!(
         "Checked {}, and found {}.",
@@ -94,7 +116,16 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if !others.is_empty() {
         progress.line("`sordini tiered restore --topic NAME --history ID --as NEW` copies a history to a new topic.")?;
     }
+    console.document(&json!({"checked_segment_count": checked.len(), "problems": to_json(&problems), "notes": to_json(&notes)}));
     conclude(problems.len())
+}
+
+fn to_json(findings: &[Finding<'_>]) -> Value {
+    let object = |it: &Finding<'_>| {
+        let kind = it.kind.to_lowercase();
+        json!({"kind": kind, "topic": it.topic, "partition": it.partition, "message": it.message})
+    };
+    findings.iter().map(object).collect()
 }
 
 /// Whether the objects lie under one of the cluster's topics, and lack metadata.
@@ -103,30 +134,32 @@ fn is_unknown(survey: &Survey, listed: &ListedSegment) -> bool {
     topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
 }
 
-fn partition_problems(survey: &Survey, histories: &Histories) -> Vec<String> {
+fn partition_problems<'a>(survey: &'a Survey, histories: &Histories) -> Vec<Finding<'a>> {
     let own = survey.segments_in_use().into_iter();
     let copies = Copies::new(own.filter(|it| histories.other_of(it.id).is_none()));
     let mut problems = Vec::new();
     for (name, topic) in survey.topics.iter().filter(|(_, it)| it.is_tiered) {
+        let finding = |kind, partition, message| Finding { kind, topic: name, partition, message };
         if topic.is_being_restored {
-            problems.push(format!("RESTORING {name}: the topic refuses writes until `sordini tiered restore` has completed"));
+            let message = format!(
+                "{name}: the topic refuses writes until `sordini tiered restore` has completed"
+            );
+            problems.push(finding("RESTORING", None, message));
             continue;
         }
         for id in topic.partitions() {
+            let index = id.index;
             let Some(bounds) = survey.bounds.get(&id) else {
-                problems.push(format!(
-                    "OFFLINE {name}-{}: no leader tells its offsets, so gaps cannot be found",
-                    id.index
-                ));
+                let message =
+                    format!("{name}-{index}: no leader tells its offsets, so gaps cannot be found");
+                problems.push(finding("OFFLINE", Some(index), message));
                 continue;
             };
             let gaps = copies.gaps(id, &(bounds.start..bounds.local_start));
             problems.extend(gaps.iter().map(|gap| {
-                format!(
-                    "GAP {name}-{}: no segment in the metadata has the {}",
-                    id.index,
-                    offsets(gap)
-                )
+                let message =
+                    format!("{name}-{index}: no segment in the metadata has the {}", offsets(gap));
+                finding("GAP", Some(index), message)
             }));
         }
     }
@@ -134,7 +167,7 @@ fn partition_problems(survey: &Survey, histories: &Histories) -> Vec<String> {
 }
 
 /// Segments of no tiered topic are no problem: the brokers may be about to delete them, or another cluster may own them.
-fn notes(survey: &Survey, listed: &[ListedSegment]) -> Vec<String> {
+fn notes<'a>(survey: &'a Survey, listed: &'a [ListedSegment]) -> Vec<Finding<'a>> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for it in survey.segments() {
         let why = match survey.topic(&it.topic, it.partition) {
@@ -156,8 +189,10 @@ fn notes(survey: &Survey, listed: &[ListedSegment]) -> Vec<String> {
             *counts.entry((it.topic(), it.partition().topic_id, why)).or_default() += 1;
         }
     }
-    let note = |((name, id, why), count)| {
-        format!("NOTE {name} with the id {}: {} {why}", encode_uuid(id), counted(count, "segment"))
+    let note = |((topic, id, why), count)| {
+        let message =
+            format!("{topic} with the id {}: {} {why}", encode_uuid(id), counted(count, "segment"));
+        Finding { kind: "NOTE", topic, partition: None, message }
     };
     counts.into_iter().map(note).collect()
 }

@@ -12,7 +12,7 @@ use crate::{
     Failure,
     console::Console,
     required,
-    table::{fixed, growing, or_dash},
+    table::{Cell, cells, fixed, growing, json_only, or_dash},
     topic_filter::TopicFilter,
 };
 
@@ -25,19 +25,28 @@ pub(super) async fn list(
     let mut topics = client.deleted_topics().await?;
     topics.retain(|topic| filter.as_ref().is_none_or(|it| it.matches(&topic.name, false)));
     let row = |topic: DeletedTopic| {
-        vec![
+        let verdict = topic.obstacle.as_ref().map_or("yes".to_owned(), |why| format!("no: {why}"));
+        Vec::from(cells![
             topic.name,
             encode_uuid(topic.topic_id),
-            topic.partition_count.to_string(),
-            or_dash(topic.record_count),
+            topic.partition_count,
+            topic.record_count,
             time(topic.deleted_at),
             time(topic.kept_until),
-            topic.obstacle.map_or("yes".to_owned(), |why| format!("no: {why}")),
-        ]
+            Cell::new(verdict, topic.obstacle.is_none()),
+            topic.obstacle,
+        ])
     };
-    let headings = ["TOPIC", "TOPIC-ID", "PARTITIONS", "RECORDS", "DELETED", "KEPT-UNTIL"];
-    let mut columns = Vec::from(headings.map(|it| growing(it, it.len())));
-    columns.push(fixed("CAN-UNDELETE", 0));
+    let columns = [
+        growing("TOPIC", 5),
+        growing("TOPIC-ID", 8),
+        growing("PARTITIONS", 10).keyed("partition_count"),
+        growing("RECORDS", 7).keyed("record_count"),
+        growing("DELETED", 7).keyed("deleted_at_ms"),
+        growing("KEPT-UNTIL", 10).keyed("kept_until_ms"),
+        fixed("CAN-UNDELETE", 0),
+        json_only("obstacle"),
+    ];
     console.table(&columns, &topics.into_iter().map(row).collect::<Vec<_>>())
 }
 
@@ -66,8 +75,8 @@ pub(super) async fn undelete(
 }
 
 /// A time beyond the calendar is a retention without end.
-fn time(ms: i64) -> String {
-    or_dash(
-        DateTime::from_timestamp_millis(ms).map(|it| it.to_rfc3339_opts(SecondsFormat::Secs, true)),
-    )
+fn time(ms: i64) -> Cell {
+    let time = DateTime::from_timestamp_millis(ms);
+    let text = or_dash(time.map(|it| it.to_rfc3339_opts(SecondsFormat::Secs, true)));
+    Cell::new(text, time.map(|_| ms))
 }

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
     },
 };
 
+use serde_json::{Value, json};
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::{Options, matching};
@@ -21,6 +22,7 @@ use crate::{
     console::Console,
     joined,
     reassign_partitions::cluster::{Underway, underway},
+    table::known,
 };
 
 /// The source of a configuration value that has not been set.
@@ -69,16 +71,31 @@ pub(super) async fn run(
     for topic in &topics {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         let (set, min_isr) = configs.get(&name).cloned().unwrap_or_default();
-        let is_left_out = options.topics_with_overrides && set.is_empty();
-        if !(narrowed || is_left_out) {
-            console.tabbed(&topic_line(topic, &name, &set, &moves))?;
-        }
-        if options.topics_with_overrides {
+        let partitions = topic.partitions.iter();
+        let partitions = partitions.map(|it| (it, moves.get(&(name.clone(), it.partition_index))));
+        let shown: Vec<_> = partitions
+            .filter(|(it, moving)| is_shown(it, options, *moving, min_isr, &alive))
+            .collect();
+        if (options.topics_with_overrides && set.is_empty()) || (narrowed && shown.is_empty()) {
             continue;
         }
-        for partition in &topic.partitions {
-            let moving = moves.get(&(name.clone(), partition.partition_index));
-            if is_shown(partition, options, moving, min_isr, &alive) {
+        let factor = replication_factor(topic, &name, &moves);
+        if console.is_json() {
+            console.item(json!({
+                "topic": name,
+                "topic_id": encode_uuid(topic.topic_id),
+                "partition_count": topic.partitions.len(),
+                "replication_factor": factor,
+                "configs": set,
+                "partitions": Value::from_iter(shown.iter().map(|(it, moving)| partition_json(it, *moving))),
+            }));
+            continue;
+        }
+        if !narrowed {
+            console.tabbed(&topic_line(topic, &name, factor, &set))?;
+        }
+        if !options.topics_with_overrides {
+            for (partition, moving) in shown {
                 console.tabbed(&partition_line(partition, &name, moving))?;
             }
         }
@@ -110,12 +127,14 @@ fn is_shown(
     }
 }
 
-fn topic_line(topic: &Topic, name: &str, set: &Configs, moves: &Moves) -> String {
-    let first = topic.partitions.first();
-    let factor = first.map_or(0, |partition| {
+fn replication_factor(topic: &Topic, name: &str, moves: &Moves) -> usize {
+    topic.partitions.first().map_or(0, |partition| {
         let moving = moves.get(&(name.to_owned(), partition.partition_index));
-        partition.replica_nodes.len() - moving.map_or(0, |it| it.adding.len())
-    });
+        partition.replica_nodes.len().saturating_sub(moving.map_or(0, |it| it.adding.len()))
+    })
+}
+
+fn topic_line(topic: &Topic, name: &str, factor: usize, set: &Configs) -> String {
     let configs = set.iter().map(|(key, value)| format!("{key}={value}"));
     format!(
         "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}",
@@ -153,6 +172,20 @@ fn partition_line(partition: &Partition, name: &str, moving: Option<&Underway>) 
         or_unknown(&partition.last_known_elr)
     );
     line
+}
+
+fn partition_json(partition: &Partition, moving: Option<&Underway>) -> Value {
+    let ids = |brokers: &[BrokerId]| Value::from_iter(brokers.iter().map(|broker| broker.0));
+    json!({
+        "partition": partition.partition_index,
+        "leader": known(partition.leader_id.0),
+        "replicas": ids(&partition.replica_nodes),
+        "isr": ids(&partition.isr_nodes),
+        "adding_replicas": moving.map(|it| &it.adding[..]).unwrap_or_default(),
+        "removing_replicas": moving.map(|it| &it.removing[..]).unwrap_or_default(),
+        "elr": partition.eligible_leader_replicas.as_deref().map(ids),
+        "last_known_elr": partition.last_known_elr.as_deref().map(ids),
+    })
 }
 
 fn ids(brokers: &[BrokerId]) -> String {

@@ -10,8 +10,13 @@ use client::{Client, Error, Partition, refused};
 use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
 use network::clock;
 
-use super::{CLIENT_ID, failed_to, print};
-use crate::{Connection, Failure, console::Console};
+use super::{CLIENT_ID, failed_to};
+use crate::{
+    Connection, Failure,
+    console::Console,
+    json_flag::JsonFlag,
+    table::{Cell, cells},
+};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -30,6 +35,8 @@ pub(super) struct Options {
     /// Pass over transactions that were written to within this time; the brokers' transaction.max.timeout.ms
     #[arg(long, value_name = "minutes", default_value_t = 15)]
     max_transaction_timeout: u32,
+    #[command(flatten)]
+    pub(super) json: JsonFlag,
 }
 
 pub(super) async fn run(
@@ -66,15 +73,15 @@ pub(super) async fn run(
     });
 
     let rows = late.into_iter().map(|((topic, index), producer, age_ms)| {
-        [
+        cells![
             topic,
-            index.to_string(),
-            producer.producer_id.0.to_string(),
-            producer.producer_epoch.to_string(),
-            producer.coordinator_epoch.to_string(),
-            producer.current_txn_start_offset.to_string(),
-            producer.last_timestamp.to_string(),
-            (age_ms / MINUTE_MS).to_string(),
+            index,
+            producer.producer_id.0,
+            producer.producer_epoch,
+            Cell::unless_negative(producer.coordinator_epoch),
+            producer.current_txn_start_offset,
+            Cell::unless_negative(producer.last_timestamp),
+            age_ms / MINUTE_MS,
         ]
     });
     let headings = [
@@ -87,7 +94,7 @@ pub(super) async fn run(
         "LastTimestamp",
         "Duration(min)",
     ];
-    print(headings, rows, console)
+    console.tabbed_table(headings, rows)
 }
 
 impl Options {

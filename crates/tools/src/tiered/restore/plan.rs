@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{Options, advised};
 use crate::{
     Failure,
-    table::{self, growing},
+    table::{self, Cell, growing},
     tiered::{
         counted, histories::Extent, offsets, or_damage, progress::Progress, store_failure, time,
     },
@@ -295,19 +295,20 @@ fn is_replaced(damaged: &ListedSegment, chain: &[Link]) -> bool {
             && damaged.log_size_bytes() <= Some(link.source.size_bytes))
 }
 
-fn row(index: i32, chain: &[Link]) -> Vec<String> {
+fn row(index: i32, chain: &[Link]) -> Vec<Cell> {
     let start = chain.first().map_or(0, |it| it.source.start_offset);
     let end =
         chain.last().map_or(0, |it| it.next_offset.saturating_add_unsigned(it.open.len() as u64));
     let size: u64 = chain.iter().map(|it| it.source.size_bytes).sum();
     let newest = chain.iter().map(|it| it.source.max_timestamp_ms).max();
     let newest = table::or_dash(newest.and_then(time));
-    vec![
+    let texts = [
         index.to_string(),
         start.to_string(),
         end.to_string(),
         chain.len().to_string(),
         size.to_string(),
         newest,
-    ]
+    ];
+    texts.map(Cell::from).into()
 }
