@@ -877,7 +877,7 @@ mod tests {
     async fn a_lost_copy_is_not_replaced_where_its_directory_is_unknown() {
         let dir = tempfile::tempdir().unwrap();
         let (partitions, deleted) = with_deleted_topic(dir.path());
-        let mut records = decide(&deleted, &plan(&partitions, 0), 0).records;
+        let mut records = decide(&deleted, Default::default(), &plan(&partitions, 0), 0).records;
         for record in &mut records {
             if let MetadataRecord::Partition(partition) = record {
                 partition.directories = vec![cluster::UNASSIGNED_DIRECTORY];
@@ -907,12 +907,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (partitions, deleted) = with_deleted_topic(dir.path());
         let plan = plan(&partitions, 0);
-        let is_refused =
-            |image: &ClusterImage, now| decide(image, &plan, now).into_parts().1.is_err();
+        let is_refused = |image: &ClusterImage, now| {
+            decide(image, Default::default(), &plan, now).into_parts().1.is_err()
+        };
         assert!(is_refused(&deleted, 1), "it is too late");
         assert!(is_refused(&replayed(&deleted, [registration(6)]), 0), "the broker has restarted");
-        let undeleted = replayed(&deleted, decide(&deleted, &plan, 0).records);
-        let again = decide(&undeleted, &plan, 0);
+        let undeleted = replayed(&deleted, decide(&deleted, Default::default(), &plan, 0).records);
+        let again = decide(&undeleted, Default::default(), &plan, 0);
         assert_eq!((again.answer, again.records), (Ok(()), Vec::new())); // A released name.
         assert!(is_refused(&replayed(&undeleted, [removal()]), 0), "it was deleted again");
     }
@@ -970,7 +971,7 @@ mod tests {
     }
 
     fn undelete(partitions: &Partitions, deleted: &ClusterImage, now: i64) -> Arc<ClusterImage> {
-        let decision = decide(deleted, &plan(partitions, now), now);
+        let decision = decide(deleted, Default::default(), &plan(partitions, now), now);
         assert_eq!(decision.answer, Ok(())); // A released name.
         replayed(deleted, decision.records)
     }

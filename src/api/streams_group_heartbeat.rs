@@ -128,7 +128,10 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
                     Ok(()) => tracing::info!(topic = name, "created for a streams application"),
                     // Another member was first.
                     Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
-                    Err(refusal) => failures.push(format!("Creating {name} failed: {refusal}")),
+                    Err(refusal) => {
+                        broker.warn_of_refusal(name, &refusal);
+                        failures.push(format!("Creating {name} failed: {refusal}"));
+                    }
                 }
             }
         }

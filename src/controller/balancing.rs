@@ -191,7 +191,8 @@ impl Runner<'_> {
                 self.apply(round.actions).await
             };
             match applied.await {
-                Ok(()) => (),
+                // Only a call sets a replication factor, so a round is never refused.
+                Ok(_) => (),
                 Err(ControllerError::NotController { .. } | ControllerError::Stopped) => (),
                 Err(err) => {
                     controller.complain(format!("the balancer's moves cannot be started: {err}"))
@@ -204,7 +205,7 @@ impl Runner<'_> {
     async fn call(&mut self, call: Call) -> Result<Status, Error> {
         let planned = self.plan(move |balancer, input| balancer.call(input, &call)).await;
         let round = planned.ok_or(ControllerError::Stopped)?.map_err(Refusal::invalid_request)?;
-        self.apply(round.actions).await?;
+        self.apply(round.actions).await??;
         Ok(round.status)
     }
 
@@ -251,12 +252,13 @@ impl Runner<'_> {
         (image, Arc::clone(&self.config.1))
     }
 
-    async fn apply(&self, actions: Actions) -> Result<(), ControllerError> {
-        if !actions.is_empty() {
-            let image = self.controller.image();
-            logging::actions(&image, &self.controller.decisions().apply_balancing(actions).await?);
+    async fn apply(&self, actions: Actions) -> Result<Result<(), Refusal>, ControllerError> {
+        if actions.is_empty() {
+            return Ok(Ok(()));
         }
-        Ok(())
+        let image = self.controller.image();
+        let applied = self.controller.decisions().apply_balancing(actions).await?;
+        Ok(applied.map(|actions| logging::actions(&image, &actions)))
     }
 
     /// An internal topic from a single node has `min.insync.replicas=1`. Once it has its new replicas, it gets the value of a cluster. This

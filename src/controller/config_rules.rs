@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use cluster::{Resource, ResourceKind};
+use cluster::{Resource, ResourceKind, settings::TopicLimits};
 use config::{Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
 use controller::{
     decisions::configs::ConfigRules,
@@ -15,6 +15,8 @@ pub(crate) struct ConfigValidator {
     config: Arc<ArcSwap<Config>>,
     /// The topic configs by the node's file.
     static_values: BTreeMap<String, String>,
+    /// The limits on topics by the node's file.
+    static_topic_limits: TopicLimits,
 }
 
 impl ConfigValidator {
@@ -22,7 +24,8 @@ impl ConfigValidator {
     pub(crate) fn new(config: Arc<ArcSwap<Config>>) -> Self {
         let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
         let static_values = entries.filter_map(|it| Some((it.name, it.value?))).collect();
-        Self { config, static_values }
+        let static_topic_limits = config.load().topic_limits().clone();
+        Self { config, static_values, static_topic_limits }
     }
 }
 
@@ -66,6 +69,10 @@ impl ConfigRules for ConfigValidator {
 
     fn static_value(&self, name: &str) -> Option<String> {
         self.static_values.get(name).cloned()
+    }
+
+    fn static_topic_limits(&self) -> TopicLimits {
+        self.static_topic_limits.clone()
     }
 
     fn forbids_unclean_elections(&self, topic: &str) -> bool {

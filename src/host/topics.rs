@@ -126,12 +126,13 @@ impl Host {
         );
     }
 
-    /// Logs why a topic cannot be created that a client waits for. The client only sees that the topic is not there.
-    fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
+    /// Logs why a topic cannot be created that a client waits for. A Metadata response only says that the topic is not there.
+    pub(crate) fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
         if !self.should_log_fault(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)
+            .filter(|_| refusal.reason == Reason::InvalidReplicationFactor)
             .unwrap_or_else(|| refusal.to_string());
         warn!(
             target: LOG,

@@ -68,6 +68,7 @@ mod telemetry;
 mod tiered;
 mod tls;
 mod tools;
+mod topic_limits;
 mod topics;
 mod transactions;
 mod undelete;

@@ -381,6 +381,19 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
 }
 
 #[test]
+fn dead_letters_are_skipped_if_their_topic_would_exceed_the_limit_on_partitions() {
+    let broker = TestBroker::start_with(&[("sordini.max.partitions", "1")]);
+    broker.client().create_topic("t", 1);
+    configure(&broker, BROKER, "", &[("errors.deadletterqueue.auto.create.topics.enable", "true")]);
+    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+    let mut a = Member::join(&broker, "a");
+    produce(&broker, &["0"]);
+    assert_eq!(a.records(), [(0, 0, 1)]);
+    assert_eq!(a.fetch(0, &[(0, 0, 3)]).acknowledge_error_code, 0);
+    common::wait::until(|| 1.0 <= broker.metric("sordini_sharegroup_dead_letters_lost_total"));
+}
+
+#[test]
 fn dead_letters_are_written_by_the_broker_that_leads_their_topic() {
     let broker = TestBroker::start_with_controller(&[]);
     broker.client().create_topic("t", 1);

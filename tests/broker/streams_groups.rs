@@ -132,6 +132,18 @@ fn tasks(subtopology_id: &'static str, partitions: &[i32]) -> TaskIds {
 }
 
 #[test]
+fn an_application_is_told_that_its_topics_would_exceed_the_limit_on_partitions() {
+    let broker = start();
+    let mut client = broker.client();
+    client.create_topic("lines", 2);
+    client.configure(4, "", &[("sordini.max.partitions", "3")]);
+    let joined = join(&mut client, words());
+    assert_eq!(status(&joined), [MISSING_INTERNAL_TOPICS]);
+    let detail = &joined.status.as_ref().expect("a status")[0].status_detail;
+    assert!(detail.contains("the cluster has 2, and sordini.max.partitions is 3."), "{detail}");
+}
+
+#[test]
 fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let broker = start();
     let mut client = broker.client();

@@ -79,6 +79,8 @@ pub struct ClusterImage {
     tables: Tables,
     topics: Map<Uuid, Arc<Topic>>,
     topic_ids: Map<Arc<str>, Uuid>,
+    /// The sum over all topics. Clients can make the controller read it with each request, so it is not counted each time.
+    partition_count: usize,
     /// The topic names that contain a period, by their [`metric_name`].
     dotted_names: Map<Arc<str>, Vec<Arc<str>>>,
     configs: Map<Resource, Arc<Configs>>,
@@ -124,6 +126,7 @@ impl ClusterImage {
             tables: Tables::default(),
             topics: Map::default(),
             topic_ids: Map::default(),
+            partition_count: 0,
             dotted_names: Map::default(),
             configs: Map::default(),
             transaction: None,
@@ -187,6 +190,11 @@ impl ClusterImage {
 
     pub fn topic_count(&self) -> usize {
         self.topics.len()
+    }
+
+    #[doc(hidden)]
+    pub fn partition_count(&self) -> usize {
+        self.partition_count
     }
 
     pub fn partition(&self, topic: &str, index: i32) -> Option<&Arc<PartitionInfo>> {

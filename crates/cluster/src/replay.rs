@@ -285,6 +285,7 @@ impl ClusterImage {
             return Some(format!("no topic {id}"));
         };
         self.topic_ids.remove(&topic.name);
+        self.partition_count -= topic.partitions.len();
         if self.enables_tiering(&topic.name).is_some() || self.tiering_end(id).is_some() {
             self.end_tiering(id, TieringEnd::Deleted);
         }
@@ -310,10 +311,13 @@ impl ClusterImage {
         id: Uuid,
         change: impl FnOnce(&mut Topic) -> Option<String>,
     ) -> Option<String> {
-        match self.topics.get_mut(&id) {
-            Some(topic) => change(Arc::make_mut(topic)),
-            None => Some(format!("no topic {id}")),
-        }
+        let Some(topic) = self.topics.get_mut(&id) else {
+            return Some(format!("no topic {id}"));
+        };
+        self.partition_count -= topic.partitions.len();
+        let refused = change(Arc::make_mut(topic));
+        self.partition_count += topic.partitions.len();
+        refused
     }
 
     /// An empty name means every topic.

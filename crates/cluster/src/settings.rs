@@ -1,4 +1,11 @@
-//! Settings that the crate `config` reads and the crate `replication` applies.
+//! Settings that the crate `config` reads and the crates `replication` and `controller` apply.
+
+use std::collections::BTreeSet;
+
+#[doc(hidden)]
+pub const MAX_PARTITIONS: &str = "sordini.max.partitions";
+#[doc(hidden)]
+pub const MIN_REPLICATION_FACTOR: &str = "sordini.min.replication.factor";
 
 /// The settings of replica fetchers that can change while the broker runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,4 +23,24 @@ pub struct Lifetimes {
     pub max: i64,
     /// `delegation.token.expiry.time.ms`.
     pub until_renewed: i64,
+}
+
+/// The limits on new partitions and on replication factors. The default allows everything.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct TopicLimits {
+    pub max_partitions: usize,
+    pub min_replication_factor: usize,
+    /// These topics can always be created, and their partitions do not count.
+    pub internal_topics: BTreeSet<String>,
+}
+
+impl Default for TopicLimits {
+    fn default() -> Self {
+        Self {
+            max_partitions: usize::MAX,
+            min_replication_factor: 1,
+            internal_topics: BTreeSet::new(),
+        }
+    }
 }

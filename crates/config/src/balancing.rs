@@ -1,11 +1,8 @@
 //! The keys of the balancer.
 
-use std::collections::BTreeMap;
-
 use balancer::{LEADER_RACKS, Mode, Settings, TopicPattern};
-use protocol::topic_name;
 
-use crate::{ConfigRefusal, settings::Reader};
+use crate::{internal_topics, settings::Reader};
 
 const EXCLUDE_TOPICS: &str = "sordini.balancer.exclude.topics";
 const THROTTLED_RATE: &str = "sordini.balancer.throttled.rate";
@@ -14,15 +11,8 @@ const THROTTLED_RATE: &str = "sordini.balancer.throttled.rate";
 const PATTERNS_MAX: usize = 100;
 
 pub(super) fn read(read: &mut Reader<'_>) -> Settings {
-    let internal_topics = [
-        topic_name::OFFSETS,
-        topic_name::TRANSACTIONS,
-        topic_name::SHARE_STATE,
-        tiered::metadata::TOPIC,
-        &read.text("sordini.registry.topic"),
-    ];
     Settings {
-        internal_topics: internal_topics.map(str::to_owned).into(),
+        internal_topics: internal_topics::names(read).into(),
         mode: match &*read.text("sordini.balancer.mode") {
             "heal" => Mode::Heal,
             "continuous" => Mode::Continuous,
@@ -40,23 +30,9 @@ pub(super) fn read(read: &mut Reader<'_>) -> Settings {
     }
 }
 
-/// Refuses a new value for one broker that only the active controller reads. It would have no effect.
-pub(super) fn check_broker(
-    proposed: &BTreeMap<String, String>,
-    existing: &BTreeMap<String, String>,
-) -> Result<(), ConfigRefusal> {
-    let is_of_cluster = |name: &str| {
-        name == LEADER_RACKS || name.starts_with("sordini.balancer.") && name != THROTTLED_RATE
-    };
-    match proposed
-        .iter()
-        .find(|(name, value)| is_of_cluster(name) && existing.get(*name) != Some(value))
-    {
-        Some((name, _)) => Err(ConfigRefusal::InvalidRequest(format!(
-            "{name} can only be set for all brokers at once."
-        ))),
-        None => Ok(()),
-    }
+/// Whether this is a key of the balancer that only the active controller reads.
+pub(super) fn is_of_controller(name: &str) -> bool {
+    name == LEADER_RACKS || name.starts_with("sordini.balancer.") && name != THROTTLED_RATE
 }
 
 fn patterns(read: &mut Reader<'_>) -> Vec<TopicPattern> {

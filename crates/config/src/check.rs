@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster::settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR};
+
 use crate::{
     Config, Error, balancing,
     client_metrics::Subscription,
@@ -92,7 +94,11 @@ impl Config {
         proposed: &BTreeMap<String, String>,
         existing: &BTreeMap<String, String>,
     ) -> Result<(), ConfigRefusal> {
-        balancing::check_broker(proposed, existing)?;
+        let mut changed =
+            proposed.iter().filter(|(name, value)| existing.get(*name) != Some(value));
+        if let Some((name, _)) = changed.find(|(name, _)| is_cluster_only(name)) {
+            return request(format!("{name} can only be set for all brokers at once."));
+        }
         let judged = |settings: &BTreeMap<String, String>| {
             let mut settings = settings.clone();
             settings.retain(|name, _| !JUDGED_BY_THE_BROKER.contains(&name.as_str()));
@@ -270,6 +276,11 @@ fn check_update(proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal
         }
     }
     Ok(())
+}
+
+/// Only the active controller reads such a key, so a value for one broker would have no effect.
+pub(super) fn is_cluster_only(name: &str) -> bool {
+    balancing::is_of_controller(name) || [MAX_PARTITIONS, MIN_REPLICATION_FACTOR].contains(&name)
 }
 
 /// Such a key cannot be set for all brokers at once. Of a listener's keys only its limits can.

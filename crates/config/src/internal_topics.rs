@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use protocol::topic_name;
 
-use crate::{Config, ConfigRefusal, key::Key, table::topic_key, topic::ResolvedValues};
+use crate::{
+    Config, ConfigRefusal, key::Key, settings::Reader, table::topic_key, topic::ResolvedValues,
+};
 
 const POLICY: &Key = topic_key!("cleanup.policy");
 const FLUSH: &Key = topic_key!("flush.messages");
@@ -48,6 +50,18 @@ pub enum TopicChange {
     ApplyRetention,
     ElectUncleanly,
     WriteDeadLetters,
+}
+
+/// The names of all five, for the controller. It cannot tell whether another node has the schema registry on.
+pub(super) fn names(read: &mut Reader<'_>) -> [String; 5] {
+    [
+        topic_name::OFFSETS,
+        topic_name::TRANSACTIONS,
+        topic_name::SHARE_STATE,
+        tiered::metadata::TOPIC,
+        &read.text("sordini.registry.topic"),
+    ]
+    .map(str::to_owned)
 }
 
 #[doc(hidden)]

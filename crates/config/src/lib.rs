@@ -57,6 +57,7 @@ mod tls;
 pub mod token_credentials;
 mod tokens;
 mod topic;
+mod topic_limits;
 mod transaction;
 mod unsupported;
 #[doc(hidden)]
@@ -95,7 +96,7 @@ pub use tokens::DelegationTokens;
 pub use topic::{Compression, TopicSettings};
 pub use transaction::Transactions;
 
-use ::cluster::ResourceKind;
+use ::cluster::{ResourceKind, settings::TopicLimits};
 use environment::FirstAccount;
 use listener_limits::ListenerLimits;
 use listeners::Network;
@@ -241,6 +242,7 @@ pub struct Config {
     warnings: Vec<String>,
     idle: Vec<String>,
     balancer: balancer::Settings,
+    topic_limits: TopicLimits,
     deleted_topic_retention_ms: Option<i64>,
     scrub_bytes_per_second: i64,
     keeps_abandoned_remote_segments: bool,
@@ -578,6 +580,7 @@ impl Config {
             warnings: Vec::new(),
             idle: Vec::new(),
             balancer: balancing::read(read),
+            topic_limits: topic_limits::read(read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
             scrub_bytes_per_second: read.long("sordini.log.scrub.bytes.per.second"),
             telemetry: client_metrics::Telemetry::read(read),

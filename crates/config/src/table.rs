@@ -860,6 +860,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "The free space below which a log directory refuses producers; -1 is 5% of its file system and at most 1 GiB.";
     "sordini.log.scrub.bytes.per.second": Long = "8388608", AtLeast(0), ClusterWide;
         "How fast the scrub reads each log directory to find damaged files; 0 turns it off.";
+    "sordini.max.partitions": Int = "2147483647", AtLeast(1), ClusterWide;
+        "The most partitions in the cluster, not counting replicas and internal topics. New partitions beyond it are refused.";
     "sordini.metrics.basic.auth": Password = null, Any, ReadOnly;
         "USER:PASSWORD that a scraper must send to read the metrics.";
     "sordini.metrics.bearer.token": Password = null, Any, ReadOnly;
@@ -868,6 +870,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Where /metrics is served for Prometheus; empty turns it off.";
     "sordini.metrics.security.protocol": String = "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL"]), ReadOnly;
         "Whether metrics are served with TLS: with the stores of listener.name.metrics.ssl.*, else with those of ssl.*.";
+    "sordini.min.replication.factor": Int = "1", AtLeast(1), ClusterWide;
+        "The least replication factor of new partitions, and the least to which a factor can be lowered. New internal topics are exempt.";
     "sordini.registry.compatibility.level": String = "BACKWARD", OneOfAnyCase(&[
         "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE",
     ]), ReadOnly;

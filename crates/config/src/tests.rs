@@ -224,11 +224,13 @@ fn everything_that_is_wrong_is_said_at_once() {
         &[],
         &[],
         "Invalid value org.example.Policy for configuration alter.config.policy.class.name: Java classes cannot be \
-         loaded, so everything that it forbids would be allowed (set by server.properties:4)
+         loaded, so everything that it forbids would be allowed. To limit topics, remove the key and set sordini.max.partitions or \
+         sordini.min.replication.factor (set by server.properties:4)
          Invalid value org.example.Quotas for configuration client.quota.callback.class: Java classes cannot be loaded, \
          so clients would have no limits (set by server.properties:2)
          Invalid value org.example.Policy for configuration create.topic.policy.class.name: Java classes cannot be \
-         loaded, so everything that it forbids would be allowed (set by server.properties:3)
+         loaded, so everything that it forbids would be allowed. To limit topics, remove the key and set sordini.max.partitions or \
+         sordini.min.replication.factor (set by server.properties:3)
          Invalid value org.example.Builder for configuration principal.builder.class: Java classes cannot be loaded, so \
          users would have other names (set by server.properties:1)",
     );

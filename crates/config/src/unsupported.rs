@@ -7,7 +7,8 @@ use crate::{Config, settings::Reader};
 pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
     const PRINCIPALS: &str = "principal.builder.class";
     const OTHER_NAMES: &str = "users would have other names";
-    const ALLOWED: &str = "everything that it forbids would be allowed";
+    const ALLOWED: &str = "everything that it forbids would be allowed. To limit topics, remove the key and set sordini.max.partitions \
+                           or sordini.min.replication.factor";
     refuse_class(read, "alter.config.policy.class.name", ALLOWED);
     refuse_class(read, "client.quota.callback.class", "clients would have no limits");
     refuse_class(read, "create.topic.policy.class.name", ALLOWED);

@@ -28,6 +28,7 @@ pub mod scram;
 pub(crate) mod script;
 pub mod sessions;
 pub mod tokens;
+mod topic_policy;
 pub mod topics;
 pub mod undelete;
 pub mod witnesses;

@@ -209,11 +209,10 @@ fn broker_default(key: &Key, [configured, bare]: &[Config; 2]) -> String {
 }
 
 fn update_mode(key: &Key) -> &'static str {
-    let change = BTreeMap::from([(key.name.to_owned(), String::new())]);
     match key.update {
         Update::ReadOnly => "no",
         _ if check::PER_LISTENER.contains(&key.name) => "listener",
-        _ if balancing::check_broker(&change, &BTreeMap::new()).is_err() => "cluster",
+        _ if check::is_cluster_only(key.name) => "cluster",
         Update::PerBroker => "broker",
         Update::ClusterWide => "yes",
     }

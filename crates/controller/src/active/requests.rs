@@ -59,7 +59,10 @@ impl Controller {
 
     #[doc(hidden)]
     pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| undelete::decide(ctx.image, &plan, clock::now())).await
+        self.propose(move |ctx| {
+            undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
+        })
+        .await
     }
 
     /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed
@@ -323,7 +326,10 @@ impl Controller {
 
     /// Returns the actions that were still valid.
     #[doc(hidden)]
-    pub async fn apply_balancing(&self, actions: Actions) -> Result<Actions, Error> {
+    pub async fn apply_balancing(
+        &self,
+        actions: Actions,
+    ) -> Result<Result<Actions, Refusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose_with_handovers(move |ctx| {
             balancer::decide(ctx, actions.clone(), &lock(&reports))

@@ -12,14 +12,22 @@ use balancer::{
 };
 use protocol::records::metadata::MetadataRecord;
 
-use super::{Context, Decision, brokers, disks, partition_change::Change};
+use super::{
+    Context, Decision, brokers, disks, partition_change::Change, topic_policy::TopicPolicy,
+};
+use crate::error::Refusal;
 
 /// Returns the actions that were carried out. `reports` are the brokers' disk reports.
+///
+/// Only an operator's new replication factor can be refused. The moves toward a factor that was accepted go on under any later limit.
 pub fn decide(
     ctx: &Context<'_>,
     mut actions: Actions,
     reports: &disks::Reports,
-) -> Decision<Actions> {
+) -> Decision<Result<Actions, Refusal>> {
+    if let Err(refusal) = check_factors(ctx, &actions.updates) {
+        return Decision::refused(Err(refusal));
+    }
     // The updates come first, because a partition's next move may replace the move marker that they remove.
     let mut records: Vec<MetadataRecord> = actions.updates.iter().map(record_of).collect();
     let mut keep =
@@ -27,7 +35,20 @@ pub fn decide(
     actions.cancel.retain(|key| keep(cancel(ctx, *key)));
     actions.start.retain(|planned| keep(start(ctx, planned, reports)));
     actions.unregister.retain(|id| keep(unregister(ctx, *id)));
-    Decision::new(records, actions)
+    Decision::accepted(records, actions)
+}
+
+fn check_factors(ctx: &Context<'_>, updates: &[Update]) -> Result<(), Refusal> {
+    let policy = TopicPolicy::of(ctx);
+    for update in updates {
+        if let Update::Factor(id, Some(factor)) = update
+            && let Some(topic) = ctx.image.topic_by_id(*id)
+        {
+            let mut partitions = topic.partitions.values();
+            partitions.try_for_each(|it| policy.check_factor(&topic.name, it, *factor))?;
+        }
+    }
+    Ok(())
 }
 
 fn start(

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use balancer::LEADER_RACKS;
-use cluster::{ClusterImage, Resource, ResourceKind, Topic};
+use cluster::{ClusterImage, Resource, ResourceKind, Topic, settings::TopicLimits};
 use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
@@ -40,6 +40,12 @@ pub trait ConfigRules: Send + Sync {
     /// from their image, which is newer than the node's configuration.
     fn static_value(&self, name: &str) -> Option<String> {
         self.default_value(ResourceKind::Topic, name)
+    }
+
+    /// The limits on topics according to this node's config file alone, like [`Self::static_value`].
+    #[doc(hidden)]
+    fn static_topic_limits(&self) -> TopicLimits {
+        TopicLimits::default()
     }
 
     /// Whether no setting and no request may give this topic a leader that lacks committed records.

@@ -5,7 +5,10 @@
 
 use cluster::{PartitionInfo, Topic};
 
-use super::{Context, Decision, leaders::Election, partition_change::Change, topics};
+use super::{
+    Context, Decision, leaders::Election, partition_change::Change, topic_policy::TopicPolicy,
+    topics,
+};
 use crate::error::{Reason, Refusal};
 
 /// The target replicas of a partition.
@@ -23,12 +26,13 @@ pub fn alter(
     reassignments: &[Reassignment],
     may_change_factor: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
+    let policy = TopicPolicy::of(ctx);
     let mut records = Vec::new();
     let mut alter = |reassignment: &Reassignment| {
         let (topic, partition) = find(ctx, reassignment)?;
         let change = Change::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
         let change = match &reassignment.replicas {
-            Some(replicas) => start(change, replicas, may_change_factor)?,
+            Some(replicas) => start(change, replicas, may_change_factor, &policy)?,
             None => cancel(change)?,
         };
         records.extend(change.record().map(Into::into));
@@ -59,6 +63,7 @@ fn start<'a>(
     change: Change<'a>,
     target: &[i32],
     may_change_factor: bool,
+    policy: &TopicPolicy,
 ) -> Result<Change<'a>, Refusal> {
     let partition = change.partition;
     topics::check_replicas(change.ctx.image, target)?;
@@ -71,6 +76,7 @@ fn start<'a>(
     }
     let mut adding = difference(target, &partition.replicas);
     topics::check_not_decommissioned(change.ctx.image, &adding)?;
+    policy.check_factor(&change.topic.name, partition, target.len())?;
     let mut removing = difference(&partition.replicas, target);
     adding.sort_unstable();
     removing.sort_unstable();

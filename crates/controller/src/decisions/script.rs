@@ -31,6 +31,7 @@
 //! move NAME-INDEX 1,3 [fixed]              starts a reassignment; fixed: the replication factor may not change
 //! move NAME-INDEX cancel
 //! balancer NAME-INDEX 1,3|cancel           the balancer starts a move to these replicas, or cancels its move
+//! factor NAME FACTOR                       an operator tells the balancer to change a topic's replication factor
 //! feature NAME LEVEL upgrade|safe|unsafe [bare]
 //!                                          bare: only the level is written, as by another version
 //! ids BROKER                               allocates a block of producer ids
@@ -42,8 +43,8 @@
 
 use std::collections::BTreeMap;
 
-use ::balancer::{Actions, Move};
-use cluster::{ClusterImage, Resource, ResourceKind};
+use ::balancer::{Actions, Move, tasks};
+use cluster::{ClusterImage, Resource, ResourceKind, settings::TopicLimits};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use uuid::Uuid;
 
@@ -343,11 +344,12 @@ impl Cluster {
                         size_bytes: 0,
                     }),
                 }
-                let reports = self.disks.clone();
-                self.decide(|ctx| {
-                    let (records, done) = balancer::decide(ctx, actions, &reports).into_parts();
-                    (records, if done.is_empty() { "dropped".to_owned() } else { ok() })
-                })
+                self.carry_out(actions)
+            }
+            ["factor", topic, factor] => {
+                let id = self.image.topic(topic).unwrap().id;
+                let updates = vec![tasks::Update::Factor(id, Some(number(factor)))];
+                self.carry_out(Actions { updates, ..Actions::default() })
             }
             ["replicas", target] => {
                 let (topic, index) = partition(target);
@@ -419,6 +421,12 @@ impl Cluster {
                 format!("{}x{}", created.partition_count, created.replication_factor)
             })
         })
+    }
+
+    fn carry_out(&mut self, actions: Actions) -> String {
+        let reports = self.disks.clone();
+        let show = |done: Actions| if done.is_empty() { "dropped".to_owned() } else { ok() };
+        self.decide(|ctx| shown(balancer::decide(ctx, actions, &reports), show))
     }
 
     fn report(&mut self, id: i32, target: &str, end: &str, more: &[&str]) -> String {
@@ -614,6 +622,13 @@ impl ConfigRules for Rules {
             "cleanup.policy" => Some("delete".to_owned()),
             "min.insync.replicas" => Some("1".to_owned()),
             _ => None,
+        }
+    }
+
+    fn static_topic_limits(&self) -> TopicLimits {
+        TopicLimits {
+            internal_topics: ["__consumer_offsets".to_owned()].into(),
+            ..TopicLimits::default()
         }
     }
 }

@@ -17,6 +17,7 @@ use super::{
     configs::{self, Operation},
     directories, placement,
     rng::Rng,
+    topic_policy::TopicPolicy,
 };
 use crate::error::{Reason, Refusal};
 pub use crate::released::decisions_topics::*;
@@ -88,15 +89,17 @@ pub fn create(
         return Decision::refused(vec![Err(refusal); topics.len()]);
     }
 
+    let mut policy = TopicPolicy::of(ctx);
     let mut names = BTreeSet::new();
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(topics.len());
     for topic in topics {
         let created = check_name(ctx.image, &mut names, &topic.name)
             .and_then(|()| create_one(ctx, defaults, topic));
-        response.push(created.map(|(created, written)| {
+        response.push(created.and_then(|(created, written)| {
+            policy.admit(&topic.name, &written)?;
             records.extend(written);
-            created
+            Ok(created)
         }));
     }
     Decision::new(records, response).without_records_if(validate_only)
@@ -404,10 +407,15 @@ pub fn create_partitions(
         return Decision::refused(vec![Err(refusal); topics.len()]);
     }
 
+    let mut policy = TopicPolicy::of(ctx);
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(topics.len());
-    for topic in topics {
-        response.push(grow(ctx, topic).map(|written| records.extend(written)));
+    for more in topics {
+        response.push(grow(ctx, more).and_then(|written| {
+            policy.admit(&more.topic, &written)?;
+            records.extend(written);
+            Ok(())
+        }));
     }
     Decision::new(records, response).without_records_if(validate_only)
 }

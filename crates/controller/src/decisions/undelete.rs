@@ -6,25 +6,34 @@
 pub mod plan;
 
 use balancer::tasks::is_decommissioned;
-use cluster::{Broker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete};
+use cluster::{
+    Broker, ClusterImage, EndedTransaction, ResourceKind, TopicUndelete, settings::TopicLimits,
+};
 use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
 use self::plan::{Deletion, Holder, LastState, Plan};
-use super::{Decision, directories, topics};
+use super::{Decision, directories, topic_policy::TopicPolicy, topics};
 use crate::error::{Reason, Refusal};
 
 /// Idempotent: repeating a plan that was already applied succeeds, and writes nothing.
-pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<(), Refusal>> {
+pub fn decide(
+    image: &ClusterImage,
+    static_limits: TopicLimits,
+    plan: &Plan,
+    now: i64,
+) -> Decision<Result<(), Refusal>> {
     let deletion = &plan.deletion;
     let is_undeleted =
         image.undeleted(deletion.topic_id).is_some_and(|it| it.offset == deletion.offset);
     if is_undeleted && image.topic_by_id(deletion.topic_id).is_some() {
         return Decision::accepted(Vec::new(), ());
     }
-    match check(image, deletion).and_then(|()| records(image, plan, now)) {
-        Ok(records) => Decision::accepted(records, ()),
-        Err(refusal) => Decision::refused(Err(refusal)),
-    }
+    Decision::all_or_nothing(|written| {
+        check(image, deletion)?;
+        *written = records(image, plan, now)?;
+        // The brokers hold their copies by now, so an operator has time to change a limit.
+        TopicPolicy::new(image, static_limits).admit(&deletion.topic, written)
+    })
 }
 
 /// Checks that the current metadata allows the topic to be undeleted.
