@@ -6,6 +6,7 @@
 //! Of several controllers one is active. Sessions begin anew whenever that changes, and the others refuse.
 
 mod addresses;
+mod audit;
 mod balance;
 mod balancing;
 pub(crate) mod config_rules;
@@ -51,7 +52,7 @@ use self::{
 };
 use crate::{
     process::{lock, log_throttle::LogThrottle},
-    request::Error,
+    request::{Error, audit::AuditLog},
 };
 
 /// The pause between two probes of whether a broker's process has exited.
@@ -80,6 +81,7 @@ pub(crate) struct ActiveController {
     observers: Mutex<Observers>,
     pub(crate) loads: Loads,
     balancing: Balancing,
+    pub(crate) audit_log: Arc<AuditLog>,
     /// Why brokers were refused. They come again soon.
     log_throttle: LogThrottle,
 }
@@ -114,6 +116,7 @@ impl ActiveController {
             observers: Mutex::default(),
             loads: Loads::default(),
             balancing: Balancing::default(),
+            audit_log: Arc::default(),
             log_throttle: LogThrottle::default(),
         }
     }

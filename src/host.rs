@@ -40,10 +40,10 @@ pub use self::stop_signal::Failure;
 pub(crate) use self::{
     contact::Contact,
     disk_reads::DiskReads,
-    link::{BACKOFF, CONTROLLER_TIMEOUT, Link},
+    link::{BACKOFF, CONTROLLER_TIMEOUT, Forwarded, Link},
 };
 use self::{producer_ids::ProducerIds, router::Router};
-use crate::{metrics::Metrics, process::log_throttle::LogThrottle};
+use crate::{metrics::Metrics, process::log_throttle::LogThrottle, request::audit::AuditLog};
 
 pub struct Host {
     /// -1 until the broker has registered.
@@ -58,6 +58,7 @@ pub struct Host {
     producer_ids: ProducerIds,
     metrics: Arc<Metrics>,
     log_throttle: LogThrottle,
+    audit_log: Arc<AuditLog>,
     stopping: watch::Sender<bool>,
     failure: watch::Sender<Option<Failure>>,
 }
@@ -81,6 +82,8 @@ impl Host {
             authorization: Authorization::new(fixed_config.authorizer.clone()),
             fixed_config,
             config,
+            // A node has one audit log, and its controller starts first.
+            audit_log: link.own().map_or_else(Arc::default, |own| Arc::clone(&own.audit_log)),
             link,
             contact: Arc::new(Contact::new(session)),
             disk_reads: DiskReads::new(partitions.directories()),
@@ -191,6 +194,10 @@ impl Host {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    pub(crate) fn audit_log(&self) -> &Arc<AuditLog> {
+        &self.audit_log
     }
 
     /// Whether to log a fault of this broker, which clients may meet again and again.

@@ -1,5 +1,6 @@
-//! The types that every layer of the node uses for a request: its [`Context`], its [`Error`], and the [`quotas`] that it is charged to.
+//! The types that every layer of the node uses for a request: its [`Context`], its [`Error`], its [`quotas`] and the [`audit`] log.
 
+pub(crate) mod audit;
 mod context;
 pub(crate) mod error;
 mod node_client;

@@ -1,6 +1,7 @@
 //! The Kafka listeners. They accept connections, authenticate clients, and pass each request to its handler.
 
 mod admission;
+mod audit;
 mod authentication;
 mod connection;
 mod console_node;

@@ -258,7 +258,7 @@ fn every_module_that_logs_has_a_logger() {
     let text = read(&root().join(list));
     let listed = text.lines().filter_map(|line| line.trim().strip_prefix('"'));
     let mut listed: Vec<&str> = listed.filter_map(|line| line.strip_suffix("\",")).collect();
-    // Another crate, and a name that clients may set although the audit log goes by Apache Kafka's.
+    // Another crate, and a name that clients may set although the authorizer's log goes by Apache Kafka's.
     listed.retain(|module| !["openraft", "sordini::rights::audit"].contains(module));
     assert_eq!(listed, modules, "{list} should list the second");
 }

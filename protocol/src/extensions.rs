@@ -65,6 +65,9 @@ tags! {
     /// Empty in the response to a broker's multiplexer. Later requests on that connection are served at the same time, and their
     /// responses come in any order.
     MULTIPLEXED = 20_018 in ApiVersions;
+    /// The sender writes the audit log for this request, so the receiver does not. In the response to an envelope: 1 if the sender is also
+    /// a broker, or else 0. Empty in the request of a broker that creates topics on demand.
+    AUDITED = 20_019 in Envelope, CreateTopics;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

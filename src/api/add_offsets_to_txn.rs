@@ -14,7 +14,10 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, audit},
+};
 
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;
@@ -46,7 +49,9 @@ async fn add(
         return Err(ErrorCode::InvalidRequest);
     }
     let Some(index) = broker.groups().partition_of(&req.group_id) else {
-        broker.host.create_missing(vec![topic_name::OFFSETS.to_owned()]);
+        broker
+            .host
+            .create_missing(vec![topic_name::OFFSETS.to_owned()], audit::component("broker"));
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);

@@ -3,6 +3,7 @@
 //! The request is not Kafka's and is not advertised. `server::relay` unpacks it, so the context is that of the console's user. Each
 //! handler authorizes that user, and leaves out what the user may not see.
 
+mod audit;
 mod connections;
 mod disk_usage;
 mod encode;
@@ -52,6 +53,7 @@ pub(crate) async fn handle(
     broker.services.history.queried.notify_one();
     table! {
         broker, ctx, name, body; {
+            reports::audit::RecentChanges => audit::handle,
             reports::history::History => history::handle,
             reports::records::Bounds => records::bounds,
             reports::records::Scan => records::scan,

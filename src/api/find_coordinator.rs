@@ -20,7 +20,10 @@ use protocol::{
 };
 use security::acl::{Operation, access::Forbidden};
 
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, audit},
+};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -45,7 +48,7 @@ pub(crate) async fn handle(
         && is_any_allowed
         && broker.image().topic(topic).is_none()
     {
-        broker.host.create_missing(vec![topic.to_owned()]);
+        broker.host.create_missing(vec![topic.to_owned()], audit::component("broker"));
     }
     broker.elections().await;
     if ctx.version < MANY {

@@ -22,9 +22,9 @@ use super::common::{
 use crate::{broker::Broker, request::Context};
 
 pub(super) const SET: i8 = 0;
-pub(super) const DELETE: i8 = 1;
-pub(super) const APPEND: i8 = 2;
-pub(super) const SUBTRACT: i8 = 3;
+pub(crate) const DELETE: i8 = 1;
+pub(crate) const APPEND: i8 = 2;
+pub(crate) const SUBTRACT: i8 = 3;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -111,7 +111,7 @@ pub(crate) async fn handle(
         for wanted in &topic.partitions {
             let index = wanted.partition_index;
             let place = (topics.len(), partitions.len());
-            // The audit log counts each partition.
+            // The authorizer's log counts each partition.
             let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
             let partition = match (authorized, &hosted) {
                 _ if !seen.insert(index) => Err(Error::DuplicatePartition),

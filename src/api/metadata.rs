@@ -27,7 +27,7 @@ use security::acl::Operation;
 use super::common::operations;
 use crate::{
     broker::Broker,
-    request::{Context, Error},
+    request::{Context, Error, audit},
     services::activity::connection::Activity,
 };
 
@@ -84,9 +84,9 @@ pub(crate) async fn handle(
                 });
             }
             if is_any_just_deleted(&image, &missing) {
-                broker.host.create_missing(missing);
+                broker.host.create_missing(missing, audit::sender(ctx));
             } else if !missing.is_empty() {
-                Box::pin(broker.host.create_missing_and_wait(missing)).await;
+                Box::pin(broker.host.create_missing_and_wait(missing, audit::sender(ctx))).await;
                 image = broker.applied_image();
                 describe_again(&mut topics, &image, ctx);
             }

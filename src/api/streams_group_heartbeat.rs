@@ -19,7 +19,10 @@ use protocol::{
 use security::acl::Operation;
 
 use super::common::leave_delivery;
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, audit},
+};
 
 /// A response names at most this many failures.
 const FAILURES_MAX: usize = 3;
@@ -121,7 +124,7 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
         return failures;
     }
     let names: Vec<String> = allowed.iter().map(|topic| topic.name.clone()).collect();
-    match broker.link().create_topics(allowed).await {
+    match broker.create_topics(allowed, &audit::sender(ctx)).await {
         Ok(outcomes) => {
             for (name, outcome) in names.iter().zip(outcomes) {
                 match outcome {

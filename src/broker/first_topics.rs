@@ -11,6 +11,7 @@ use controller::{
 use tracing::{info, warn};
 
 use super::Broker;
+use crate::request::audit;
 
 impl Broker {
     /// Creates these topics. A topic that needs more brokers than there are waits until they have joined.
@@ -20,13 +21,14 @@ impl Broker {
         let mut images = self.router().watch_image();
         while !topics.is_empty() {
             let brokers = serving(&self.image());
-            let outcomes = match self.link().create_topics(topics.clone()).await {
-                Ok(outcomes) => outcomes,
-                Err(err) => {
-                    warn!(%err, "the topics of KAFKA_CREATE_TOPICS cannot be created");
-                    return;
-                }
-            };
+            let outcomes =
+                match self.create_topics(topics.clone(), &audit::component("broker")).await {
+                    Ok(outcomes) => outcomes,
+                    Err(err) => {
+                        warn!(%err, "the topics of KAFKA_CREATE_TOPICS cannot be created");
+                        return;
+                    }
+                };
             let mut outcomes = outcomes.into_iter();
             topics.retain(|topic| outcomes.next().is_some_and(|it| must_wait(topic, it)));
             let more_brokers = images.wait_for(|image| brokers < serving(image));

@@ -3,7 +3,10 @@
 use std::{future::Future, time::Duration};
 
 use config::Config;
-use controller::{decisions::recovery::description, error::Error};
+use controller::{
+    decisions::{leaders::Election, recovery::description},
+    error::Error,
+};
 use tracing::warn;
 
 use super::ActiveController;
@@ -27,14 +30,14 @@ impl ActiveController {
                     if decisions.is_active() {
                         self.until_new_brokers_accept().await;
                     }
-                    decisions.prefer_leaders().await
+                    self.elect_due_leaders(Election::Preferred).await
                 };
                 repeatedly(interval, elect).await;
             }
         };
         tokio::join!(
             prefer,
-            repeatedly(UNCLEAN_INTERVAL, || decisions.find_leaders()),
+            repeatedly(UNCLEAN_INTERVAL, || self.elect_due_leaders(Election::Unclean)),
             self.warn_of_offline()
         );
     }

@@ -257,7 +257,7 @@ impl Runner<'_> {
             return Ok(Ok(()));
         }
         let image = self.controller.image();
-        let applied = self.controller.decisions().apply_balancing(actions).await?;
+        let applied = self.controller.apply_balancing(actions).await?;
         Ok(applied.map(|actions| logging::actions(&image, &actions)))
     }
 
@@ -282,15 +282,16 @@ impl Runner<'_> {
                 value: Some(min_isr.to_string()),
             };
             let changes = vec![(Resource::topic(&topic.name), vec![operation])];
-            for refusal in self
-                .controller
-                .decisions()
-                .alter_configs(changes, false)
-                .await?
-                .into_iter()
-                .filter_map(Result::err)
-            {
-                warn!(target: LOG, topic = %topic.name, min_isr, %refusal, "cannot raise min.insync.replicas of an internal topic");
+            for outcome in self.controller.decisions().alter_configs(changes, false).await? {
+                match outcome {
+                    Ok(()) => {
+                        let setting = format!("{}={min_isr}", internal_topics::MIN_ISR);
+                        self.controller.record_topic_setting(&topic.name, setting);
+                    }
+                    Err(refusal) => {
+                        warn!(target: LOG, topic = %topic.name, min_isr, %refusal, "cannot raise min.insync.replicas of an internal topic")
+                    }
+                }
             }
         }
         Ok(())

@@ -45,6 +45,19 @@ pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one of several voters that are tried in turn may take.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The result of forwarding a client's request once.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Forwarded {
+    /// `frame` is for the client. `audited` is the envelope's [`tag::AUDITED`].
+    Response { frame: Bytes, audited: Option<Bytes> },
+    /// The controller does not take the envelope, for this reason.
+    Rejected(String),
+    /// The controller cannot be reached, or is no longer active.
+    NotServed,
+    /// The controller may have served the request, but has not responded.
+    Lost,
+}
+
 pub(crate) struct Link {
     /// The controller of this node.
     own: Option<ActiveController>,
@@ -239,8 +252,8 @@ impl Link {
         Ok(refused(response.error_code))
     }
 
-    /// Creates topics that clients or coordinators need.
-    pub(crate) async fn create_topics(
+    /// Creates topics that clients or coordinators need. The caller writes the audit log, because only it knows the client.
+    pub(super) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
@@ -262,7 +275,8 @@ impl Link {
         });
         let request = CreateTopicsRequest::default()
             .with_timeout_ms(i32::try_from(CONTROLLER_TIMEOUT.as_millis()).unwrap_or(i32::MAX))
-            .with_topics(topics.collect());
+            .with_topics(topics.collect())
+            .with_unknown_tagged_field(tag::AUDITED, Bytes::new());
         let response = self.call(request).await?;
         let refusal = |topic: CreatableTopicResult| {
             refused(topic.error_code).map_err(|refusal| Refusal {
@@ -273,14 +287,13 @@ impl Link {
         Ok(response.topics.into_iter().map(refusal).collect())
     }
 
-    /// Forwards a client's request unchanged. Returns the response as a frame for the client, or why there is none. `None` if that
-    /// controller is no longer active, or does not respond.
+    /// Forwards a client's request unchanged.
     pub(crate) async fn forward(
         &self,
         location: &Location,
         request: Bytes,
         ctx: &Context,
-    ) -> Option<Result<Bytes, String>> {
+    ) -> Forwarded {
         let principal = principal::encode(ctx.principal.kind(), ctx.principal.name());
         let address = match ctx.peer {
             IpAddr::V4(it) => Bytes::copy_from_slice(&it.octets()),
@@ -290,8 +303,13 @@ impl Link {
             .with_request_data(request)
             .with_request_principal(Some(principal))
             .with_client_host_address(address);
-        let response = self.call_remote(location, &envelope).await?;
-        Some(unwrapped(response))
+        match self.router.call(Route::Controller(location), &envelope).await {
+            Ok(response) => unwrapped(response),
+            Err(err) => {
+                debug!(target: LOG, %err, "the active controller does not respond");
+                if err.was_sent { Forwarded::Lost } else { Forwarded::NotServed }
+            }
+        }
     }
 }
 
@@ -303,20 +321,26 @@ async fn before<T>(deadline: Instant, future: impl Future<Output = T>) -> Result
 }
 
 /// The response in an envelope as it goes to the client, or why there is none.
-fn unwrapped(response: EnvelopeResponse) -> Result<Bytes, String> {
+fn unwrapped(mut response: EnvelopeResponse) -> Forwarded {
+    if is_not_controller::<EnvelopeRequest>(&response) {
+        return Forwarded::NotServed;
+    }
     if response.error_code != 0 {
         let code = match ErrorCode::try_from_code(response.error_code) {
             Some(code) => format!("{code:?}"),
             None => response.error_code.to_string(),
         };
-        return Err(format!("the active controller does not take the request: {code}"));
+        return Forwarded::Rejected(format!(
+            "the active controller does not take the request: {code}"
+        ));
     }
     let data = response.response_data.unwrap_or_default();
     let size = i32::try_from(data.len()).unwrap_or(i32::MAX);
     let mut frame = BytesMut::with_capacity(size_of::<i32>() + data.len());
     frame.put_i32(size);
     frame.put(data);
-    Ok(frame.freeze())
+    let audited = response.unknown_tagged_fields.remove(&tag::AUDITED);
+    Forwarded::Response { frame: frame.freeze(), audited }
 }
 
 fn is_not_controller<R: ControllerRequest>(response: &R::Response) -> bool {
@@ -352,9 +376,11 @@ mod tests {
     #[test]
     fn a_refused_envelope_is_no_response() {
         let response = EnvelopeResponse::default().with_response_data(Some("response".into()));
-        assert_eq!(unwrapped(response).as_deref(), Ok(&b"\0\0\0\x08response"[..]));
+        let frame = Bytes::from_static(b"\0\0\0\x08response");
+        assert_eq!(unwrapped(response), Forwarded::Response { frame, audited: None });
         let refused = EnvelopeResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
-        let why = unwrapped(refused).expect_err("nothing for the client");
-        assert!(why.contains("InvalidRequest"), "{why}");
+        assert!(
+            matches!(unwrapped(refused), Forwarded::Rejected(why) if why.contains("InvalidRequest"))
+        );
     }
 }

@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster::ClusterImage;
+use cluster::{ClusterImage, ResourceKind};
 use controller::{
     decisions::topics::NewTopic,
-    error::{Reason, Refusal},
+    error::{Error, Reason, Refusal},
 };
 use futures_util::FutureExt;
 use network::task;
@@ -13,7 +13,13 @@ use tokio::task::{JoinHandle, unconstrained};
 use tracing::{info, warn};
 
 use super::Host;
-use crate::controller::{internal_topics, warnings};
+use crate::{
+    controller::{internal_topics, warnings},
+    request::{
+        self,
+        audit::{self, Caller, Change, Outcome},
+    },
+};
 
 const LOG: &str = "sordini::broker::missing_topics";
 
@@ -21,12 +27,44 @@ const LOG: &str = "sordini::broker::missing_topics";
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
+    /// Creates topics that `caller` needs and has not explicitly requested, and writes the audit log.
+    pub(crate) async fn create_topics(
+        &self,
+        topics: Vec<NewTopic>,
+        caller: &Caller,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        let created = self.link.create_topics(topics.clone()).await;
+        for (at, topic) in topics.iter().enumerate() {
+            let outcome = match created.as_ref().map(|outcomes| outcomes.get(at)) {
+                Ok(Some(Ok(()))) => Outcome::Succeeded,
+                Ok(Some(Err(refusal))) if refusal.reason != Reason::TopicAlreadyExists => {
+                    audit::outcome_of(request::Error::from(refusal.clone()).code().code())
+                }
+                Ok(_) => continue,
+                Err(err) => audit::outcome_of_failure(err),
+            };
+            // Clients retry many times a second.
+            if outcome == Outcome::Succeeded
+                || self.should_log_fault(&format!("{}: {outcome:?}", topic.name))
+            {
+                let change = Change {
+                    operation: "AutoCreateTopics",
+                    resource_type: "topic",
+                    resource: &topic.name,
+                    values: &audited_values(topic),
+                };
+                self.audit_log.record(caller, change, &outcome);
+            }
+        }
+        created
+    }
+
     /// Creates a topic that a service needs. The caller finds out from the image whether it exists.
     ///
     /// # Errors
     /// If the controller refuses it for another reason than that it exists.
     pub(crate) async fn create_topic(&self, topic: NewTopic) -> Result<(), Refusal> {
-        let outcomes = self.link.create_topics(vec![topic]).await;
+        let outcomes = self.create_topics(vec![topic], &audit::component("broker")).await;
         match outcomes.into_iter().flatten().next() {
             Some(Err(refusal)) if refusal.reason != Reason::TopicAlreadyExists => Err(refusal),
             _ => Ok(()),
@@ -46,9 +84,13 @@ impl Host {
     }
 
     /// Like [`Self::create_missing`], and returns when this broker has applied the topics that were not refused, or after a short timeout.
-    pub(crate) async fn create_missing_and_wait(self: &Arc<Self>, names: Vec<String>) {
+    pub(crate) async fn create_missing_and_wait(
+        self: &Arc<Self>,
+        names: Vec<String>,
+        caller: Caller,
+    ) {
         let applied = async {
-            let creation = self.create_missing(names)?;
+            let creation = self.create_missing(names, caller)?;
             // Without an active controller, each request would hold up the writes to other topics on its connection.
             unconstrained(self.router().active_controller()).now_or_never()?;
             let created = creation.await.ok()?;
@@ -64,6 +106,7 @@ impl Host {
     pub(crate) fn create_missing(
         self: &Arc<Self>,
         names: Vec<String>,
+        caller: Caller,
     ) -> Option<JoinHandle<Vec<String>>> {
         let config = self.config();
         let image = self.image();
@@ -89,11 +132,11 @@ impl Host {
                 }),
             })
             .collect();
-        (!topics.is_empty()).then(|| task::spawn(Arc::clone(self).create_and_log(topics)))
+        (!topics.is_empty()).then(|| task::spawn(Arc::clone(self).create_and_log(topics, caller)))
     }
 
-    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>) -> Vec<String> {
-        let outcomes = self.link.create_topics(topics.clone()).await;
+    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>, caller: Caller) -> Vec<String> {
+        let outcomes = self.create_topics(topics.clone(), &caller).await;
         let outcomes = outcomes.unwrap_or_else(|err| {
             warn!(target: LOG, %err, "topics cannot be created automatically");
             Vec::new()
@@ -140,4 +183,13 @@ impl Host {
             "clients wait for a topic that cannot be created: {why}"
         );
     }
+}
+
+/// A streams application chooses the settings of its topics, so the value of an unknown key is hidden as in any other request.
+fn audited_values(topic: &NewTopic) -> Vec<String> {
+    let settings = topic
+        .configs
+        .iter()
+        .map(|(name, value)| audit::setting(ResourceKind::Topic, name, "=", value.as_deref()));
+    audit::topic_size(topic.partition_count, topic.replication_factor).chain(settings).collect()
 }

@@ -72,6 +72,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(sync_after_isr_shrinks(Arc::clone(broker))),
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::log_refusal_counts),
+        every(broker, MINUTE, |broker| broker.audit_log().end_interval()),
         every(broker, config.log_retention_check_interval, retain),
         every(broker, config.transactions.producer_id_expiration_check_interval, expire_producers),
         every(broker, config.replica_high_watermark_checkpoint_interval, |broker| {

@@ -33,7 +33,8 @@ use super::lock;
 
 const LOG: &str = "sordini::logging";
 
-const DEFAULT: &str = "info,openraft=off,object_store=warn";
+/// The audit log has a level of its own, so that it goes on when an operator raises that of `root`.
+const DEFAULT: &str = "info,openraft=off,object_store=warn,sordini::audit=info";
 
 /// The process has one log, and so has `tracing`.
 static CURRENT: LazyLock<Mutex<Log>> = LazyLock::new(|| Mutex::new(Log::of(DEFAULT.to_owned())));

@@ -1,8 +1,8 @@
 //! The table that gives each request its handler.
 //!
 //! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
-//! metrics, the record of refusals, encoding and ordering happen around it. An API without a row is not in `protocol::api::versions`
-//! either, so its requests never get here.
+//! metrics, the record of refusals, the audit log, encoding and ordering happen around it. An API without a row is not in
+//! `protocol::api::versions` either, so its requests never get here.
 //!
 //! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
 //! other handler authorizes its own request.

@@ -1,6 +1,9 @@
 //! Forwarding of clients' requests to the active controller (KIP-590): the broker's side, then the controller's.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use controller::metadata::Location;
@@ -8,10 +11,12 @@ use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as
 use protocol::{
     api::{ApiKey, versions},
     error::ErrorCode,
+    extensions::tag,
     request::{DecodedRequest, RequestBody, RequestHeader},
 };
 
 use super::{
+    audit::{self, Attempt},
     dispatch::{self, dispatch},
     reply::{DispatchOutcome, HandlerCall, Reply},
 };
@@ -24,7 +29,7 @@ use crate::{
         envelope,
     },
     broker::{Broker, budget::HeldMemory},
-    host::{BACKOFF, CONTROLLER_TIMEOUT},
+    host::{BACKOFF, CONTROLLER_TIMEOUT, Forwarded},
     request::{Context, Role, quotas::throttle_time},
     services::activity::{
         connection::Activity,
@@ -104,6 +109,7 @@ pub(super) fn forward(
         }
         let link = broker.link();
         let deadline = ctx.received_at + request_timeout(&request).min(CONTROLLER_TIMEOUT);
+        let mut was_lost = false;
         loop {
             let reply = match link.locate(deadline).await {
                 Ok(Location::Here) => {
@@ -111,10 +117,10 @@ pub(super) fn forward(
                         .await
                 }
                 Ok(remote) => {
-                    let forwarded = link.forward(&remote, frame.clone(), &ctx);
+                    let remote = (&remote, deadline);
                     let response =
-                        tokio::time::timeout_at((deadline + REMOTE_GRACE_PERIOD).into(), forwarded);
-                    response.await.unwrap_or_default().map(|response| match response {
+                        call_controller(&broker, &ctx, (&request, &frame), remote, &mut was_lost);
+                    response.await.map(|response| match response {
                         Ok(response) => {
                             relay_response(&broker, &ctx, &request.header, activity, response)
                         }
@@ -129,6 +135,35 @@ pub(super) fn forward(
             }
         }
     }))
+}
+
+/// Sends a request to a remote controller once. Returns the response, the reason why there will be none, or `None` to try again.
+/// `was_lost` says whether the audit log already has the request with an unknown outcome.
+async fn call_controller(
+    broker: &Broker,
+    ctx: &Context,
+    (request, frame): (&DecodedRequest, &Bytes),
+    (location, deadline): (&Location, Instant),
+    was_lost: &mut bool,
+) -> Option<Result<Bytes, String>> {
+    let attempt = Attempt::begin_remote(broker, ctx, request);
+    let forwarded = broker.link().forward(location, frame.clone(), ctx);
+    let forwarded = tokio::time::timeout_at((deadline + REMOTE_GRACE_PERIOD).into(), forwarded);
+    let response = match forwarded.await.unwrap_or(Forwarded::Lost) {
+        Forwarded::Response { frame, audited } => {
+            attempt.inspect(|it| it.end_remote(&request.header, &frame, audited.as_deref()));
+            return Some(Ok(frame));
+        }
+        // Dropping the attempt logs it.
+        Forwarded::Lost if !*was_lost => {
+            *was_lost = true;
+            return None;
+        }
+        Forwarded::Lost | Forwarded::NotServed => None,
+        Forwarded::Rejected(reason) => Some(Err(reason)),
+    };
+    attempt.inspect(|it| it.cancel());
+    response
 }
 
 async fn serve_locally(
@@ -199,7 +234,7 @@ pub(super) async fn serve_envelope(
         let reply = reply.ok_or(ErrorCode::NotController)?;
         reply.into_bytes().ok_or(ErrorCode::UnknownServerError)
     };
-    envelope::pack(frame.await)
+    envelope::pack(frame.await).with_unknown_tagged_field(tag::AUDITED, audit::confirmation(broker))
 }
 
 /// Lets this node's controller serve a [controller request](is_controller_request). Returns `None` if another controller is active.

@@ -18,7 +18,7 @@ use protocol::{
 };
 use security::principal::Principal;
 
-use super::{dispatch::dispatch, forwarding, reply::Reply};
+use super::{audit::Attempt, dispatch::dispatch, forwarding, reply::Reply};
 use crate::{
     api,
     broker::{Broker, budget::HeldMemory},
@@ -101,10 +101,13 @@ pub(crate) async fn serve_for_kafka(
             "it runs Apache Kafka, to which the console sends requests only for super users",
         ));
     }
-    let checked = request::check(frame.clone()).map_err(io::Error::other)?;
-    let &RequestHeader { api_key, version, correlation_id, .. } = checked.header();
+    let request = request::parse(frame.clone()).map_err(io::Error::other)?;
+    let RequestHeader { api_key, version, correlation_id, .. } = request.header;
     messages::RequestHeader::decode(&mut frame, api_key.request_header_version(version))
         .map_err(io::Error::other)?;
+    let client_id = request.header.client_id.clone();
+    let ctx = Context { version, client_id, ..context(broker, user, "", api_key) };
+    let attempt = Attempt::begin_remote(broker, &ctx, &request);
     let response = broker.router().call_encoded(
         Route::Broker(id),
         (api_key, version),
@@ -114,7 +117,10 @@ pub(crate) async fn serve_for_kafka(
     let body = response.await.map_err(io::Error::other)?;
     let tagged_fields: &[u8] =
         if api_key.response_header_version(version) == 0 { &[] } else { &[0] };
-    Ok([&correlation_id.to_be_bytes()[..], tagged_fields, &body].concat().into())
+    let parts = [&[0; SIZE_PREFIX_BYTES][..], &correlation_id.to_be_bytes(), tagged_fields, &body];
+    let response = Bytes::from(parts.concat());
+    attempt.inspect(|it| it.end_remote(&request.header, &response, None));
+    Ok(response.slice(SIZE_PREFIX_BYTES..))
 }
 
 async fn serve_frame(

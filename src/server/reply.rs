@@ -11,6 +11,7 @@ use protocol::{
 };
 use storage::log::LogSlice;
 
+use super::audit::Attempt;
 use crate::{
     api::common::response::{Frame, Response},
     broker::Broker,
@@ -54,6 +55,8 @@ pub(super) struct HandlerCall {
     /// The activity of the connection that carried the request, if one did.
     pub(super) activity: Option<Arc<Activity>>,
     inputs: Inputs,
+    /// The administrative changes of the request, if it has any.
+    attempt: Option<Box<Attempt>>,
     /// If this returns true for the response, the response is neither counted nor charged, and the reply is [`Reply::None`].
     pub(super) should_withhold: fn(&HandlerCall, &dyn Response) -> bool,
 }
@@ -160,6 +163,7 @@ impl HandlerCall {
     ) -> HandlerCall {
         HandlerCall {
             broker: Arc::clone(broker),
+            attempt: Attempt::begin(broker, &ctx, (&header, body), activity.map(Arc::as_ref)),
             ctx,
             inputs: Inputs::of(&header, body),
             header,
@@ -169,7 +173,11 @@ impl HandlerCall {
     }
 
     pub(super) fn reply(&self, response: impl Response) -> Reply {
-        if (self.should_withhold)(self, &response) {
+        let is_withheld = (self.should_withhold)(self, &response);
+        if let Some(attempt) = &self.attempt {
+            attempt.end(&response, is_withheld);
+        }
+        if is_withheld {
             Reply::None
         } else {
             Reply::new(

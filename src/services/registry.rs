@@ -15,6 +15,7 @@
 //! The registry does not use the coordinators' runtime, because every broker has its state and a decision can take long. Decisions run
 //! on blocking threads.
 
+mod audit;
 mod forwarder;
 mod readable;
 mod replay;
@@ -53,7 +54,7 @@ use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 pub(crate) use self::readable::{Readable, Unreadable};
-use self::turns::Turns;
+use self::{audit::Attempt, turns::Turns};
 use crate::host::{Host, replay::Reader};
 
 /// Confluent's codes.
@@ -151,10 +152,22 @@ impl Registry {
         };
         let thread = if call.http.method().is_safe() { &self.getting } else { &self.proposing };
         let decision = decide(host, &call, &snapshot, thread).await?;
-        if decision.records.is_empty() {
+        // Producers register their schemas at each start, which changes nothing and is not audited.
+        if decision.records.is_empty() && decision.response.status().is_success() {
             return Ok(decision.response);
         }
-        self.write(&call, (snapshot, decision)).await
+        let attempt = Attempt::begin(host.audit_log(), &call, &snapshot);
+        let served = if decision.records.is_empty() {
+            Ok(decision.response)
+        } else {
+            self.write(&call, (snapshot, decision)).await
+        };
+        match (attempt, &served) {
+            (Some(attempt), Ok(response)) => attempt.end(response),
+            (Some(attempt), Err(err)) => attempt.end(&err.response()),
+            (None, _) => (),
+        }
+        served
     }
 
     /// Those of the topics whose checks would meet a schema that can check no payload, each with the reason. A registry that cannot be

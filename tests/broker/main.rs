@@ -8,6 +8,7 @@
 mod common;
 
 mod accounts;
+mod audit;
 mod authentication;
 mod balancing;
 mod cli;

@@ -7,7 +7,7 @@
 //! All clients are `User:ANONYMOUS`; the administrator comes from another address than the client.
 
 mod console;
-mod requests;
+pub(crate) mod requests;
 
 use std::{
     collections::BTreeSet,

@@ -209,7 +209,8 @@ impl Cx {
         body: Option<&Value>,
     ) -> Result<Value, Failure> {
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let request = http::Request::builder().method(method).uri(target).body(body);
+        let request = http::Request::builder().method(method).uri(target);
+        let request = request.header(http::header::USER_AGENT, CLIENT_ID).body(body);
         let request = request.map_err(|err| Failure::new(StatusCode::BAD_REQUEST, err))?;
         let response = self.console.node.registry(&self.user, request).await;
         let body: Value = serde_json::from_slice(response.body())

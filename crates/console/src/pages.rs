@@ -3,6 +3,7 @@
 //! A name is a parameter of the query and never a part of the path, because browsers rewrite paths such as `/group/..`.
 
 mod access;
+mod audit;
 mod changes;
 mod clients;
 mod events;

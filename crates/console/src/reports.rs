@@ -2,6 +2,8 @@
 //!
 //! They travel as JSON between brokers of different releases. A new field therefore needs a default.
 
+#[doc(hidden)]
+pub mod audit;
 pub mod connections;
 pub mod events;
 pub mod groups;

@@ -31,7 +31,7 @@ pub use self::{
 use self::{
     media::MediaType,
     query::Query,
-    route::{Route, SubjectRoute},
+    route::{Action, Route, SubjectRoute},
 };
 pub use crate::record::config::Level;
 use crate::{
@@ -104,6 +104,52 @@ impl Request {
             Route::Subject(name, _) => Some(state.follow_alias(name)),
             _ => None,
         }
+    }
+
+    /// The name of the change that the request would make, its subject or context, and its parameters. `None` if it only reads.
+    #[doc(hidden)]
+    pub fn change<'a>(&'a self, state: &'a State) -> Option<(&'static str, &'a str, Vec<String>)> {
+        let mut parameters = Vec::new();
+        let (operation, name) = match &self.route {
+            Route::Subject(name, route) => {
+                let operation = match route {
+                    SubjectRoute::Register(_) => "RegisterSchema",
+                    SubjectRoute::Delete => "DeleteSubject",
+                    SubjectRoute::DeleteVersion(version) => {
+                        parameters.push(format!("version={version}"));
+                        "DeleteSchemaVersion"
+                    }
+                    SubjectRoute::Versions
+                    | SubjectRoute::Version(_)
+                    | SubjectRoute::Text(_)
+                    | SubjectRoute::ReferencedBy(_)
+                    | SubjectRoute::WithMetadata
+                    | SubjectRoute::LookUp(_)
+                    | SubjectRoute::Check(..) => return None,
+                };
+                (operation, state.follow_alias(name))
+            }
+            Route::DeleteContext(name) => ("DeleteSchemaContext", name.as_str()),
+            Route::Config(name, Action::Put(_)) => ("SetSchemaConfig", name.as_str()),
+            Route::Config(name, Action::Delete) => ("DeleteSchemaConfig", name.as_str()),
+            Route::Mode(name, Action::Put(_)) => ("SetSchemaMode", name.as_str()),
+            Route::Mode(name, Action::Delete) => ("DeleteSchemaMode", name.as_str()),
+            Route::Config(_, Action::Get)
+            | Route::Mode(_, Action::Get)
+            | Route::Constant(_)
+            | Route::ClusterId
+            | Route::ServerVersion
+            | Route::Contexts
+            | Route::Subjects
+            | Route::Schemas
+            | Route::Schema(..) => return None,
+        };
+        let Query { permanent, force, recursive, .. } = self.query;
+        let flags = [("permanent", permanent), ("force", force), ("recursive", recursive)];
+        parameters.extend(
+            flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| format!("{flag}=true")),
+        );
+        Some((operation, name, parameters))
     }
 
     /// The response, if it needs no parser and is right even from an old state: that of a constant route, or a known id or GUID.

@@ -16,6 +16,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::api::loggers",
     "sordini::api::streams_group_heartbeat",
     "sordini::api::undelete",
+    "sordini::audit",
     "sordini::balancer",
     "sordini::broker",
     "sordini::broker::first_topics",

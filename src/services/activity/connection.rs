@@ -53,6 +53,8 @@ pub(crate) struct Activity {
     pub(crate) has_missed_partition: AtomicBool,
     /// The connection is another node's. Nodes provoke errors on purpose, and are no clients of the cluster.
     is_node: AtomicBool,
+    /// The number of groups that the client has described, less its offset resets. The audit log tells tools from consumers by it.
+    described_groups: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -100,6 +102,7 @@ impl Activity {
             topics: Default::default(),
             has_missed_partition: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
+            described_groups: AtomicU64::new(0),
             state: Mutex::new(State {
                 principal: Principal::anonymous(),
                 client_id: Box::default(),
@@ -125,6 +128,17 @@ impl Activity {
 
     pub(crate) fn is_node(&self) -> bool {
         self.is_node.load(Relaxed)
+    }
+
+    pub(crate) fn count_described_groups(&self, count: usize) {
+        add(&self.described_groups, count);
+    }
+
+    /// Takes one from the count of described groups. Returns false if it is 0.
+    pub(crate) fn take_described_group(&self) -> bool {
+        let count = self.described_groups.load(Relaxed);
+        self.described_groups.store(count.saturating_sub(1), Relaxed);
+        0 < count
     }
 
     pub(crate) fn set_principal(&self, principal: &Principal) {

@@ -41,6 +41,7 @@ use super::{
 };
 use crate::{
     host::{leader::Leader, router::only},
+    request::audit,
     services::coordinators::runtime::{Job, Runtime},
 };
 
@@ -82,7 +83,10 @@ async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode>
         Some(leader) => call_remote(&leader, request).await,
         None => {
             if host.image().topic(topic_name::SHARE_STATE).is_none() {
-                host.create_missing(vec![topic_name::SHARE_STATE.to_owned()]);
+                host.create_missing(
+                    vec![topic_name::SHARE_STATE.to_owned()],
+                    audit::component("broker"),
+                );
             }
             Err(ErrorCode::CoordinatorNotAvailable)
         }

@@ -88,6 +88,8 @@ const ROUTES: &[(&str, &[Acl], &[&str])] = &[
     ("/access?q=the-", &[], &["the-account", "the-principal"]),
     ("/access/acls?q=the-p", &[CLUSTER], &["the-principal"]),
     ("/access/check?principal=a&operation=READ&resource_type=TOPIC&resource_name=the-topic", &[CLUSTER], &[]),
+    // DESCRIBE_CONFIGS on the cluster shows the changes of all resources by design, so the search leaves the others out.
+    ("/access/audit?q=AlterClientQuotas", &[CLUSTER_CONFIGS], &["the-quota"]),
     ("/access/quotas", &[CLUSTER_CONFIGS], &["the-quota"]),
     // All changes have one handler. Its form has only the values of the URL.
     ("/change/set-config?type=topics&name=the-topic&key=retention.ms", &[], &[]),

@@ -33,22 +33,22 @@ use uuid::Uuid;
 use crate::common::{Client, batch, fetch_request, produce_request, topic_name};
 
 /// What the requests are about.
-pub(super) const TOPIC: &str = "the-topic";
+pub(crate) const TOPIC: &str = "the-topic";
 pub(super) const GROUP: &str = "the-group";
 pub(super) const TRANSACTIONAL_ID: &str = "the-transactional-id";
 
 type Ask = Box<dyn Fn(&mut Client) -> Option<String>>;
 
-pub(super) struct Row {
-    pub(super) key: ApiKey,
+pub(crate) struct Row {
+    pub(crate) key: ApiKey,
     pub(super) title: String,
-    pub(super) ask: Ask,
+    pub(crate) ask: Ask,
     /// What is answered to who has the right depends on what happened before.
     pub(super) depends: bool,
 }
 
 /// Brokers', in the order of their keys; `topic_id` is that of [`TOPIC`].
-pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
+pub(crate) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     let mut rows = Rows(Vec::new());
     let topic = || topic_name(TOPIC);
     let group = || GroupId(text(GROUP));

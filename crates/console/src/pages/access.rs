@@ -27,6 +27,7 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/access", get(users::page))
         .route("/access/acls", get(acls::page))
+        .route("/access/audit", get(super::audit::page))
         .route("/access/check", get(check::page))
         .route("/access/quotas", get(quotas::page))
         .route("/topic/acls", get(acls::of_topic))
@@ -105,12 +106,13 @@ impl Remedy {
     }
 }
 
-fn frame(cx: &Cx) -> Page {
+pub(super) fn frame(cx: &Cx) -> Page {
     Page::new(cx, Section::Access, "Access").tabs(&[
         ("Users", "/access".to_owned()),
         ("ACLs", "/access/acls".to_owned()),
         ("Quotas", "/access/quotas".to_owned()),
         ("Check", "/access/check".to_owned()),
+        ("Audit log", "/access/audit".to_owned()),
     ])
 }
 

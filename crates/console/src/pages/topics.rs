@@ -196,7 +196,8 @@ async fn topic_settings(cx: Cx) -> Result<Page, Failure> {
     }
     let own_id = cx.config().node_id;
     let settings = settings::describe(&cx, own_id, Kind::Topic, name).await?;
-    Ok(page.body(settings::table(&cx, Kind::Topic, name, settings)))
+    let changes = super::audit::link_to_changes(&cx, name);
+    Ok(page.body(html! { (changes) (settings::table(&cx, Kind::Topic, name, settings)) }))
 }
 
 /// The frame of a page of the topic that the URL names, and that topic.

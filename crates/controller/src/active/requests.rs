@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ::balancer::Actions;
 use cluster::{ClusterImage, Resource};
 use network::{clock, mutex::lock};
-use protocol::records::metadata::{DelegationTokenRecord, RegisterControllerRecord};
+use protocol::records::metadata::{
+    DelegationTokenRecord, PartitionChangeRecord, RegisterControllerRecord,
+};
 use security::acl::{Acl, filter::Filter};
 use storage::directory::space::{LogClass, WritePurpose};
 
@@ -302,14 +304,26 @@ impl Controller {
 
     /// Moves partitions back to their preferred leaders, as many as fit in one decision. Returns whether there may be more.
     pub async fn prefer_leaders(&self) -> Result<bool, Error> {
-        let reports = Arc::clone(&self.shared.disks);
-        self.propose_with_handovers(move |ctx| preferred_leaders::prefer(ctx, &lock(&reports)))
-            .await
+        Ok(self.elect_due_leaders(Election::Preferred).await?.1)
     }
 
     /// Elects leaders for partitions without one, as many as fit in one decision. Returns whether there may be more.
     pub async fn find_leaders(&self) -> Result<bool, Error> {
-        self.propose(|ctx| preferred_leaders::find_leaders(ctx)).await
+        Ok(self.elect_due_leaders(Election::Unclean).await?.1)
+    }
+
+    /// Does the work of [`Self::prefer_leaders`] or [`Self::find_leaders`], and also returns the changes of leaders.
+    #[doc(hidden)]
+    pub async fn elect_due_leaders(
+        &self,
+        election: Election,
+    ) -> Result<(Vec<PartitionChangeRecord>, bool), Error> {
+        use preferred_leaders::{find_leaders, prefer, with_elected};
+        if !matches!(election, Election::Preferred) {
+            return self.propose(|ctx| with_elected(find_leaders(ctx))).await;
+        }
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose_with_handovers(move |ctx| with_elected(prefer(ctx, &lock(&reports)))).await
     }
 
     /// Starts or cancels partition reassignments.

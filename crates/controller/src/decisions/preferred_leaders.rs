@@ -4,7 +4,7 @@
 //! - A leaderless partition gets an unclean election if its topic now allows one.
 
 use cluster::ClusterImage;
-use protocol::records::metadata::MetadataRecord;
+use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use super::{
     Context, Decision,
@@ -33,6 +33,19 @@ pub fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
         let is_due = !change.partition.has_leader();
         is_due.then(|| change.unclean_if_configured())
     })
+}
+
+/// Adds to the response of a decision those of its records that elect a leader.
+pub(crate) fn with_elected(
+    decision: Decision<bool>,
+) -> Decision<(Vec<PartitionChangeRecord>, bool)> {
+    let (records, has_more) = decision.into_parts();
+    let elected = records.iter().filter_map(|record| match record {
+        MetadataRecord::PartitionChange(change) if 0 <= change.leader => Some(change.clone()),
+        _ => None,
+    });
+    let response = (elected.collect(), has_more);
+    Decision::new(records, response)
 }
 
 /// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.

@@ -56,7 +56,7 @@ const OWNERS_MAX: usize = 10_000;
 
 /// The permissions of the sender of one request, by the ACLs at the time when it arrived.
 ///
-/// The request's lines of the audit log are written when the last clone is dropped. State that outlives the request keeps
+/// The request's lines of the authorizer's log are written when the last clone is dropped. State that outlives the request keeps
 /// [`Access::detached`].
 #[derive(Clone, Default)]
 pub struct Access(Option<Arc<Requester>>);
@@ -94,7 +94,7 @@ pub struct AccessDenial<'a> {
     pub rule: Rule<'a>,
 }
 
-/// Whether the audit log hears of a denial.
+/// Whether the authorizer's log hears of a denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Aim {
     /// The client has requested exactly this access.
@@ -170,7 +170,7 @@ impl Access {
         self
     }
 
-    /// The same permissions, with lines of their own in the audit log.
+    /// The same permissions, with lines of their own in the authorizer's log.
     pub fn detached(&self) -> Access {
         let Some(requester) = &self.0 else {
             return Access(None);

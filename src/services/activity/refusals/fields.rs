@@ -3,6 +3,8 @@
 //! The server cannot send a response that has no row here. The rows name every error field, unlike the lists for the request
 //! metrics, which leave out what Apache Kafka does not count.
 
+use std::any::Any;
+
 use bytes::{Buf, Bytes};
 use kafka_protocol::{messages::*, protocol::Decodable};
 use protocol::{
@@ -24,7 +26,7 @@ use protocol::{
 };
 use uuid::Uuid;
 
-pub(crate) trait ErrorFields {
+pub(crate) trait ErrorFields: Any {
     /// Calls `each` with every error code that is not 0, and with what that part of the response is about.
     fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, NamedResource<'a>));
 }
@@ -160,7 +162,7 @@ impl ErrorFields for ResponseKind {
     }
 }
 
-/// Decodes a remote controller's response to a forwarded request. `frame` begins with its size. `None` if it is malformed.
+/// Decodes another node's response to a request that this broker or its console has passed on. `frame` begins with its size. `None` if it is malformed.
 pub(crate) fn of_forwarded(
     header: &RequestHeader,
     mut frame: Bytes,
@@ -185,7 +187,9 @@ pub(crate) fn of_forwarded(
         DescribeQuorum: DescribeQuorumResponse, ElectLeaders: ElectLeadersResponse, ExpireDelegationToken: ExpireDelegationTokenResponse,
         IncrementalAlterConfigs: IncrementalAlterConfigsResponse, ListPartitionReassignments: ListPartitionReassignmentsResponse,
         RemoveRaftVoter: RemoveRaftVoterResponse, RenewDelegationToken: RenewDelegationTokenResponse,
-        UnregisterBroker: UnregisterBrokerResponse, UpdateFeatures: UpdateFeaturesResponse
+        UnregisterBroker: UnregisterBrokerResponse, UpdateFeatures: UpdateFeaturesResponse, DeleteGroups: DeleteGroupsResponse,
+        DeleteRecords: DeleteRecordsResponse, OffsetCommit: OffsetCommitResponse, OffsetDelete: OffsetDeleteResponse,
+        AlterShareGroupOffsets: AlterShareGroupOffsetsResponse, WriteTxnMarkers: WriteTxnMarkersResponse
     })
 }
 

@@ -58,7 +58,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&writers.missing).missing(&producers.missing).body(body))
 }
 
-/// Checks without the denial that a refused request would put into the audit log.
+/// Checks without the denial that a refused request would put into the authorizer's log.
 fn may_read(cx: &Cx, topic: &str) -> bool {
     let read = 1 << Operation::READ.0;
     cx.access().operations(read, ResourceType::TOPIC, topic) == read

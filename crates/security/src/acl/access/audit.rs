@@ -1,4 +1,4 @@
-//! The audit log of one request, in Apache Kafka's words.
+//! The authorizer's log of one request, in Apache Kafka's words.
 //!
 //! A request may name a resource once for each of its partitions, so decisions are counted and written when the request is done: one line
 //! for each operation on a resource. The number of lines and their length are bounded, because a client without any ACL chooses both.

@@ -1,0 +1,22 @@
+//! The query for the recent entries of this broker's audit log.
+
+use std::sync::Arc;
+
+use console::reports::{
+    Refusal,
+    audit::{Entry, RecentChanges},
+};
+use security::acl::Operation;
+
+use crate::{broker::Broker, request::Context};
+
+/// One permission shows all entries, because an audit log with gaps would mislead its reader.
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: RecentChanges,
+) -> Result<Vec<Entry>, Refusal> {
+    let forbidden = |_| Refusal::Forbidden("DESCRIBE_CONFIGS on the cluster".to_owned());
+    ctx.access.cluster(Operation::DESCRIBE_CONFIGS).map_err(forbidden)?;
+    Ok(broker.audit_log().recent())
+}

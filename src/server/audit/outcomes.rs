@@ -1,0 +1,211 @@
+//! The error code that a response has for each requested change (pure).
+
+use std::{
+    any::Any,
+    collections::{BTreeMap, HashMap},
+};
+
+use kafka_protocol::{messages::*, protocol::StrBytes};
+use protocol::{error::ErrorCode, extensions::tag};
+
+use super::changes::{self, RequestedChange, ResultKey};
+use crate::{
+    request::audit::pair,
+    services::activity::refusals::fields::{ErrorFields, NamedResource},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct ResponseCodes {
+    /// The code of every change that has no result of its own.
+    whole: Option<i16>,
+    /// The codes of resources and of their partitions.
+    results: HashMap<(ResultKey, Option<i32>), i16>,
+}
+
+impl ResponseCodes {
+    /// Reads the codes, and completes `changes` with the facts that only the response has.
+    #[rustfmt::skip]
+    pub(super) fn read(response: &dyn ErrorFields, changes: &mut Vec<RequestedChange>) -> Self {
+        let mut codes = Self::default();
+        let any: &dyn Any = response;
+        macro_rules! by_type {
+            ($($($type:ident)|+ ($it:ident) => $read:expr,)+) => {
+                $($(if let Some($it) = any.downcast_ref::<$type>() {
+                    $read;
+                    return codes;
+                })+)+
+            };
+        }
+        macro_rules! partitions {
+            ($topics:expr, $name:ident, $partitions:ident, $index:ident) => {
+                for topic in $topics {
+                    for it in &topic.$partitions {
+                        codes.add(name(&topic.$name), Some(it.$index), it.error_code);
+                    }
+                }
+            };
+        }
+        by_type! {
+            CreateTopicsResponse(it) => {
+                if it.unknown_tagged_fields.contains_key(&tag::UNDELETE) {
+                    let outcome = client::undelete::outcome::<serde_json::Value>(it, "");
+                    codes.whole = Some(outcome.map_or_else(|refusal| refusal.code.code(), |_| 0));
+                }
+                codes.add_all(it.topics.iter().map(|it| (name(&it.name), it.error_code)))
+            },
+            CreatePartitionsResponse(it) => codes.add_all(it.results.iter().map(|it| (name(&it.name), it.error_code))),
+            DeleteTopicsResponse(it) => {
+                codes.add_all(it.responses.iter().map(|it| (ResultKey::TopicId(it.topic_id), it.error_code)));
+                codes.add_all(it.responses.iter().filter_map(|it| Some((name(it.name.as_ref()?), it.error_code))))
+            },
+            DeleteRecordsResponse(it) => partitions!(&it.topics, name, partitions, partition_index),
+            ElectLeadersResponse(it) => {
+                codes.whole = Some(it.error_code);
+                partitions!(&it.replica_election_results, topic, partition_result, partition_id);
+                add_elected(it, changes)
+            },
+            AlterPartitionReassignmentsResponse(it) => {
+                // A controller without the balancer ignores a call to it, and reports no error.
+                let is_ignored = it.error_code == 0 && it.responses.is_empty() && !it.unknown_tagged_fields.contains_key(&tag::BALANCER);
+                codes.whole = Some(if is_ignored { ErrorCode::UnsupportedVersion.code() } else { it.error_code });
+                partitions!(&it.responses, name, partitions, partition_index)
+            },
+            AlterReplicaLogDirsResponse(it) => partitions!(&it.results, topic_name, partitions, partition_index),
+            WriteTxnMarkersResponse(it) => partitions!(it.markers.iter().flat_map(|it| &it.topics), name, partitions, partition_index),
+            DeleteGroupsResponse(it) => codes.add_all(it.results.iter().map(|it| (name(&it.group_id), it.error_code))),
+            OffsetCommitResponse(it) => for topic in &it.topics {
+                for it in &topic.partitions {
+                    codes.add(name(&topic.name), Some(it.partition_index), it.error_code);
+                    codes.add(ResultKey::TopicId(topic.topic_id), Some(it.partition_index), it.error_code);
+                }
+            },
+            OffsetDeleteResponse(it) => {
+                codes.whole = Some(it.error_code);
+                partitions!(&it.topics, name, partitions, partition_index)
+            },
+            AlterShareGroupOffsetsResponse(it) => {
+                codes.whole = Some(it.error_code);
+                partitions!(&it.responses, topic_name, partitions, partition_index)
+            },
+            DeleteShareGroupOffsetsResponse(it) => {
+                codes.whole = Some(it.error_code);
+                codes.add_all(it.responses.iter().map(|it| (name(&it.topic_name), it.error_code)))
+            },
+            AlterConfigsResponse | IncrementalAlterConfigsResponse(it) => codes.add_in_order(it.responses.iter().map(|it| it.error_code)),
+            AlterClientQuotasResponse(it) => codes.add_all(it.entries.iter().map(|entry| {
+                let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
+                (ResultKey::Name(changes::entity(parts)), entry.error_code)
+            })),
+            CreateAclsResponse(it) => codes.add_in_order(it.results.iter().map(|it| it.error_code)),
+            DeleteAclsResponse(it) => {
+                codes.add_in_order(it.filter_results.iter().map(|it| it.error_code));
+                replace_filters(it, changes)
+            },
+            AlterUserScramCredentialsResponse(it) => codes.add_all(it.results.iter().map(|it| (name(&it.user), it.error_code))),
+            CreateDelegationTokenResponse(it) => {
+                codes.whole = Some(it.error_code);
+                for change in changes.iter_mut() {
+                    change.resource = it.token_id.clone();
+                    change.values.insert(0, (None, pair("owner", &format!("{}:{}", it.principal_type, it.principal_name)).into()));
+                }
+            },
+        }
+        // Every other request succeeds or fails as a whole.
+        let whole = codes.whole.insert(0);
+        response.each_error(&mut |code, _: NamedResource<'_>| *whole = code.code());
+        codes
+    }
+
+    /// Groups the values of a change by their error codes. `None` means that the response has no code for them.
+    pub(super) fn group(&self, change: &RequestedChange) -> BTreeMap<Option<i16>, Vec<String>> {
+        let result = |partition| self.results.get(&(change.key.clone(), partition)).copied();
+        let common = change.values.iter().filter(|(partition, _)| partition.is_none());
+        let common: Vec<String> = common.map(|(_, value)| value.to_string()).collect();
+        let mut groups = BTreeMap::new();
+        for (partition, value) in change.values.iter().filter(|(partition, _)| partition.is_some())
+        {
+            let values = groups.entry(result(*partition).or(self.whole));
+            values.or_insert_with(|| common.clone()).push(value.to_string());
+        }
+        if groups.is_empty() && !change.needs_partitions {
+            groups.insert(result(None).or(self.whole), common);
+        }
+        groups
+    }
+
+    /// A request may repeat a resource. A success then prevails, so that a client cannot hide a change behind a refusal.
+    fn add(&mut self, key: ResultKey, partition: Option<i32>, code: i16) {
+        let known = self.results.entry((key, partition)).or_insert(code);
+        if code == 0 {
+            *known = 0;
+        }
+    }
+
+    fn add_all(&mut self, results: impl Iterator<Item = (ResultKey, i16)>) {
+        results.for_each(|(key, code)| self.add(key, None, code));
+    }
+
+    fn add_in_order(&mut self, codes: impl Iterator<Item = i16>) {
+        self.add_all(codes.enumerate().map(|(at, code)| (ResultKey::Position(at), code)));
+    }
+}
+
+fn name(name: &StrBytes) -> ResultKey {
+    ResultKey::Name(name.clone())
+}
+
+/// Adds the partitions that an election in the whole cluster has concerned.
+fn add_elected(response: &ElectLeadersResponse, changes: &mut Vec<RequestedChange>) {
+    let Some(in_cluster) = changes.first().filter(|it| it.resource_type == "cluster") else {
+        return;
+    };
+    let election = String::from_iter(in_cluster.values.iter().map(|(_, value)| &**value));
+    changes.extend(response.replica_election_results.iter().map(|topic| {
+        let partitions = topic.partition_result.iter().map(|it| (it.partition_id, &election));
+        changes::topic(&topic.topic).partitions(partitions)
+    }));
+}
+
+/// Replaces each filter by the ACLs that it has deleted, if there are any.
+fn replace_filters(response: &DeleteAclsResponse, changes: &mut Vec<RequestedChange>) {
+    for (at, mut filter) in std::mem::take(changes).into_iter().enumerate() {
+        let result = response.filter_results.get(at).filter(|it| it.error_code == 0);
+        let deleted = result.iter().flat_map(|it| &it.matching_acls);
+        changes.extend(deleted.map(|it| {
+            let codes = [it.resource_type, it.pattern_type, it.operation, it.permission_type];
+            let acl = changes::acl(codes, [&it.resource_name, &it.principal, &it.host].map(Some));
+            RequestedChange { key: filter.key.clone(), ..acl }
+        }));
+        if result.is_none_or(|it| it.matching_acls.is_empty()) {
+            filter.values.extend(result.map(|_| (None, "matches=0".into())));
+            changes.push(filter);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::delete_records_response::{
+        DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+    };
+
+    use super::*;
+
+    #[test]
+    fn each_partition_has_its_own_outcome_and_a_repeat_hides_no_success() {
+        let results = [(0, 0), (1, 1), (2, 0), (2, 1)].map(|(index, code)| {
+            DeleteRecordsPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(code)
+        });
+        let topic = DeleteRecordsTopicResult::default()
+            .with_name(TopicName("t".into()))
+            .with_partitions(results.into());
+        let response = DeleteRecordsResponse::default().with_topics(vec![topic]);
+        let change = changes::topic(&"t".into()).partitions((0..4).map(|index| (index, 9)));
+        let groups = ResponseCodes::read(&response, &mut Vec::new()).group(&change);
+        let groups: Vec<_> =
+            groups.iter().map(|(code, it)| format!("{code:?} {}", it.join(" "))).collect();
+        assert_eq!(groups, ["None 3=9", "Some(0) 0=9 2=9", "Some(1) 1=9"]);
+    }
+}

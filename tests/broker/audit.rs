@@ -1,0 +1,311 @@
+//! The audit log, as the JSON lines of real nodes and as the console's page.
+
+use std::{collections::BTreeSet, process::Command};
+
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterConfigsRequest, AlterUserScramCredentialsRequest,
+    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
+    GroupId, MetadataRequest, OffsetCommitRequest, UpdateFeaturesRequest,
+    alter_client_quotas_request::{EntityData, EntryData, OpData},
+    alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    alter_user_scram_credentials_request::ScramCredentialUpsertion,
+    create_partitions_request::CreatePartitionsTopic,
+    metadata_request::MetadataRequestTopic,
+    offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+    update_features_request::FeatureUpdateKey,
+};
+use protocol::api::{ApiKey, versions};
+use serde_json::Value;
+
+use crate::{
+    common::{
+        Client, TestBroker,
+        http::{CONSOLE, Http, REGISTRY},
+        nodes::{BROKER, Nodes},
+        topic_name,
+        wait::{until, until_equal},
+    },
+    console::until_shown,
+    rights::requests::{TOPIC, of_brokers},
+};
+
+/// An API whose name begins with one of these changes the cluster, unless only nodes send it.
+const VERBS: &str = "AddRaft Alter Create Delete Elect Expire Incremental OffsetDelete Remove Renew Unregister Update WriteTxn";
+
+#[test]
+fn every_api_that_changes_the_cluster_has_a_line_and_no_other_has() {
+    let nodes = lone_node();
+    let mut client = nodes.client(1);
+    client.create_topic(TOPIC, 1);
+    let topic_id = client.call(12, &metadata(TOPIC)).topics[0].topic_id;
+    let validating = [
+        "AlterClientQuotas",
+        "AlterConfigs",
+        "CreatePartitions",
+        "IncrementalAlterConfigs",
+        "UpdateFeatures",
+    ];
+    for row in of_brokers(topic_id) {
+        (row.ask)(&mut nodes.client(1));
+    }
+    assert!(validating.iter().all(|it| changes(&nodes, 1, it).is_empty()), "{}", nodes.log(1));
+
+    let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
+    let limit = OpData::default().with_key("producer_byte_rate".into()).with_value(1e6);
+    let quota = EntryData::default().with_entity(vec![entity]).with_ops(vec![limit]);
+    client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![quota]));
+    client.call(2, &replace_configs(2, TOPIC, &[]));
+    client.configure(2, TOPIC, &[("retention.ms", "1000")]);
+    let more = CreatePartitionsTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_count(2)
+        .with_assignments(None);
+    client.call(
+        3,
+        &CreatePartitionsRequest::default().with_timeout_ms(60_000).with_topics(vec![more]),
+    );
+    let update = FeatureUpdateKey::default().with_feature("missing".into()).with_upgrade_type(1);
+    client.call(
+        1,
+        &UpdateFeaturesRequest::default()
+            .with_timeout_ms(60_000)
+            .with_feature_updates(vec![update]),
+    );
+
+    let is_of_nodes = |key: &ApiKey| {
+        versions::OF_CONTROLLERS_ALONE.contains(key) || *key == ApiKey::DeleteShareGroupState
+    };
+    let apis = versions::SERVED.iter().map(|(key, _)| *key).filter(|key| !is_of_nodes(key));
+    let names = apis.map(|key| format!("{key:?}"));
+    let changing: BTreeSet<String> =
+        names.filter(|name| VERBS.split(' ').any(|verb| name.starts_with(verb))).collect();
+    let of_clients =
+        lines(&nodes, 1).into_iter().filter(|line| line["principal"] == "User:ANONYMOUS");
+    assert_eq!(BTreeSet::from_iter(of_clients.map(|line| text(&line["operation"]))), changing);
+    assert_eq!(
+        changes(&nodes, 1, "AlterClientQuotas"),
+        ["quota user=[default]: producer_byte_rate=1000000 succeeded"]
+    );
+    assert_eq!(changes(&nodes, 1, "CreatePartitions"), ["topic the-topic: partitions=2 succeeded"]);
+    assert_eq!(
+        changes(&nodes, 1, "DeleteTopics"),
+        ["topic missing:  refused UnknownTopicOrPartition"]
+    );
+}
+
+#[test]
+fn a_forwarded_change_has_one_line_with_its_client() {
+    let mut nodes = json_nodes();
+    nodes.has_broker_alone = true;
+    nodes.start_all();
+    let console = nodes.free_address(BROKER);
+    nodes.start_but(BROKER, &[&format!("sordini.console.listener={console}")]);
+    nodes.create("orders", BROKER);
+    let mut client = Client::connect_from([127, 0, 0, 9].into(), nodes.addresses(BROKER)[0]);
+    client.configure(2, "orders", &[("retention.ms", "1000")]);
+    client.call(12, &metadata("on-demand"));
+
+    let of_all_nodes =
+        |operation: &str| {
+            let lines = (1..=BROKER).flat_map(|id| lines(&nodes, id));
+            let lines = lines.filter(|line| line["operation"] == operation);
+            Vec::from_iter(lines.map(|line| {
+                format!("{} {}", text(&line["client_address"]), text(&line["resource"]))
+            }))
+        };
+    assert_eq!(of_all_nodes("IncrementalAlterConfigs"), ["127.0.0.9 orders"]);
+    until_equal(|| of_all_nodes("AutoCreateTopics"), vec!["127.0.0.9 on-demand".to_owned()]);
+    assert!(of_all_nodes("CreateTopics").iter().all(|it| it.ends_with(" orders")));
+    // The console cannot query a pure controller, so the broker has kept a copy.
+    until_shown(
+        &Http::new(console),
+        "/access/audit?q=retention",
+        "127.0.0.9 IncrementalAlterConfigs",
+    );
+}
+
+#[test]
+fn no_secret_is_logged() {
+    let nodes = lone_node();
+    let mut client = nodes.client(1);
+    let keys =
+        ["ssl.key.password", "listener.name.plaintext.plain.sasl.jaas.config", "unknown.key"];
+    client.call(2, &replace_configs(4, "1", &keys.map(|key| (key, "hunter2"))));
+    let password = ScramCredentialUpsertion::default()
+        .with_name("alice".into())
+        .with_mechanism(1)
+        .with_iterations(4096)
+        .with_salt("hunter2".into())
+        .with_salted_password("hunter2-hunter2-hunter2-hunter2-".into());
+    client.call(0, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![password]));
+
+    assert_eq!(changes(&nodes, 1, "AlterConfigs")[0].matches("=[hidden]").count(), keys.len());
+    let expected = "user alice: set SCRAM-SHA-256 with 4096 iterations succeeded";
+    assert_eq!(changes(&nodes, 1, "AlterUserScramCredentials"), [expected]);
+    assert!(!nodes.log(1).contains("hunter2"));
+}
+
+#[test]
+fn a_flood_of_refusals_is_cut_and_a_change_after_it_is_logged() {
+    let nodes = lone_node();
+    let mut client = nodes.client(1);
+    nodes.create("orders", 1);
+    commit(&mut client, 1);
+    let mut groups =
+        Vec::from_iter((0..2000).map(|at| GroupId(format!("{at}\n\"forged\"").into())));
+    groups.push(GroupId("billing".into()));
+    client.call(2, &DeleteGroupsRequest::default().with_groups_names(groups));
+    let logged = changes(&nodes, 1, "DeleteGroups");
+    // A new minute may begin during the request.
+    assert!((51..=101).contains(&logged.len()), "{}", logged.len());
+    assert!(logged[0].starts_with("group 0\n\"forged\":  refused"), "{}", logged[0]);
+    assert_eq!(logged[logged.len() - 1], "group billing:  succeeded");
+}
+
+#[test]
+fn a_reset_is_logged_and_the_commits_of_a_consumer_are_not() {
+    let nodes = lone_node();
+    let mut client = nodes.client(1);
+    nodes.create("orders", 1);
+    commit(&mut client, 1);
+    client.call(5, &DescribeGroupsRequest::default().with_groups(vec![GroupId("billing".into())]));
+    (2..10).for_each(|offset| commit(&mut client, offset));
+
+    let address = nodes.addresses(1)[0];
+    let reset = format!(
+        "groups -b {address} --reset-offsets --group billing --topic orders --to-earliest --execute"
+    );
+    let output = Command::new(&nodes.program).env_clear().args(reset.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let expected =
+        [2, 0].map(|offset| format!("group billing: topic=orders, 0={offset} succeeded"));
+    assert_eq!(changes(&nodes, 1, "OffsetCommit"), expected);
+}
+
+#[test]
+fn the_console_shows_who_has_changed_a_setting_or_a_schema() {
+    let broker = TestBroker::start_with(&[CONSOLE, REGISTRY]);
+    let mut client = broker.client();
+    client.create_topic("orders", 1);
+    client.configure(2, "orders", &[("retention.ms", "1000")]);
+    let registry = broker.registry().with("User-Agent", "<deploy>");
+    for _ in 0..3 {
+        registry.register("orders-value", "AVRO", r#""string""#);
+    }
+    assert_eq!(registry.call("DELETE", "/subjects/orders-key", "").status, 404);
+
+    let console = broker.console();
+    assert!(console.get("/topic/settings?name=orders").body.contains("/access/audit?q=orders"));
+    let setting = "User:ANONYMOUS test at 127.0.0.1 IncrementalAlterConfigs topic orders retention.ms=1000 succeeded";
+    let page = until_shown(&console, "/access/audit?q=orders", setting);
+    assert_eq!(
+        page.matches("<deploy> at 127.0.0.1 RegisterSchema subject orders-value").count(),
+        1,
+        "{page}"
+    );
+    assert!(page.contains("DeleteSubject subject orders-key refused 40401"), "{page}");
+}
+
+#[test]
+fn the_balancer_and_the_controller_name_themselves() {
+    let often = ("leader.imbalance.check.interval.seconds", "1");
+    let first = TestBroker::start_with_controller(&[CONSOLE, often]);
+    let _second = first.join(&[]);
+    let (console, mut client) = (first.console(), first.client());
+    client.create_topic_replicated("orders", &[1, 2], &[]);
+    client.reassign("orders", 1, &[2, 1]);
+    until_shown(
+        &console,
+        "/access/audit",
+        "controller ElectLeaders topic orders 0=preferred replica 2 succeeded",
+    );
+
+    let drain = format!("cluster decommission --id 2 -b {}", first.address);
+    client.reassign("orders", 1, &[2]);
+    let output = Command::new(env!("CARGO_BIN_EXE_sordini"))
+        .env_clear()
+        .args(drain.split(' '))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    until_shown(&console, "/access/audit", "DecommissionBroker broker 2");
+    until_shown(
+        &console,
+        "/access/audit",
+        "balancer AlterPartitionReassignments topic orders 0=[1]",
+    );
+}
+
+fn json_nodes() -> Nodes {
+    let mut nodes = Nodes::new();
+    nodes.environment.push(("SORDINI_LOG_FORMAT", "json"));
+    nodes
+}
+
+fn lone_node() -> Nodes {
+    let mut nodes = json_nodes();
+    nodes.start_alone(1);
+    nodes
+}
+
+/// The fields of a node's lines in the audit log.
+fn lines(nodes: &Nodes, id: i32) -> Vec<Value> {
+    let log = nodes.log(id);
+    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    lines
+        .filter(|line| line["target"] == "sordini::audit")
+        .map(|line| line["fields"].clone())
+        .collect()
+}
+
+/// The lines of one operation, each as `resource_type resource: values outcome error`.
+fn changes(nodes: &Nodes, id: i32, operation: &str) -> Vec<String> {
+    let lines = lines(nodes, id).into_iter().filter(|line| line["operation"] == operation);
+    let summary = |line: Value| {
+        let fields = ["resource_type", "resource", "values", "outcome", "error"];
+        let [kind, resource, values, outcome, error] = fields.map(|field| text(&line[field]));
+        format!("{kind} {resource}: {values} {outcome} {error}").trim_end().to_owned()
+    };
+    lines.map(summary).collect()
+}
+
+fn text(field: &Value) -> String {
+    field.as_str().unwrap_or_default().to_owned()
+}
+
+fn metadata(topic: &str) -> MetadataRequest {
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true)
+}
+
+fn replace_configs(
+    kind: i8,
+    name: &'static str,
+    configs: &[(&'static str, &'static str)],
+) -> AlterConfigsRequest {
+    let config = |&(key, value): &(&'static str, &'static str)| {
+        AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(name.into())
+        .with_configs(configs.iter().map(config).collect());
+    AlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+/// Commits an offset of `orders-0` for the group `billing`, as a consumer with `assign()` does.
+fn commit(client: &mut Client, offset: i64) {
+    until(|| {
+        client.call(3, &FindCoordinatorRequest::default().with_key("billing".into())).error_code
+            == 0
+    });
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("orders"))
+        .with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId("billing".into()))
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(vec![topic]);
+    until(|| client.call(8, &request).topics[0].partitions[0].error_code == 0);
+}
