@@ -208,8 +208,7 @@ impl Command {
         let result = runtime.block_on(dispatch(self, &mut console));
         // A thread that waits for standard input or for a name server must not hold up the end.
         runtime.shutdown_background();
-        let is_refused = matches!(result, Err(Failure::Client(client::Error::Refused(_))));
-        let printed = console.finish(result.is_ok() || is_refused && manner.refusal_is_success);
+        let printed = console.finish(result.is_ok());
         conclude(result.and(printed), &manner, name, &mut console)
     }
 
@@ -307,8 +306,9 @@ fn conclude(
             return failure;
         }
         Err(Failure::Client(client::Error::Refused(refusal))) => {
-            let code = if manner.refusal_is_success { ExitCode::SUCCESS } else { failure };
-            (refusal.to_string(), code)
+            // No script expects Kafka's exit code with `--json`, and one that reads JSON must learn that there is none.
+            let is_success = manner.refusal_is_success && !console.is_json();
+            (refusal.to_string(), if is_success { ExitCode::SUCCESS } else { failure })
         }
         Err(Failure::Client(err)) => (err.to_string(), failure),
         Err(Failure::Refused(text)) => {

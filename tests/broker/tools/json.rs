@@ -54,18 +54,18 @@ fn nothing_found_is_an_empty_array() {
 }
 
 #[test]
-fn errors_go_to_standard_error_with_the_exit_code_of_the_text() {
+fn a_command_that_fails_prints_no_document_and_says_why_on_standard_error() {
     let tools = Tools::start(&SETTINGS);
-    for (command, printed, error) in [
-        ("topics --describe --topic nosuch", "", "does not exist"),
-        ("acls --list", "", "Error while executing ACL command"),
-        ("streams-groups --describe --group nosuch", "", "not found"),
-        // Kafka's tools exit with 0 after these.
-        ("groups --describe --group nosuch", "[]\n", "not found"),
-        ("configs --describe --topic nosuch", "[]\n", "doesn't exist"),
+    for (command, error) in [
+        ("topics --describe --topic nosuch", "does not exist"),
+        ("acls --list", "Error while executing ACL command"),
+        ("streams-groups --describe --group nosuch", "not found"),
+        // Without the option, these two exit with 0, as Kafka's tools do.
+        ("groups --describe --group nosuch", "not found"),
+        ("share-groups --describe --group nosuch --state", "not found"),
     ] {
         let (out, err, code) = tools.run(&format!("{command} --json"));
-        assert_eq!((out.as_str(), code), (printed, tools.run(command).2), "{command}");
+        assert_eq!((out.as_str(), code), ("", 1), "{command}");
         assert!(err.contains(error), "{command}: {err}");
     }
 }

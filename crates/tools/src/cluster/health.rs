@@ -11,7 +11,7 @@ use client::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{Connection, Failure, console::Console};
+use crate::{Connection, Failure, console::Console, json_flag::JsonFlag};
 
 /// The pause between two checks. Each check queries all brokers.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -33,12 +33,12 @@ pub(super) struct Options {
     /// Give up after this time; by default after default.api.timeout.ms, which is a minute
     #[arg(long, value_name = "ms", value_parser = value_parser!(u32).range(1..))]
     timeout: Option<u32>,
-    /// Print one JSON document
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: JsonFlag,
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.json.apply(console);
     let connection = options.connection.guessing();
     let mut settings = connection.settings("sordini-cluster")?;
     let waits = std::mem::take(&mut settings.waits);
@@ -66,8 +66,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Report::unknown(format!("No broker has reported within {} ms.", limit.as_millis()))
     });
 
-    let printed = if options.json { print_json(&report, console) } else { print(&report, console) };
-    let printed = printed.and_then(|()| console.flush());
+    let printed = print(&report, console).and_then(|()| console.flush());
     // A reader that closes standard output early, as `head` does, must not turn a failure into exit code 0.
     match report.status {
         Status::Healthy => printed,
@@ -87,6 +86,7 @@ async fn check(servers: &str, settings: &Settings) -> Result<Report, Error> {
 }
 
 fn print(report: &Report, console: &mut Console) -> Result<(), Failure> {
+    console.document(&String::from_utf8_lossy(&report.encode()));
     let status = match report.status {
         Status::Healthy => "healthy",
         Status::Unhealthy => "unhealthy",
@@ -100,9 +100,4 @@ fn print(report: &Report, console: &mut Console) -> Result<(), Failure> {
     }
     console.line("")?;
     report.findings.iter().try_for_each(|it| console.line(&format!("{}: {}", it.level, it.message)))
-}
-
-fn print_json(report: &Report, console: &mut Console) -> Result<(), Failure> {
-    console.bytes(&report.encode())?;
-    console.line("")
 }
