@@ -345,8 +345,8 @@ impl Partition {
         true
     }
 
-    /// Updates whether the end of a tiered log is confirmed. A replica that leaves the ISR misses committed records from then on, and a
-    /// follower that joins it has them all.
+    /// Tracks whether remote storage may have records beyond the end of this tiered log. That is possible once the replica has left the
+    /// ISR, so it must not serve as the leader without a check. A follower that joins the ISR has all committed records, and needs none.
     fn update_tiered_end(&self, before: &Leadership, after: &Leadership) {
         let node_id = self.leadership.node_id();
         let was_in_isr = before.isr.contains(&node_id);
@@ -440,7 +440,7 @@ impl Partition {
         self.apply_tiered_retention(0, now)
     }
 
-    /// Applies retention as [`Self::retain`] does, to a partition whose records below `copied_end` are in remote storage.
+    /// Applies retention as [`Self::apply_retention`] does, to a partition whose records below `copied_end` are in remote storage.
     pub fn apply_tiered_retention(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
         let deleted_count = self.log().retain_copied(self.high_watermark(), copied_end, now)?;
         if 0 < deleted_count {

@@ -15,9 +15,9 @@
 //! recovery-point-offset-checkpoint      the offset below which each log is flushed
 //! log-start-offset-checkpoint           the offset below which records were deleted by request
 //! replication-offset-checkpoint         the high watermarks, which the broker writes and reads
-//! .sordini_new_logs                     the logs created since then, if that checkpoint is large
+//! .sordini_new_logs                     new logs that replication-offset-checkpoint lacks, while it is too large to rewrite for each
 //! cleaner-offset-checkpoint             the offset below which each log is compacted
-//! .sordini_note_KEY                     the data that the broker needs to restore renamed logs
+//! .sordini_note_KEY                     the data that the broker needs to restore the logs of a deleted topic
 //! orders-0/                             the folder of a log
 //! orders-0.0123...-delete/              a log that awaits its removal; other suffixes are -future and -stray
 //! ```

@@ -1,7 +1,8 @@
 //! The application of a cluster image, which opens, creates and renames logs until this broker has the replicas that the image assigns.
 //!
 //! - A broker of a cluster rewrites its checkpoints when it deletes a replica, because the next start finds lost logs by them.
-//! - Logs are set aside first, then restored, then opened, because all three may have the same name.
+//! - The logs of removed replicas are renamed first, then those of undeleted topics are restored, and only then are logs opened or created.
+//!   The order matters, because a removed log, a restored log and a new log can have the same name.
 
 use std::{
     cell::LazyCell,
@@ -49,7 +50,7 @@ struct ApplierState {
     /// The newest image whose application has begun.
     image: Option<Arc<ClusterImage>>,
     unclaimed: UnclaimedLogs,
-    /// The next image, which may be the last one again, tries to create the logs that are missing.
+    /// The next call of `apply` tries again to replace lost logs, even if its image has been applied already.
     retries_lost_logs: bool,
 }
 

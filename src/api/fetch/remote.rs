@@ -32,7 +32,7 @@ impl RemoteFetch {
         let tiering = broker.tiering().ok_or(Error::RemoteUnavailable)?;
         let request = RemoteRead {
             offset: position.offset,
-            // The next response may have more room than this one.
+            // The read uses the partition's limit, not the room left in this response: a later response with more room may get the records.
             max_bytes: usize::try_from(position.max_bytes).unwrap_or(0),
             isolation,
         };

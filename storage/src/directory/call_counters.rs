@@ -62,7 +62,7 @@ impl Directory {
         let calls = &self.volume.calls;
         let [appends, flushes, mut probes] =
             [&calls.appends, &calls.flushes, &calls.probes].map(CallCounter::progress);
-        // A probe can wait for a lock of the directory that appends do not need.
+        // A probe can wait for a lock of the directory while appends go on. That is no hang, so their returns count as its progress too.
         probes.returned += appends.returned;
         [appends, flushes, probes]
     }

@@ -1,4 +1,7 @@
-//! The marks that say which records compactions have removed from a log, and from which replicas the log has copied.
+//! The marks that say how far compactions have removed records from a log.
+//!
+//! A follower that has missed a purge (see below) fetches all its records again from another replica. That is a *copy*. The marks also
+//! say how far the copy has got, and how far its source had compacted.
 //!
 //! A compaction removes a tombstone or a transaction marker only after an earlier one has removed the records that it ends. That is a
 //! *purge*. A follower that has those records and never gets the tombstone would keep a deleted key, or serve an aborted record.
@@ -8,7 +11,7 @@
 //!
 //! ```text
 //! 0                    the version of this file
-//! 5000 4200 0 0 0      the marks, in the order of their fields
+//! 5000 4200 0 0 0      compacted_end, purged_end, copied_end, source_cleaned_end, source_epoch
 //! 2b7e1516             a CRC-32C of the lines before
 //! ```
 
@@ -50,9 +53,10 @@ pub(super) struct CompactionMarks {
     compacted_end: i64,
     /// No tombstone or marker is missing from this offset on.
     purged_end: i64,
-    /// The records below this offset come from replicas whose `cleaned_end` was at least `source_cleaned_end`. Purges that end at or below
-    /// that offset therefore cannot concern them.
+    /// The records below this offset were copied from replicas that had compacted at least up to `source_cleaned_end`. No tombstone or
+    /// marker below `source_cleaned_end` deletes or aborts any of them, so it does no harm if a leader has purged those.
     copied_end: i64,
+    /// The offset up to which every source of the copied records had compacted its log.
     source_cleaned_end: i64,
     /// The latest leader epoch of the copy's source. After an unclean election, later epochs have other records at the same offsets.
     source_epoch: i32,
@@ -169,7 +173,7 @@ impl MarksFile {
                     self.add_purge(marks, purged_end);
                 }
                 if marks.compacted_end < end {
-                    // With the high watermark, one write covers the whole backlog.
+                    // The mark jumps to the high watermark, so that a follower that catches up need not rewrite the file for each fetch.
                     marks.compacted_end = high_watermark.max(end);
                 }
             }
@@ -244,7 +248,7 @@ impl CompactionMarks {
         self.source_cleaned_end
     }
 
-    /// Whether the log has finished a copy that the purges of this leader cannot concern.
+    /// Whether the log has finished a copy, and needs none of the tombstones and markers that this leader has purged.
     pub(super) fn is_complete_copy_for(self, leader: PurgeState) -> bool {
         self.copied_end == ALL_COPIED && self.is_unaffected_by_purges_of(leader)
     }
@@ -255,7 +259,7 @@ impl CompactionMarks {
         self.source_epoch = source.latest_epoch;
     }
 
-    /// Goes on with an earlier copy if the purges of this leader cannot concern it, and begins a new copy otherwise.
+    /// Resumes an earlier copy if its records need none of the tombstones and markers that this leader has purged. Otherwise begins anew.
     pub(super) fn resume_or_begin_copy(&mut self, leader: PurgeState) {
         if !self.is_unaffected_by_purges_of(leader) {
             self.begin_copy(leader);
@@ -281,7 +285,8 @@ impl CompactionMarks {
         self.source_cleaned_end = 0;
     }
 
-    /// Whether the purges of this leader cannot concern the copied records.
+    /// Whether the copied records need none of the tombstones and markers that this leader has purged. That is so if their source had
+    /// compacted at least as far as the purges reach, and the purges end in a leader epoch no later than the source's latest.
     fn is_unaffected_by_purges_of(self, leader: PurgeState) -> bool {
         leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
     }

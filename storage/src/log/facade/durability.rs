@@ -87,9 +87,10 @@ impl Log {
     }
 }
 
-/// A clean stop. A directory takes its steps one by one, so that one sync can serve all its logs.
+/// A clean stop. A directory does not call [`Log::close`]: it runs each step for all its logs before the next, so that they share one sync.
 impl Log {
-    /// Completes the files and makes them durable, so that the next start has nothing to recover. No append may follow.
+    /// Seals the active segment, snapshots any loaded producer state, and syncs the files, so that the next start has nothing to recover.
+    /// No append may follow.
     pub fn close(&self) -> Result<(), Error> {
         if self.complete_files()? {
             self.sync_files()?;
@@ -98,7 +99,8 @@ impl Log {
         Ok(())
     }
 
-    /// Completes the files. Returns `false` if they have not changed since the log was opened.
+    /// Seals the active segment and snapshots any loaded producer state. Does nothing and returns `false` if no file has changed since the
+    /// log was opened.
     pub(crate) fn complete_files(&self) -> Result<bool, Error> {
         self.writer()?.complete_files()
     }
