@@ -39,8 +39,8 @@ const SIZE_AND_API_KEY_BYTES: usize = 6;
 /// before the node has started.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size limit in bytes for a request of another controller: an entry of the metadata log can have almost 4 MiB before the records of
-/// one more controller decision, up to 8 MiB, are added to it. A larger request closes the connection.
+/// The size limit in bytes for a request of another controller. A larger request closes the connection. The limit leaves room for the
+/// largest entry of the metadata log: an entry takes decisions until it has 4 MiB, and the last decision can add 8 MiB.
 const REQUEST_SIZE_MAX: usize = 16 << 20;
 
 /// The most connections that a listener holds before the node has started. At this limit it stops accepting.
@@ -178,7 +178,7 @@ impl EarlyAuthenticator {
                 "refused another controller: its principal {principal} is no super user. Add it to super.users of every node"
             );
         }
-        // Super users do not change while the node runs.
+        // The authorization needs no further check, because super users do not change while the node runs.
         is_allowed.then_some(VoterAuthorization { session_end_ms, is_authorized: &|| true })
     }
 }
@@ -241,7 +241,7 @@ async fn accept(
         let authenticator = Arc::clone(&authenticator);
         let tls = listener.tls();
         connections.spawn(async move {
-            // A refused peer reconnects, and its failure is logged once the node has started.
+            // A failed handshake is not logged here. The peer reconnects, and its failure is logged once the node has started.
             let accepted =
                 handshake::accept(socket, tls.as_deref(), authenticator.sasl.is_some()).await;
             let Ok(mut pending) = accepted else {

@@ -149,7 +149,8 @@ pub(crate) fn collect_within(
     to: i64,
     found: &mut Vec<AbortedTxn>,
 ) -> io::Result<Option<bool>> {
-    // The binary search was right if the entries on both sides of its result are intact.
+    // The binary search checks no checksums. Its result is right if the entries on both sides of it are intact, so the reading begins one
+    // entry earlier.
     let mut at = first_entry_ending_from(file, from)?.saturating_sub(1);
     let mut bytes = [0; CHUNK_ENTRIES * ENTRY_SIZE];
     let mut checksum_bytes = [0; CHUNK_ENTRIES * CHECKSUM_SIZE];

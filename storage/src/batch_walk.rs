@@ -37,7 +37,7 @@ pub(crate) struct BatchWalk<'a> {
     /// Bytes that the caller has already read, from the position `preread_position` on.
     preread: &'a [u8],
     preread_position: u64,
-    /// The position and the header of the batch before `position`.
+    /// The position and the header of the *last batch*: the one that the walk has returned most recently, just before `position`.
     last: Option<(u64, BatchHeader)>,
     /// The lowest base offset that `last` could have.
     min_base_offset: i64,
@@ -77,12 +77,13 @@ impl<'a> BatchWalk<'a> {
         }
     }
 
-    /// Lets the walk use bytes that the caller has already read from its start, and limits the read-ahead to `read_ahead_end`.
+    /// Lets the walk use bytes that the caller has already read from the walk's first position on, and limits the read-ahead to
+    /// `read_ahead_end`.
     pub(crate) fn with_preread(self, preread: &'a [u8], read_ahead_end: u64) -> BatchWalk<'a> {
         BatchWalk { preread, read_ahead_end, ..self }
     }
 
-    /// Sets the end offset of the batch before the walk's first one.
+    /// Sets the lowest base offset that the walk's first batch may have, which is the end offset of the batch before it.
     pub(crate) fn with_min_base_offset(self, min_base_offset: i64) -> BatchWalk<'a> {
         BatchWalk { min_base_offset, ..self }
     }
@@ -178,8 +179,8 @@ impl<'a> BatchWalk<'a> {
         Ok((here, here + 1))
     }
 
-    /// Whether the last batch has a wrong base offset, because lower offsets follow it. Compaction leaves gaps, but never that. The walk
-    /// may advance by one batch.
+    /// Whether the last batch has a wrong base offset. A gap before the batch does not show that, because compaction leaves gaps, but lower
+    /// offsets after it do. The walk may advance by one batch.
     pub(crate) fn is_last_batch_misplaced(&mut self) -> Result<bool, Error> {
         let last = self.last.map(|(at, _)| at);
         match self.next() {

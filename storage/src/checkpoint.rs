@@ -95,7 +95,8 @@ pub(crate) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<(i32, 
 
 #[doc(hidden)]
 pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
-    // The file is not always synced when it is replaced, so a power cut may leave only the first digits of the last offset.
+    // A file without a final newline is refused. It is not always synced when it is replaced, so a power cut may leave only the first
+    // digits of the last offset.
     if !content.ends_with(b"\n") {
         return Err(malformed());
     }

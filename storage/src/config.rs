@@ -71,7 +71,7 @@ impl LogSettings {
         Some(LogSettings {
             retention_ms: tiering.local_retention_ms,
             retention_bytes: tiering.local_retention_bytes,
-            // An empty `cleanup.policy` keeps records for ever, but in remote storage.
+            // Local retention applies even with an empty `cleanup.policy`, because remote storage is what keeps those records for ever.
             delete: true,
             ..self.clone()
         })

@@ -54,10 +54,10 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     fn of_blocks(total: u64, usable: u64, block_size: u64) -> Self {
-        // A full XFS sometimes reports a negative count.
+        // A full XFS sometimes reports a negative number of free blocks, which counts as 0.
         let usable = usable.cast_signed().max(0).unsigned_abs();
         Self {
-            // Cloud file systems report sizes near the largest value.
+            // The products saturate, because cloud file systems report sizes near the largest value.
             total: total.saturating_mul(block_size),
             usable: usable.saturating_mul(block_size),
         }
@@ -153,8 +153,8 @@ pub trait File: Send + Sync + fmt::Debug {
         Err(io::ErrorKind::Unsupported.into())
     }
     fn size(&self) -> io::Result<u64>;
-    /// Returns the first position from this one on that may hold data, or `None` if only holes follow. Holes and reserved ranges read as
-    /// zeros.
+    /// Returns the first position from this one on that may hold data, or `None` if only holes follow. Holes and blocks that were allocated
+    /// but never written read as zeros.
     fn next_data(&self, position: u64) -> io::Result<Option<u64>> {
         Ok((position < self.size()?).then_some(position))
     }
@@ -247,7 +247,7 @@ impl Disk for RealDisk {
             let entry = entry?;
             if let Ok(name) = entry.file_name().into_string() {
                 let kind = entry.file_type()?;
-                // Operators move a log to another disk and leave a link, which Apache Kafka follows.
+                // A link to a directory counts as one. Operators move a log to another disk and leave a link, which Apache Kafka follows.
                 let is_dir = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
                 entries.push(DirEntry { name, is_dir });
             }
@@ -445,7 +445,7 @@ impl RealLock {
             .create(true)
             .truncate(false)
             .open(path)?;
-        // Both are small constants, whose type differs between C libraries.
+        // The casts lose nothing: `F_WRLCK` and `SEEK_SET` are small constants, whose type differs between C libraries.
         #[allow(clippy::cast_possible_truncation)]
         let whole = libc::flock {
             l_type: libc::F_WRLCK as libc::c_short,

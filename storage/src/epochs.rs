@@ -63,7 +63,8 @@ impl LeaderEpochCache {
         count.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// Returns the epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
+    /// Returns the epoch that the cache has for the batch's base offset, or else for its last offset. The entries begin at the log start
+    /// offset, which can lie inside the batch.
     pub(crate) fn epoch_of(&self, batch: &BatchHeader) -> Option<i32> {
         self.at(batch.base_offset).or_else(|| self.at(batch.last_offset()))
     }
@@ -84,7 +85,8 @@ impl LeaderEpochCache {
         !self.contradicts(batch) || self.entries.get(next).is_some_and(is_between)
     }
 
-    /// Returns a copy in which `found` replaces the entries for these offsets.
+    /// Returns a copy of the cache in which `found`, the epochs that were read from the batches at `offsets`, replaces the entries for
+    /// those offsets.
     pub(crate) fn corrected(
         &self,
         offsets: &Range<i64>,

@@ -112,7 +112,8 @@ impl BatchWalk<'_> {
         })))
     }
 
-    /// Whether damage has raised the base offset of the last batch: it overlaps the next batch, but would fit into the gap before that.
+    /// Whether damage has raised the base offset of `last`, the batch that the walk has just returned. It then overlaps the next batch,
+    /// although it would fit between its two neighbours.
     pub(crate) fn has_corrupt_base_offset(&mut self, last: &BatchHeader) -> Result<bool, Error> {
         if last.base_offset <= self.min_base_offset {
             return Ok(false);
@@ -127,7 +128,8 @@ impl BatchWalk<'_> {
         }
     }
 
-    /// Whether the last batch contradicts `epochs`, and neither neighbour does. If one does too, the checkpoint is wrong.
+    /// Whether `last`, the batch that the walk has just returned, contradicts `epochs` while neither neighbour does. If a neighbour
+    /// contradicts them too, the damage is in the checkpoint of the epochs and not in the batch.
     pub(crate) fn has_corrupt_epoch(
         &mut self,
         at: u64,

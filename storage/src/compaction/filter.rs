@@ -13,7 +13,7 @@ use super::offsets::KeyHasher;
 pub(crate) struct BatchStatus {
     /// The batch's transaction was aborted, or the batch is the marker of a transaction that has no records left.
     pub(crate) is_obsolete: bool,
-    /// The header stays even if no record does, because it holds its producer's last sequence or the end of the log.
+    /// The header stays even if no record does, because it holds its producer's last sequence or the end of the compacted range.
     pub(crate) keeps_header: bool,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn filter(
         counts.read += u64::from(header.record_count.unsigned_abs());
         return Ok(without_records(header, status));
     }
-    // This bitmap has a bit for each record.
+    // This bitmap has a bit for each record, which is set if the record stays.
     let mut kept: Vec<u64> = Vec::new();
     let mut read_count = 0_usize;
     let mut kept_count = 0;
@@ -129,7 +129,8 @@ pub(crate) fn filter(
         builder = builder.delete_horizon(expiry.now.saturating_add(expiry.delete_retention_ms));
     }
     let is_kept = |at: usize| kept.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1);
-    // The producer may have compressed better, and a horizon lengthens each record's timestamp.
+    // The new batch may be larger than the old one: the producer may have compressed better, and a delete horizon lengthens each record's
+    // timestamp delta.
     let size_max = memory::decompression_max() + 2 * header.size;
     Ok(match scanner.retain(builder, &is_kept, size_max)? {
         Some(part) => FilteredBatch::Part(part.bytes().clone()),

@@ -28,7 +28,7 @@ pub struct DirtyRange {
     pub end: i64,
     pub clean_bytes: u64,
     pub dirty_bytes: u64,
-    /// The time by which the oldest dirty record has exceeded `max.compaction.lag.ms`.
+    /// How long ago the oldest dirty record exceeded `max.compaction.lag.ms`, or 0 if it has not.
     pub overdue_ms: i64,
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn dirty(
     segments: &[SegmentSummary],
     bounds: CompactionBounds,
 ) -> DirtyRange {
-    // After a deletion or a truncation, the offset may lie outside the log. The whole log then counts as dirty.
+    // After a deletion or a truncation, `cleaned` may lie outside the log. The whole log then counts as dirty.
     let first_dirty = cleaned
         .filter(|cleaned| (bounds.start_offset..=bounds.end_offset).contains(cleaned))
         .unwrap_or(bounds.start_offset);

@@ -58,7 +58,8 @@ impl CleanedTransactions {
         }
     }
 
-    /// Applies the next control batch, which is `None` unless it is or was a marker. Returns whether its transaction has no records left.
+    /// Applies the next control batch, and returns whether its transaction has no records left. `marker` is `None` if the batch neither
+    /// holds a transaction marker nor has been emptied by a compaction.
     pub(crate) fn on_control_batch(
         &mut self,
         header: &BatchHeader,

@@ -83,8 +83,8 @@ impl Directory {
         result
     }
 
-    /// Gives logs their names back, durably, so that [`Self::load_log`] finds them. Returns the renamed logs. A log is skipped if its
-    /// folder is gone or its name is taken.
+    /// Gives logs their names back, durably, so that [`Self::load_log`] finds them. Returns the logs that were restored. A log is skipped
+    /// if its folder is gone or its name is taken.
     pub fn restore_logs(&self, mut logs: Vec<RestorableLog>) -> Result<Vec<RestorableLog>, Error> {
         self.volume.check_online()?;
         let disk = &*self.volume.disk;

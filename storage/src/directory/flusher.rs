@@ -134,7 +134,8 @@ impl Volume {
 
     pub(super) fn queue_checkpoint(&self, checkpoint: JournalCheckpoint) {
         let mut queue = self.flusher.queue();
-        // A clean shutdown flushes all logs itself. Any other leaves the journal to the next start.
+        // The checkpoint is dropped once the queue is closed. A clean shutdown flushes all logs itself, and any other shutdown leaves the
+        // journal to the next start.
         queue.checkpoint = Some(checkpoint).filter(|_| !queue.is_closed);
         self.flusher.writeback_queued.notify_all();
     }

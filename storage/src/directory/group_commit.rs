@@ -55,7 +55,8 @@ const FLUSHED_LOGS_MAX: usize = 1000;
 pub(super) struct CommitJournal {
     /// A commit holds this lock from its first entry until its logs have noted the sync.
     files: Mutex<JournalFiles>,
-    /// This lock is taken before `files`, so that a log that leaves the journal gets `files` between two commits.
+    /// A thread holds this lock while it waits for `files`. The next commit therefore cannot overtake a log that waits to leave the
+    /// journal.
     turnstile: Mutex<()>,
     /// The newest generation that no replay reads any more.
     retired_generation: AtomicU64,
@@ -133,7 +134,8 @@ impl Volume {
             .filter(|lock| FLUSHED_LOGS_MAX < logs.len() && lock.reports_failed_writes())
         {
             Some(lock) => self.check_io("sync", &self.root, lock.sync_filesystem())?,
-            // A failure takes the directory offline. A log that is gone has left the journal.
+            // The results are ignored: a failure takes the directory offline, which is checked below, and a log that is gone has left the
+            // journal.
             None => in_parallel(logs, |log| drop(log.is_in_journal().then(|| log.flush()))),
         }
         self.check_online()?;

@@ -21,8 +21,8 @@ use crate::{
     mutex::lock,
 };
 
-/// Below this many logs, a new log is added to the checkpoint of high watermarks at once. The fsync then costs more than the lines, and
-/// Apache Kafka reads only that file. With more logs, it is added to `.sordini_new_logs`.
+/// Below this many logs, a new log is added to the checkpoint of high watermarks at once, because Apache Kafka reads only that file, and
+/// rewriting so few lines costs less than the fsync. With more logs, a new log is added to `.sordini_new_logs`.
 const REWRITTEN_LOGS_MAX: usize = 1000;
 
 /// The checkpointed offsets of all logs in a directory.
@@ -30,15 +30,15 @@ const REWRITTEN_LOGS_MAX: usize = 1000;
 pub(super) struct LogPositions {
     recovery_points: OffsetCheckpoint,
     start_offsets: OffsetCheckpoint,
-    /// The start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost the
-    /// state of its producers, and would append their retries again.
+    /// The start offsets that are not checkpointed until their log is flushed that far. Otherwise a power cut could leave a log that ends
+    /// before its start offset. That log would have lost the state of its producers, and would append their retries again.
     unflushed_starts: OffsetsByLog,
     /// The offsets below which the logs are compacted.
     cleaned: OffsetCheckpoint,
     /// The high watermarks, as the broker has last reported them.
     high_watermarks: OffsetCheckpoint,
-    /// The logs that were created since that report, with offset 0. It is used if `high_watermarks` is too large to be rewritten for each
-    /// new log.
+    /// The logs that were created since the last report of the high watermarks, each with offset 0. This checkpoint is used if
+    /// `high_watermarks` is too large to be rewritten for each new log.
     new_logs: OffsetCheckpoint,
     /// The log is not in a [`super::Directory`], so no checkpoint is written. Its owner stores the offsets that are needed to reopen it.
     standalone: bool,
@@ -188,7 +188,7 @@ impl Volume {
     /// Notes that the log is flushed below `offset`.
     pub(crate) fn set_recovery_point(&self, log: &Log, offset: i64) {
         let mut positions = self.positions();
-        // The name is read under the lock, because a rename takes the lock afterwards to remove the old name.
+        // The name is read under the lock. A concurrent rename of the log takes the lock later, and so leaves no entry with the old name.
         let name = log.name();
         positions.recovery_points.set(&name, offset);
         positions.advance_start(&name, offset);
@@ -267,8 +267,8 @@ impl Volume {
         self.positions().forget(name);
     }
 
-    /// Removes a log from the files too, so that a new log of this name inherits no offset, even after a crash. A file is rewritten only if
-    /// it names the log, and then loses all forgotten logs.
+    /// Removes a log from the checkpoints in memory and from their files, so that a new log of this name inherits no offset, even after a
+    /// crash. A file is rewritten only if it names the log. It then also loses the other logs that were removed from memory.
     pub(super) fn remove_from_checkpoint_files(&self, name: &str) -> Result<(), Error> {
         self.remove_checkpoint_entries(name);
         ALL_CHECKPOINTS.into_iter().try_for_each(|select| {
@@ -314,7 +314,7 @@ impl Volume {
 
     /// Writes the high watermarks of all logs, if they have changed.
     ///
-    /// `current` is called under the lock, so the lower offset wins if a log is truncated meanwhile.
+    /// `current` is called under the lock of the positions, so that its result cannot undo a concurrent [`Self::lower_checkpoints`].
     pub(super) fn checkpoint_high_watermarks(
         &self,
         current: impl FnOnce() -> OffsetsByLog,

@@ -24,8 +24,8 @@ use crate::{
 
 const NAME: &str = ".sordini_registration";
 
-/// The note keeps only this many incarnation ids, so that a crash loop does not grow it. Without the right id, the directory counts as an
-/// old copy, which is safe.
+/// The note keeps only this many incarnation ids, so that a crash loop does not grow it. If the id of the broker's last registration has
+/// been dropped, the controller treats the directory like a restored backup, which is safe.
 const INCARNATIONS_MAX: usize = 64;
 
 /// The note that a broker writes while it is registered.
@@ -83,7 +83,7 @@ impl Directory {
 }
 
 impl Volume {
-    /// Empties the note, because records of synced topics may be lost.
+    /// Empties the note, so that it no longer claims that any records have survived. The caller has found that synced records may be lost.
     pub(super) fn clear_registration(&self) -> Result<(), Error> {
         self.replace(&self.root.join(NAME), b"")
     }

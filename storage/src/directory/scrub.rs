@@ -1,4 +1,5 @@
-//! A directory's part in the scrub: the signal that a reader has found damage, and the note that the scrub keeps over a restart.
+//! A directory's part in the scrub, the background check of its segments: the signal that a reader has found damage, and the note in which
+//! the scrub keeps its progress over a restart.
 
 use super::Directory;
 use crate::{error::Error, files::read_small};

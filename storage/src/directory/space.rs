@@ -12,6 +12,9 @@
 //!   0                    the metadata log, checkpoints and indexes take the ballast
 //! ```
 //!
+//! The *reserve* is the free space that producers may not use. The *margin* and the *headroom* are derived from it, and are no larger. The
+//! *ballast* is a file that gives up its space when the disk is full.
+//!
 //! Followers continue below the reserve, so that they copy what a leader with an equally full disk has accepted, and stay in the ISR.
 //!
 //! The broker [measures](FileSystem::measure) the free space periodically, and [`MeteredDisk`] subtracts every write in between. Only
@@ -297,7 +300,7 @@ impl FileSystem {
             || self.free.load(Relaxed) - signed_size(size) < self.thresholds().reserve / 4;
         let mut must_wake = false;
         match purpose {
-            // A batch that is larger than the headroom stops no other producer.
+            // All producers are refused only if the space is low. Otherwise the batch is larger than the headroom, and is refused alone.
             WritePurpose::Produce if !fits && self.is_low() && !self.is_full() => {
                 self.refuse_producers(signed_size(size));
                 must_wake = true;
@@ -323,7 +326,8 @@ impl FileSystem {
         is_new
     }
 
-    /// Refuses producers until the refused batch of `size` bytes fits too. Otherwise its retry would begin the next refusal.
+    /// Refuses producers until the margin is free above the reserve, or the `size` bytes of the refused batch if that is more, up to the
+    /// headroom. Otherwise the retry of that batch would begin the next refusal.
     fn refuse_producers(&self, size: i64) {
         let thresholds = self.thresholds();
         let margin = thresholds.margin.max(size.min(thresholds.headroom));
@@ -345,7 +349,8 @@ impl FileSystem {
         0 < self.ticks_to_wait.load(Relaxed)
     }
 
-    /// Resets the allowance, which lets groups and transactions continue for a while after another program has taken the reserve.
+    /// Resets the number of bytes that [`WritePurpose::Internal`] may write below its threshold. This allowance lets groups and
+    /// transactions continue for a while after another program has taken the reserve.
     fn renew_allowance(&self) {
         self.internal_allowance_bytes.store(self.thresholds().reserve / 16, Relaxed);
         self.is_refusing_internal_writes.store(false, Relaxed);

@@ -25,7 +25,7 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     }
     // Without the sync, a power cut can remove the directory with all that was synced in it.
     let created = disk.create_dir(path).and_then(|()| match disk.sync_dir(parent) {
-        // Only a readable directory can be opened for a sync.
+        // The sync is skipped if the parent is not readable, because it cannot be opened then.
         Err(err) if err.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
     });
@@ -35,7 +35,7 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
 /// Whether another process has locked the log directory at `path`.
 pub fn is_in_use(disk: &dyn Disk, path: &Path) -> bool {
     let path = path.join(LOCK);
-    // Taking the lock would create a missing lock file.
+    // The file's existence is checked first, because taking the lock would create a missing lock file.
     disk.size(&path).is_ok()
         && disk.lock(&path).is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
 }

@@ -98,10 +98,10 @@ impl OpenedLogs {
     }
 }
 
-/// A log that was opened.
+/// Weak references to an opened log and to its folder.
 pub(super) struct OpenedLog {
     pub(super) log: Weak<Log>,
-    /// The log's segments hold the folder, and may outlive the log.
+    /// The folder has a reference of its own, because the log's segments hold it, and may outlive the log.
     pub(super) folder: Weak<LogFolder>,
 }
 
@@ -214,7 +214,8 @@ impl Volume {
         result.map_err(|source| self.go_offline(op, path, source))
     }
 
-    /// Takes the directory offline.
+    /// Takes the directory offline because the call `op` has failed, and returns the error for the caller. Only the first failure is
+    /// logged.
     pub(crate) fn go_offline(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
         if !self.is_offline.swap(true, Ordering::AcqRel) {
             if may_have_lost_writes(op, &source) {

@@ -79,7 +79,7 @@ impl CommitFrame {
 
     /// Completes the frame, and returns the whole blocks to write. [`Self::clear`] must follow.
     pub(super) fn seal(&mut self, generation: u64, salt: u64) -> &[u8] {
-        // A frame is smaller than its file.
+        // The size fits into 32 bits, because a frame is smaller than a journal file.
         let size = u32::try_from(self.0.len() - CHECKED_FROM).unwrap_or(u32::MAX);
         let mut header = &mut self.0[size_of::<u32>()..];
         header.put_u32(size);
@@ -92,7 +92,7 @@ impl CommitFrame {
     }
 
     fn put_header(&mut self, log: &str, base_offset: i64, position: u64, size: u32) {
-        // A file's name has at most 255 bytes.
+        // The length fits into 16 bits, because a folder's name has at most 255 bytes.
         self.0.put_u16(u16::try_from(log.len()).unwrap_or(u16::MAX));
         self.0.put_slice(log.as_bytes());
         self.0.put_i64(base_offset);
@@ -128,7 +128,7 @@ pub(super) fn scan<E>(
     let mut is_damaged = false;
     while at + FRAME_HEADER as u64 <= file_size {
         read(&mut header, at)?;
-        // The first frame need not be valid: the later ones then show that it is damaged.
+        // The salt is taken from the first frame even if that frame is invalid. Later frames with this salt then show that it is damaged.
         if at == 0 {
             salt.copy_from_slice(&header[SALT]);
         }

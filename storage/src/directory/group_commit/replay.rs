@@ -73,7 +73,8 @@ fn set_aside(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> 
     Ok(())
 }
 
-/// Removes the files in `order`, which has the older one first. The newer one may revoke its entries, and so must outlast it.
+/// Removes the files in `order`, which has the older file first. The newer file may revoke entries of the older one, and so must outlast
+/// it.
 pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
     for path in order.map(|at| volume.root.join(FILES[at])) {
         match volume.disk.remove_file(&path) {
@@ -169,7 +170,7 @@ fn next_base_offset(volume: &Volume, segment: &Path, base_offset: i64) -> Result
     Ok(offsets.filter(|offset| base_offset < *offset).min().unwrap_or(i64::MAX))
 }
 
-/// Passes the entries of both files to `visit`, each with its number. Returns the files that are damaged.
+/// Passes the entries of both files to `visit`, numbered from 1 in the order in which they were written. Returns the damaged files.
 fn each_entry(
     volume: &Volume,
     order: [usize; 2],
@@ -195,7 +196,8 @@ fn each_entry(
     Ok(damaged)
 }
 
-/// Writes an entry into its segment, unless it does not continue the segment below `end_offset`.
+/// Writes an entry into its segment, unless the entry does not [continue](continues_segment) the segment. `end_offset` is the base offset
+/// of the next segment.
 fn restore(
     volume: &Volume,
     file: &dyn File,
@@ -207,7 +209,8 @@ fn restore(
     if !is_in_segment && !continues_segment(file, entry, end_offset)? {
         return Ok(ReplayOutcome::Unrestored);
     }
-    // After a failed sync the bytes may be in the page cache alone.
+    // Bytes that the segment already has are written again after `PowerLost`. That also stands for a failed sync, after which they may be
+    // in the page cache alone.
     if !is_in_segment || shutdown == ShutdownKind::PowerLost {
         let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
         match &volume.file_system {

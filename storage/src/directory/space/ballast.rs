@@ -87,7 +87,7 @@ impl Ballast {
                 }
             } else if file.size < next || (0 < next && !file.is_allocated) {
                 let before = file.size;
-                // The next call tries again. A failed directory is reported by its logs.
+                // A failure is not reported: the next `resize` tries again, and a failed directory is reported by its logs.
                 let allocated = self.allocate(file, next);
                 file.is_unsupported =
                     allocated.is_err_and(|err| err.kind() == io::ErrorKind::Unsupported);
@@ -98,7 +98,7 @@ impl Ballast {
         grown
     }
 
-    /// Frees space for a write of `size` bytes, unless less than `kept` bytes would be left. Returns whether it has freed any.
+    /// Frees space for a write of `size` bytes, unless less than `kept` bytes of ballast would be left. Returns whether it has freed any.
     pub(super) fn release(&self, size: u64, kept: u64) -> bool {
         let mut files = lock(&self.files);
         let piece = size.max(1).next_multiple_of(PIECE_BYTES);
@@ -124,7 +124,7 @@ impl Ballast {
         self.size.fetch_add(size.saturating_sub(ballast_file.size), Relaxed);
         ballast_file.size = ballast_file.size.max(size);
         if let Some(dir) = ballast_file.path.parent().filter(|_| !ballast_file.is_allocated) {
-            // The journal's replay after a power cut may need the room.
+            // The ballast must survive a power cut, because the replay of the journal may then need its space.
             file.sync()?;
             self.disk.sync_dir(dir)?;
         }

@@ -41,7 +41,8 @@ pub struct MeteredDisk {
 struct MeteredFile {
     file: Box<dyn File>,
     file_system: Arc<FileSystem>,
-    /// Files without records count as metadata: a directory goes offline if one of them cannot be written.
+    /// The class of the file's log. A file without records counts as `Metadata`, and so may use all ballast, because the directory goes
+    /// offline if such a file cannot be written.
     class: LogClass,
 }
 
@@ -199,7 +200,7 @@ impl Disk for MeteredDisk {
         self.retry_with_ballast(to, || self.disk.rename(from, to))
     }
 
-    // A copy-on-write file system needs space even to remove a file.
+    // A removal may use ballast too, because a copy-on-write file system needs space even for that.
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.retry_with_ballast(path, || self.disk.remove_file(path))
     }

@@ -1,7 +1,8 @@
 //! The space that XFS has preallocated, which counts as free.
 //!
-//! XFS gives a growing segment up to its size again in advance. It reports those blocks as used, but takes them back before it refuses a
-//! write. Counting them costs a system call for each segment, so they are counted only when the reported space is not enough.
+//! XFS allocates blocks beyond the end of a growing segment, up to as many as the segment already has. It reports those blocks as used, but
+//! takes them back before it refuses a write. Counting them costs a system call for each segment, so they are counted only when the
+//! reported space is not enough.
 
 use std::{io, ops::RangeInclusive, path::Path, sync::Mutex};
 
