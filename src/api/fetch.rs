@@ -19,15 +19,15 @@
 //!
 //! - With less than `min_bytes`, the response waits up to `max_wait_ms` for more. An error does not wait. Neither does a response that
 //!   cannot grow, because it has reached `max_bytes`, a partition's limit or the end of a segment.
-//! - A large request that holds memory of the budget stops waiting when other requests need that memory.
+//! - A large request that is charged to the [memory budget](crate::broker::budget) stops waiting when other requests need that memory.
 //! - Other tasks read records in [`remote`] storage. A fetch waits for them only while it has nothing else to return, and then for at
 //!   least `remote.fetch.max.wait.ms`. Followers get OFFSET_MOVED_TO_TIERED_STORAGE.
 //!
 //! # Followers
 //!
 //! - A request with a replica id is a follower's. It reads up to the log end offset, and its fetch offset is the follower's own log end
-//!   offset. An append wakes a waiting follower at once. A new high watermark does so only in a session and with
-//!   `replica.selector.class`, because that doubles the follower's fetches (KAFKA-9731).
+//!   offset. An append wakes a waiting follower at once. A new high watermark does so only in a session and with `replica.selector.class`,
+//!   because these wake-ups double the follower's fetches (KAFKA-9731).
 //! - A consumer may also read from a follower, up to the high watermark that the follower knows, and waits there for more. The leader
 //!   redirects consumers to a replica in their own rack if `replica.selector.class` says so (KIP-392).
 //!
@@ -113,7 +113,7 @@ pub(crate) struct DelayedFetch {
     progress: ReadProgress,
     params: FetchParams,
     deadline: Instant,
-    /// The memory that the request holds.
+    /// The request's charges to the [memory budget](crate::broker::budget).
     held_memory: HeldMemory,
     version: i16,
     listener: Arc<str>,

@@ -4,7 +4,8 @@
 //! records that are only here. So the log becomes a stray one first. It is deleted when the partition's replicas are in sync, and its
 //! leader has confirmed that it has the log's last record. If the broker stops before that, the log stays.
 //!
-//! The high watermark would not do in place of the log's end: records above its last checkpoint may have been acknowledged.
+//! The leader must confirm the log's end and not just its high watermark, because records above the checkpointed high watermark may have
+//! been acknowledged.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -78,7 +79,7 @@ impl MovedLogs {
         location: &LogLocation,
     ) -> Option<()> {
         let LogLocation { log, directory } = location;
-        // The removal of a replica raises the leader epoch. Metadata without a later epoch is older than this log.
+        // The removal of a replica raises the leader epoch. Metadata without a later epoch is older than this log, and proves no move.
         self.remote_partition(image, name)
             .filter(|info| log.latest_epoch() < Some(info.leader_epoch))?;
         let size_bytes = log.size();

@@ -28,7 +28,7 @@ impl PendingAssignments {
         self.topic_ids.lock().extend(topic_ids);
     }
 
-    /// Returns the assignments that `image` lacks, and forgets the topics that it has right.
+    /// Returns the assignments that `image` lacks, and forgets the topics whose directories are all correct in `image`.
     pub(super) fn missing_from(
         &self,
         image: &ClusterImage,
@@ -45,7 +45,7 @@ impl PendingAssignments {
                 return false;
             };
             let Some(topic) = image.topic_by_id(topic_id) else {
-                // The image may be older than the topic.
+                // The topic stays pending, because the image may be older than the topic.
                 return true;
             };
             let count_before = assignments.len();

@@ -24,7 +24,7 @@ pub(super) struct RecoveryReports {
     directories: LogDirectories,
     /// The topics with a partition that [wants reports](wants_reports). Receivers are also woken when there is more to report.
     topic_ids: watch::Sender<BTreeSet<Uuid>>,
-    /// The partition epoch in which each of those partitions was synced.
+    /// For each partition that [awaits a sync](awaits_sync), the partition epoch in which this broker has synced its log.
     synced_epochs: RankedMutex<BTreeMap<Key, i32>, { ranks::SYNCED_EPOCHS }>,
 }
 
@@ -97,7 +97,7 @@ impl RecoveryReports {
         self.topic_ids.send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
     }
 
-    /// Raises the start offsets of logs to those in `deletions`, and checkpoints them.
+    /// Raises the start offsets of logs to those in `deletions`, which other replicas have reached, and checkpoints them.
     pub(super) fn advance_start_offsets(&self, table: &ReplicaTable, deletions: &BrokerReport) {
         let replicas = table.load_full();
         let advanced = self.reported_replicas(&replicas).filter_map(|(key, state, _)| {

@@ -48,8 +48,8 @@ impl RegistrationNote {
         }
     }
 
-    /// Writes this process's broker epoch once, unless the cluster has no other broker. The caller is applying `image`, and has opened no
-    /// log yet if that is the first one.
+    /// Writes this process's broker epoch once, unless the cluster has no other broker. The caller is applying `image`. If this is the
+    /// first image, the caller has opened no log yet.
     pub(super) fn record_epoch(&self, image: &ClusterImage) {
         let mut state = self.state.lock();
         if state.written.is_none()
@@ -89,8 +89,8 @@ impl RegistrationNote {
         !self.directories.all().iter().any(|directory| directory.is_hung())
     }
 
-    /// Updates the note so that it lists the topics with `flush.messages=1`, whose logs were flushed when they got that config. No config
-    /// may change meanwhile.
+    /// Updates the note so that it lists the topics with `flush.messages=1`. Their earlier records are on disk too, because a log is
+    /// flushed when it gets that config. No config may change during this call.
     pub(super) fn refresh(&self, table: &ReplicaTable) {
         let mut state = self.state.lock();
         let is_stale = std::mem::take(&mut state.is_stale);

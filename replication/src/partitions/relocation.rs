@@ -1,16 +1,16 @@
 //! The move of a replica to another log directory of this broker.
 //!
 //! The log is copied under another name (`-future`) while the original goes on serving. When little is left, the move switches logs:
-//! appends wait while the rest is copied and synced, and the copy takes the original's place. The original is then deleted like the log
-//! of a reassigned replica.
+//! appends wait while the rest is copied and synced. Two renames then give the copy the partition's name, and mark the original as deleted.
+//! The original's files are removed like those of a reassigned replica.
 //!
 //! - A stop before the switch leaves a copy that the next start removes. A stop between the two renames leaves two complete logs, and
 //!   nothing was appended to either since. The next start uses the one that the controller knows, and deletes the other. At no moment is
 //!   there no log.
 //! - A move can be cancelled, or given another target, until the copy has taken the original's place.
 //! - Only the bytes that are copied before the switch count towards the rate limit.
-//! - A move is given up as soon as the rest of the log would take the target below its reserve.
-//! - A batch that was verified for its transaction in the original may be appended to the copy.
+//! - A move is given up as soon as the rest of the log would take the target below its [reserve of free space](storage::directory::space).
+//! - The copy takes over the verifications of transactions, so a batch that was verified before the switch may be appended after it.
 //! - If the original is truncated meanwhile, because a new leader lacks its end, it is copied again.
 
 use std::{
@@ -152,8 +152,8 @@ impl Relocations {
 
     /// Carries out a move, and logs its outcome. Blocks.
     ///
-    /// `on_moved` is called after the switch, while the move still counts as under way. It gets the old log, and the folder that this was
-    /// renamed to, unless the rename has failed.
+    /// `on_moved` is called after the switch, while the move still counts as under way. It gets the old log and the new name of that log's
+    /// folder, or `None` if the rename has failed.
     pub(super) fn run(
         &self,
         relocation: &Arc<Relocation>,
@@ -166,7 +166,8 @@ impl Relocations {
             let original = partition.log();
             let truncations = original.truncations();
             let moved = self.copy_and_switch(relocation, &name, truncations, clock, &on_moved);
-            // After a truncation the move starts again. Records that are truncated while they are read look damaged.
+            // After a truncation the move starts again, even if the attempt has failed: records that are truncated during a read look
+            // damaged.
             let may_be_truncated =
                 matches!(moved, Err(RelocationError::Diverged | RelocationError::Failed(_)));
             if !may_be_truncated || original.truncations() == truncations {
@@ -283,7 +284,8 @@ impl Relocations {
         let Some(old_location) = switched? else {
             return Err(RelocationError::Cancelled);
         };
-        // A repair or a copy that has waited for the move is now the work of the other directory.
+        // A repair of the log, or a new copy of it from the leader, may have waited for the move. The target directory now starts that
+        // work.
         to.wake_repairs();
         if let Err(err) = &renamed {
             let dir = old_location.directory.path().display();
@@ -323,8 +325,8 @@ fn key(partition: &Partition) -> PartitionKey {
     (partition.name().topic_id, partition.name().index)
 }
 
-/// Makes the copy start at the original's start offset, or at its first batch if that begins below the start offset. In a compacted log,
-/// the first batch may also begin above it.
+/// Makes the copy start at the original's start offset, or at its first batch if that begins below the start offset. If the first batch
+/// begins above the start offset, as it may in a compacted log, the copy still starts at the start offset.
 fn start_copy(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
     let start = original.start_offset();
     let local_start = original.local_start_offset();
@@ -346,7 +348,7 @@ fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         return Ok(false);
     }
     let read = match read_batches(original, next) {
-        // Retention has overtaken the copy, or the start offset lies within the first batch.
+        // The copy starts again, because retention has overtaken it, or because the start offset lies within the first batch.
         Err(Error::OffsetOutOfRange { .. } | Error::NotLocal { .. }) => {
             let start = original.local_start_offset();
             start_copy(original, copy, now)?;

@@ -105,7 +105,7 @@ impl ReplicaRoles {
         self.refresh_note(table);
     }
 
-    /// Brings the synced topics in the registration note up to date. No config changes meanwhile.
+    /// Updates the registration note's list of the topics with `flush.messages=1`. No config changes meanwhile.
     pub(super) fn refresh_note(&self, table: &ReplicaTable) {
         // A note that lists too few topics is safe, so the refresh is skipped while a directory hangs.
         if self.note.is_writable() {
@@ -114,10 +114,10 @@ impl ReplicaRoles {
         }
     }
 
-    /// Passes the changes between two images to the open partitions. The caller holds the lock.
+    /// Passes the changes between two images to the open partitions. The caller holds the lock of `self.image`.
     ///
-    /// Leaders come before configs. With a lower `min.insync.replicas` and its old ISR, a former leader would commit records that the
-    /// eligible leader replicas lack.
+    /// A partition gets its new leader before its new config. Otherwise a former leader could have a lower `min.insync.replicas` with its
+    /// old ISR, and would commit records that the eligible leader replicas lack.
     fn update(
         &self,
         table: &ReplicaTable,
@@ -210,8 +210,9 @@ fn limit_min_isr(partition: &Partition, info: &PartitionInfo) {
 /// A partition with fewer replicas than `min.insync.replicas` needs only those. A replica that is being added must not raise that number,
 /// or `acks=all` would be refused until it has caught up.
 ///
-/// The controller does count the new replica, and so assumes that the high watermark is frozen. That is safe while all other replicas are
-/// in the ISR and none is eligible to lead from outside, because the reassignment ends when the new replica joins.
+/// The controller does count the new replica, so it assumes that the high watermark is frozen while the leader in fact advances it. This
+/// disagreement is safe while all other replicas are in the ISR and none is eligible to lead from outside, because the reassignment ends
+/// when the new replica joins.
 fn min_isr_max(info: &PartitionInfo) -> usize {
     match info.adding_replicas[..] {
         [added]

@@ -57,8 +57,8 @@ pub(super) fn take_offline(
     }
 }
 
-/// Makes the logs of a topic that is no longer tiered unclaimed, so that they are opened as at startup. Returns whether any of its
-/// replicas was offline because of tiering.
+/// Puts the logs of a topic that is no longer tiered back into `unclaimed`, so that they are opened as at startup. Returns whether any of
+/// the topic's replicas was offline because of tiering.
 pub(super) fn release_untiered(
     topic: &Topic,
     replicas: &mut ReplicaMap,

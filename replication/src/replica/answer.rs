@@ -165,7 +165,7 @@ impl PartitionResponse {
 }
 
 /// Returns the purpose that decides how much disk space an append may use. Only a member of the ISR may write clients' records into the
-/// reserve.
+/// disk's [reserve of free space](storage::directory::space).
 pub(super) fn write_purpose(partition: &Partition) -> WritePurpose {
     if partition.is_in_isr() { WritePurpose::Follow } else { WritePurpose::Produce }
 }

@@ -62,7 +62,7 @@ const TOPIC_IDS_VERSION: i16 = 13;
 
 /// The number of consecutive errors of a partition at which a warning is logged. By then it has failed for more than half a second.
 const WARN_AFTER_ERRORS: u32 = 6;
-/// The number of consecutive refusals at which a warning is logged. It is higher because refusals are retried sooner.
+/// The same threshold for refusals by the leader ([`FetchError::Later`]). It is higher because refusals are retried sooner.
 const WARN_AFTER_REFUSALS: u32 = 10;
 
 /// The backoff after a request has failed. Each consecutive failure doubles it.
@@ -75,14 +75,15 @@ const SIDE_FETCH_WAIT_MS: i32 = 10;
 /// which reports them.
 const CHECKPOINT_WAIT_MS: i32 = 10;
 
-/// The delay, in ms, before the first Fetch of a replica on a full disk. Without it, a leader that has just handed over would be back in
-/// the ISR before the next write, and delay that write for `replica.lag.time.max.ms`.
+/// The delay, in ms, before the first Fetch of a replica outside the ISR whose disk is full. Without it, a broker that has just given up
+/// its leadership because of that disk would rejoin the ISR at once. The next write would not fit, and would wait for this replica for
+/// `replica.lag.time.max.ms`.
 const FULL_DISK_DELAY_MS: i64 = 3000;
 
-/// The interval, in ms, between checks whether a moved replica has been flushed.
+/// The interval, in ms, between checks whether a replica that the balancer moves to this broker has been flushed.
 const FLUSH_CHECK_MS: i64 = 5;
 
-/// The interval, in ms, between checks whether a replica still waits for its log to be copied from the leader.
+/// The interval, in ms, between checks whether a partition in [`Fetcher::awaiting_copy`] still has to wait.
 const COPY_CHECK_MS: i64 = 100;
 
 /// Runs a fetcher until the channel `commands` is closed. `fetch_count` counts the responses of its session.
@@ -207,11 +208,13 @@ struct Fetcher {
     moves: HashMap<PartitionKey, MoveProgress>,
     /// The moved partitions that are paused until their logs are flushed, each with the offset that the flush must reach.
     awaiting_flush: HashMap<PartitionKey, i64>,
-    /// The partitions that are paused until their logs have been copied from the leader again, because they have missed a purge.
+    /// The partitions that have missed a purge: the leader's log cleaner has removed tombstones or transaction markers that they had not
+    /// fetched yet. They are paused until their logs have been copied from the leader again.
     awaiting_copy: BTreeSet<PartitionKey>,
     /// The paused partitions that go to the [`FetcherKind::Backlog`] fetcher as soon as no request is in flight.
     pending_transfers: Vec<(PartitionKey, Arc<FetchProgress>)>,
-    /// The time, in ms, of the last [`Self::resume_due`]. The next request uses it as `now`, so that it resumes no partition unchecked.
+    /// The time, in ms, of the last [`Self::resume_due`]. The next request uses it as `now`. With a later time, the session could resume a
+    /// partition that still waits for a flush or a copy, before `resume_due` has extended its pause.
     resumed_at: i64,
     start_offsets: StartOffsetWriter,
     full_disk: FullDiskBackoff,
@@ -311,7 +314,7 @@ impl Fetcher {
             }
             waits
         });
-        // This method runs after every response, so it checks these partitions only when some pause has ended.
+        // This method runs after every response, so it checks the partitions in `awaiting_copy` only when some pause has ended.
         if self.session.next_due().is_some_and(|due| due <= now) {
             for key in std::mem::take(&mut self.awaiting_copy) {
                 if let Some(FetchedPartition { partition, .. }) = self.partitions.get(&key).cloned()
@@ -451,7 +454,7 @@ impl Fetcher {
         let caller = self.caller.clone();
         async move {
             let settings = &context.settings;
-            // The leader closes a connection that has been idle for long.
+            // The old connection is used only if it is still open, because the leader closes one that has been idle for long.
             let mut peer = match connection.and_then(Peer::if_open) {
                 Some(peer) => peer,
                 None => {
@@ -527,7 +530,7 @@ impl Fetcher {
                     Ok(position) => Some(*position),
                     Err(error) => error.is_no_room().then(|| received.partition.position()),
                 };
-                // The log may have grown although the response has no records, if the fetcher that this one has replaced appended to it.
+                // A response without records may need a flush too, because the partition's previous fetcher may have appended to the log.
                 let has_grown =
                     |position: &FetchPosition| 0 < size || received.from_offset < position.offset;
                 match reached
@@ -625,7 +628,7 @@ impl Fetcher {
         let error_count =
             error.pause_partition(&mut self.session, key, backoff_max_ms, self.context.now());
         match error {
-            // Most of these errors end when both brokers know the new leader.
+            // Only a long series of refusals is logged, because most refusals end when both brokers know the new leader.
             FetchError::Later(retry_reason) => {
                 if error_count == WARN_AFTER_REFUSALS {
                     warn!(partition = %name, broker, why = retry_reason, "the leader refuses to serve the partition to this follower: trying again");
@@ -653,7 +656,8 @@ impl Fetcher {
                 error!(partition = %name, broker, err = %local_error, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.mark_failed();
             }
-            // In every move and restart, some followers learn of the new epoch later than their leader. An alert fires if this lasts.
+            // This is no warning, because in every move and restart some followers learn of the new epoch later than their leader. An alert
+            // fires if the partition stays failed.
             FetchError::Fenced => {
                 info!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
                 progress.mark_failed();

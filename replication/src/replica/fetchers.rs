@@ -344,7 +344,7 @@ impl Fetchers {
         // A replica that was moved away is about to be deleted, so it must not fetch: if it has been assigned again meanwhile, the leader
         // would count records as replicated that are about to be deleted.
         let is_replica = leadership.replicas.contains(&self.context.settings.node_id);
-        // A suspended replica that fetches would be added to the ISR again.
+        // A replica that is suspended because its disk hangs must not fetch either, or it would be added to the ISR again.
         let is_followed =
             is_replica && self.is_remote(leadership.leader) && !partition.is_suspended();
         let fetcher = is_followed.then(|| FetcherId {
@@ -352,7 +352,8 @@ impl Fetchers {
             index: self.fetcher_index(key),
             kind: match self.context.move_rate(partition) {
                 Some(_) => FetcherKind::Backlog,
-                // The first gap in its offsets would send the partition to the backlog fetcher anyway, and waste a response.
+                // A compacted replica outside the ISR starts in the backlog fetcher. The first gap in its offsets would send it there
+                // anyway, and waste a response.
                 None if !partition.is_in_isr() && partition.log().settings().compact => {
                     FetcherKind::Backlog
                 }

@@ -2,11 +2,11 @@
 //!
 //! A follower's fetch offset is its log end offset. These offsets decide two things:
 //!
-//! - The high watermark: the lowest log end offset of the replicas that are not `Out`.
+//! - The high watermark: the lowest log end offset of the replicas that are in the ISR, or are about to join it.
 //! - Proposals for a new ISR. A follower leaves the ISR when it lags for too long, and joins again when it has caught up.
 //!
-//! One proposal is in flight at a time. Until the controller accepts or rejects it, the high watermark waits for the larger of the two
-//! sets. `docs/internals/replication.md` has a diagram of a follower's states.
+//! One proposal is in flight at a time. Until the controller accepts or rejects it, the high watermark waits for the members of both the
+//! current and the proposed ISR. `docs/internals/replication.md` has a diagram of a follower's states.
 //!
 //! The rules are those of Apache Kafka's `Partition.scala`, with one difference. There, each fetch of an idle follower renews its last
 //! caught-up time. Here an append renews it for the followers that were at the log end, so an idle partition needs no work.
@@ -153,7 +153,8 @@ impl FollowerTracker {
             .position(|follower| follower.id == position.broker_id)
             .ok_or(NotAReplica)?;
         let known = &mut self.followers[at];
-        // The follower has restarted, and may have lost the records that qualified it for the ISR (KIP-903).
+        // The proposal to add a follower is dropped if that follower has restarted, because it may have lost the records that qualified it
+        // for the ISR (KIP-903).
         if known.broker_epoch != position.broker_epoch && known.state == IsrState::Joining {
             known.state = IsrState::Out;
         }
@@ -252,8 +253,8 @@ impl FollowerTracker {
             .try_fold(log_end, |lowest, follower| Some(lowest.min(follower.end_offset?)))
     }
 
-    /// Returns the lowest log start offset among the live replicas and the maximal ISR, whose fenced members may lead next.
-    /// `log_start_offset` is the leader's.
+    /// Returns the lowest log start offset among the live replicas and the members of the maximal ISR. A fenced member counts too, because
+    /// it may lead next. `log_start_offset` is the leader's.
     pub fn low_watermark(&self, log_start_offset: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         self.followers
             .iter()

@@ -31,8 +31,8 @@ impl FetchingReplica {
         }
     }
 
-    /// Checks that the sender is a follower of the partition. It may have learned of its new replica before this broker has. `leader_epoch`
-    /// is the epoch in the request, or -1.
+    /// Checks that the sender is a follower of the partition. `leader_epoch` is the epoch in the request, or -1. A sender that names an
+    /// epoch but is no replica gets UNKNOWN_LEADER_EPOCH, because it may have learned of its new replica before this broker has.
     pub fn check(&self, partition: &Partition, leader_epoch: i32) -> Result<(), Error> {
         let leadership = partition.leadership();
         let is_replica =

@@ -191,8 +191,8 @@ fn read(
     }
     let decisions = controller.decisions();
     let log = controller.decisions().log();
-    // Another voter may have applied an entry earlier than this node, which is no divergence. The end offset is read last, so that it
-    // includes every entry that has been applied meanwhile.
+    // The follower may have fetched an entry from a voter that applied it earlier than this node. It then gets NOT_LEADER_OR_FOLLOWER, and
+    // no divergence. The end offset is read last, so that it includes every entry that has been applied meanwhile.
     let may_be_ahead = requested.last_fetched_epoch == quorum.epoch
         && decisions.has_unapplied_entries()
         && log.end_offset() < requested.fetch_offset;
@@ -200,7 +200,8 @@ fn read(
         return Err(PartitionError::NotLeader { leader: quorum.leader, epoch: quorum.epoch }.into());
     }
     let offset = requested.fetch_offset;
-    // The log does not know the end offset of an epoch before its start, so it cannot rule out a divergence there.
+    // A follower whose last epoch is older than the log's start gets a snapshot. The log does not know the end offset of that epoch, so it
+    // cannot rule out a divergence.
     let start_epoch = decisions.log_start_epoch()?;
     let is_before_start = offset < log.start_offset()
         || start_epoch.is_some_and(|start| requested.last_fetched_epoch < start);

@@ -22,8 +22,8 @@ use crate::{
     request::Error,
 };
 
-/// A read for a consumer skips at most this many runs of empty batches, and then returns the next run as it is. A run ends with its
-/// segment.
+/// A read for a consumer skips at most this many runs of consecutive batches that compaction has emptied, and then returns the next run as
+/// it is. A run never goes beyond its segment.
 const EMPTY_RUNS_MAX: usize = 16;
 
 /// One partition of the fetch, with the result of its last read.

@@ -101,8 +101,8 @@ impl Fetcher {
                 .check_for_missed_purge(peer, partition, request, batches, leader.high_watermark)
                 .await?
         {
-            // The batches are dropped, because they may be from before the purge. The leader's log start offset is still applied, since it
-            // may make the copy shorter.
+            // The log has missed a purge, and must be copied from the leader again. The batches are dropped, because they may be from
+            // before the purge. The leader's log start offset is still applied, since it may leave less to copy.
             let position = partition.append_fetched(&request, &[], *leader, now)?;
             if with_log(partition, move |log| log.mark_complete_copy_if_empty(purge.purges)).await?
             {
@@ -114,7 +114,7 @@ impl Fetcher {
         }
         let has_records = response.has_records();
         if has_records && !partition.log().knows_producers() {
-            // Loading the producer state reads the log from its last producer snapshot on.
+            // The producer state is loaded on a blocking thread, because that reads the log from its last producer snapshot on.
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
         if let PartitionResponse::Records(batches, leader) = &response

@@ -28,7 +28,7 @@ impl Fetcher {
         } = received;
         match outcome {
             Err(error) if error.is_no_room() => {
-                // Some of the records may be in the log.
+                // The position is read from the log, because some of the records may have been appended.
                 let position = partition.position();
                 progress.set_lag((high_watermark - position.offset).max(0));
                 self.update_position(key, partition, position);
