@@ -81,8 +81,8 @@ impl AdmittedBatch {
 /// use, because compaction and consumers decompress a batch as a whole.
 const DECOMPRESSED_MAX: usize = 1 << 30;
 
-/// An inspected record is held in memory whole. A compressed batch is therefore rejected if such a record has more bytes than this, and
-/// more than `max.message.bytes`.
+/// A record that [`admit_inspecting`] passes to its callback is held in memory whole. A compressed batch is therefore rejected if such a
+/// record has more bytes than this, and more than `max.message.bytes`.
 const INSPECTED_RECORD_MAX: usize = 16 << 20;
 
 /// A request's remaining budget for decompression on a thread that serves other connections, in bytes.

@@ -65,7 +65,9 @@ impl Lease {
         }
     }
 
-    /// Records that no majority of the controllers ran at `at`. The next active controller gives every broker a whole session.
+    /// Extends a valid lease as if the controller had heard from this broker at `at`. The caller knows that the broker was not replaced by
+    /// then: no majority of the controllers ran, or none could decide without this node's knowledge. The next active controller gives every
+    /// broker a whole session.
     pub fn extend(&mut self, at: i64, now: i64) {
         if self.revalidate(now) {
             self.heard_at = self.heard_at.max(at);

@@ -92,7 +92,7 @@ pub struct Partitions {
     moved: MovedLogs,
     relocations: Relocations,
     recovery: RecoveryReports,
-    /// Wakes the caller of [`Self::attention`].
+    /// Wakes the caller of [`Self::wait_for_directory_change`].
     directory_changes: Arc<Notify>,
     fetchers: Fetchers,
 }
@@ -229,7 +229,7 @@ impl Partitions {
     }
 
     /// Waits until a directory has failed, or a replica has a new directory. The caller then calls [`Self::take_offline`] and
-    /// [`Self::misplaced`].
+    /// [`Self::unreported_assignments`].
     pub async fn wait_for_directory_change(&self) {
         self.directory_changes.notified().await;
     }
@@ -251,7 +251,8 @@ impl Partitions {
                 }
             }
             self.table.publish(replicas);
-            // A fetcher that kept such a partition would tell the leader that the replica has all records, and it would rejoin the ISR.
+            // The closed partitions leave their fetchers. A fetcher that kept one would tell the leader that the replica has all records,
+            // and the replica would rejoin the ISR.
             failed.iter().for_each(|partition| partition.close());
             self.fetchers.follow(&failed);
         });
@@ -309,7 +310,8 @@ impl Partitions {
         self.relocations.underway()
     }
 
-    /// Follows up on a replica that has moved. `old_folder` is the new name of its old log, if that could be renamed.
+    /// Schedules the removal of a moved replica's old log, and the report of its new directory to the controller. `old_folder` is the new
+    /// name of the old log, if that could be renamed.
     fn finish_relocation(
         &self,
         partition: &Partition,
@@ -339,8 +341,8 @@ impl Partitions {
         }
     }
 
-    /// Whether `to` has room for the replica, in addition to the bytes that other moves still have to copy to its file system. True if no
-    /// copy would begin.
+    /// Whether `to` has room for the replica, in addition to the bytes that other moves still have to copy to its file system. True if the
+    /// replica is in `to`, or is already moving there.
     pub fn has_room_to_relocate(&self, partition: &Partition, to: &Arc<Directory>) -> bool {
         self.relocations.has_room(partition, to)
     }
@@ -363,7 +365,7 @@ impl Partitions {
     pub fn replace_fetchers(&self) {
         self.fetchers.discard_all();
         let partitions = self.all();
-        // An old fetcher may have been waiting for a flush. The new one reports the end of the log at once.
+        // The logs are flushed first: an old fetcher may have been waiting for a flush, and the new one reports the log's end at once.
         for partition in partitions.iter().filter(|partition| !partition.is_suspended()) {
             partition.flush_if_required();
         }
@@ -411,7 +413,7 @@ impl Partitions {
         self.deleted.size_bytes(directory)
     }
 
-    /// Describes this broker's copies of all deleted topics, or of those with this name. `broker_epoch` is this broker's epoch.
+    /// Describes the logs that this broker keeps of all deleted topics, or of those with this name. `broker_epoch` is this broker's epoch.
     pub fn deleted_topics(
         &self,
         name: Option<&str>,
@@ -420,8 +422,8 @@ impl Partitions {
         self.deleted.reports(name, self.node_id, broker_epoch)
     }
 
-    /// Checks and syncs the copies of a deleted topic, and keeps them for [`HOLD_MS`](controller::decisions::undelete::plan::HOLD_MS),
-    /// also across a restart. Blocks.
+    /// Checks and syncs the logs of a deleted topic, and holds them for an undelete: they are not removed for
+    /// [`HOLD_MS`](controller::decisions::undelete::plan::HOLD_MS), also across a restart. Blocks.
     ///
     /// # Errors
     /// If the hold cannot be written, or if this broker may have begun to delete the topic's remote segments.
@@ -434,7 +436,8 @@ impl Partitions {
         self.moved.take()
     }
 
-    /// Deletes a moved log whose records the leader has confirmed. Its files stay for `file.delete.delay.ms`. Blocks.
+    /// Deletes a moved log, after the caller has found that the partition's leader has its records. Its files stay for
+    /// `file.delete.delay.ms`. Blocks.
     pub fn delete_moved_log(&self, moved: &MovedLog, now: i64) {
         if let Some(removal) = moved.delete(&self.configs, now) {
             self.deleted.schedule([removal]);
@@ -466,8 +469,8 @@ impl Partitions {
         self.recovery.advance_start_offsets(&self.table, deletions);
     }
 
-    /// Writes the id of this process to the log directories. This must precede the registration, so that a crash during it does not make
-    /// the directories look like old copies. Blocks.
+    /// Writes the id of this process to the log directories. This must precede the registration, so that a crash during the registration
+    /// does not make the directories look as if they were restored from a backup. Blocks.
     pub fn write_incarnation_id(&self, id: Uuid) {
         self.roles.registration_note().add_incarnation(id);
     }

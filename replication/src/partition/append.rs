@@ -149,7 +149,7 @@ impl Partition {
         }
         self.publish_append(role, now);
         if !acks_all {
-            // If the write has hung, another broker may lead by now.
+            // A write that has hung is not acknowledged, because another broker may lead by now.
             self.check_not_suspended()?;
         }
         Ok(AppendedBatch {
@@ -298,7 +298,7 @@ impl Partition {
     pub(crate) fn flush_if_required(&self) {
         let log = self.log();
         let log_end = log.end_offset();
-        // A failed flush takes the log directory offline.
+        // The error of a flush is ignored here, because it takes the log directory offline.
         if self.flush_policy.committable_end(&log, log_end) < log_end && log.flush().is_ok() {
             self.commit_flushed();
         }

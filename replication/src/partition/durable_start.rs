@@ -45,7 +45,8 @@ impl DurableStart {
 
     /// Makes `start` the durable offset, after its checkpoint has been written. `location` is where the log is now.
     pub(super) fn confirm(&self, start: &PendingStart, location: &Arc<LogLocation>) {
-        // A truncation in the meantime may have written a lower start offset, also in a directory that the log has moved to.
+        // Nothing changes if the log has been truncated or moved meanwhile. A truncation may have checkpointed a lower start offset, also
+        // in the directory that the log has moved to.
         if Arc::ptr_eq(&start.location, location)
             && start.location.log.truncations() == start.truncation_count
         {

@@ -12,7 +12,8 @@ use std::sync::atomic::{
 pub(super) struct EarlyAcks {
     /// As the leader, this process may have acknowledged records below this offset before they were replicated.
     end: AtomicI64,
-    /// The log end offset after an unclean shutdown. The checkpoint of the high watermark may lag far behind it.
+    /// The log end offset after an unclean shutdown. Records below it may have been acknowledged, because the checkpoint of the high
+    /// watermark may lag far behind.
     recovered_end: AtomicI64,
     /// A handover is under way, so the leader acknowledges no further record before the ISR has it.
     is_paused: AtomicBool,

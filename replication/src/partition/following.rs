@@ -76,7 +76,8 @@ impl Partition {
                 let base_offset = first.header().base_offset;
                 let end = log.end_offset();
                 let is_empty = log.start_offset() == end;
-                // The leader's log may begin inside a batch. The leader sends the whole batch.
+                // The leader's log may begin inside a batch, which the leader sends whole. An empty log then moves its start back to the
+                // beginning of that batch.
                 if is_empty && base_offset < end && end < first.header().next_offset() {
                     self.watermarks.reset_high(base_offset);
                     self.durable_start.lower_to(base_offset);
@@ -104,13 +105,13 @@ impl Partition {
         self.location.load().log.flush_due(now())
     }
 
-    /// Flushes the log if the topic requires that. The leader of such a topic may count only the records that are on disk.
+    /// Flushes the log if the topic requires that. The leader takes the next fetch as an acknowledgement, so the flush must precede it.
     pub async fn flush_fetched(&self, position: FetchPosition, now: i64) -> Result<(), Error> {
         if self.log().flush_due(now) { self.flush(position.offset).await } else { Ok(()) }
     }
 
-    /// Prepares for catching up to `end`. The producer ids in those old batches will expire as they do in `producers`, the leader's
-    /// producer state, and do not count as active now.
+    /// Prepares the log for fetching the leader's old batches, up to the offset `end`. Their producer ids expire as they do in `producers`,
+    /// the leader's producer state. Without that state they all count as active now.
     pub(crate) fn begin_backlog(
         &self,
         request: &PartitionRequest,
@@ -208,7 +209,7 @@ impl Partition {
         self.truncate_fully_with_producers(request, start, ProducerTable::default(), now)
     }
 
-    /// Deletes all records as [`Self::start_over`] does, and takes over the leader's producer state at `start`.
+    /// Deletes all records as [`Self::truncate_fully_and_start_at`] does, and takes over the leader's producer state at `start`.
     pub(crate) fn truncate_fully_with_producers(
         &self,
         request: &PartitionRequest,
@@ -325,7 +326,7 @@ impl Partition {
     }
 }
 
-/// The copy of a log that has missed a purge. See `repair_state.rs`.
+/// A follower that has missed a purged tombstone or marker, and must download its records again (a *copy*). See `repair_state.rs`.
 #[doc(hidden)]
 impl Partition {
     pub(crate) fn request_copy(&self, purge: LeaderPurge) {
@@ -333,7 +334,7 @@ impl Partition {
         self.location().directory.wake_repairs();
     }
 
-    /// Returns the purge because of which the log waits to be [copied](storage::log::Log::copy_in_place). A new leader ends the wait.
+    /// Returns the purge for which the log waits to be [copied](storage::log::Log::download_from_leader). A new leader ends the wait.
     pub fn missed_purge(&self) -> Option<LeaderPurge> {
         let leader = self.leadership().leader;
         self.repairs.missed_purge(leader)

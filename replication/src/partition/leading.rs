@@ -62,7 +62,8 @@ impl Partition {
         let high_watermark = self.watermarks.high();
         let tracker = role.follower_tracker_mut().ok_or_else(not_a_replica)?;
         let starts_before = |offset| (0..offset).contains(&position.start_offset);
-        // A follower deletes nothing above the high watermark. A log's start offset goes back when the log learns that it is tiered.
+        // A follower that lacks an acknowledged deletion may not join the ISR. Two limits apply: a follower deletes nothing above the high
+        // watermark, and need not delete more than this log, whose start offset goes back when the log learns that it is tiered.
         let lacks_deletion = starts_before(tracker.acknowledged_start_offset.min(high_watermark))
             && starts_before(self.log().start_offset());
         let position =
@@ -266,7 +267,7 @@ impl Partition {
         })
     }
 
-    /// Returns whether remote storage may reach further than the log.
+    /// Returns whether the log's end is *unconfirmed*: remote storage may have records beyond it.
     pub fn is_tiered_end_unconfirmed(&self) -> bool {
         self.tiered_end.is_unconfirmed()
     }
@@ -307,8 +308,9 @@ impl Partition {
         self.tiered_end.confirm();
     }
 
-    /// Makes the log start at `start`, and continue at `state.offset`. Its segments are kept as copies beside it. Transactions that are
-    /// open at that offset are aborted, because their markers are lost. Returns their number. Waits for the disk.
+    /// Empties the log, so that it continues after the remote records, at `state.offset`. Its start offset becomes `start`, and its
+    /// segments are kept as `.cut` files. Transactions that are open at `state.offset` are aborted, because their markers are lost. Returns
+    /// the number of those transactions. Waits for the disk.
     ///
     /// # Errors
     /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
@@ -368,7 +370,7 @@ impl Partition {
             self.ended_transactions.is_committed(producer_id, first_offset)
         };
         if let Err(err) = self.end_open_transactions(role, is_committed, now) {
-            // The error comes from the disk, so the log accepts no record of the producer either.
+            // Logging is enough: the error comes from the disk, so the log accepts no later record of the producer either.
             error!(target: LOG, partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
         }
     }

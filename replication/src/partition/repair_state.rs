@@ -1,7 +1,8 @@
 //! A partition's knowledge about the repairs of its log. The scrub's task makes the repairs.
 //!
-//! A follower that receives a gap may have missed a tombstone or a marker in it. If its leader has [purged](storage::log::PurgeState) one
-//! there, the follower requests a copy of the leader's records, and fetches nothing until the copy has ended.
+//! A follower that fetches batches with a gap in their offsets may have missed a tombstone or a marker. If its leader has
+//! [purged](storage::log::PurgeState) one in the gap, the follower requests a *copy*: the scrub's task replaces the log's records by the
+//! leader's. The follower fetches nothing until the copy has ended.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +25,8 @@ struct State {
     read_at_ms: i64,
     /// The purge that this follower has missed, while it waits for a copy.
     missed_purge: Option<LeaderPurge>,
-    /// The purge after which the log was last copied. The log's own compaction marks cover only the range that its leader has compacted.
+    /// The purge after which the log was last copied, so that the follower does not request the same copy again. The log's compaction marks
+    /// are not enough for that, because they cover only the range that the leader has compacted.
     copied_after: Option<LeaderPurge>,
 }
 

@@ -112,7 +112,7 @@ impl RoleGuard<'_> {
         }
         let Leadership { replicas, isr, .. } = leadership;
         let epoch_start = log.end_offset();
-        // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
+        // The followers' positions are forgotten after a missed epoch: they may have truncated their logs under another leader.
         let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(view.get().leader_epoch);
         if replicas[..] == [view.node_id()] {
             *self.role = Role::OnlyReplica;

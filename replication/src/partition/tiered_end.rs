@@ -1,8 +1,9 @@
 //! The state of a tiered log that may have lost records.
 //!
-//! A log is in that state if it has just been opened or has left the ISR, and has not caught up with a leader since. Remote storage may
-//! then reach further, and the log must continue after the remote records. Until that is known, the partition is *held*: as the leader it
-//! serves no request. Otherwise a producer would get offsets that other records have, and a consumer would reset its position.
+//! A log's end is *unconfirmed* if the log has just been opened or has left the ISR, and has not caught up with a leader since. Remote
+//! storage may have records beyond that end, and the log must then continue after them. Until remote storage has been checked, the
+//! partition is *held*: as the leader it serves no request. Otherwise a producer would get offsets that other records have, and a consumer
+//! would reset its position.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

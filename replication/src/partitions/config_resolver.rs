@@ -75,8 +75,8 @@ impl ConfigResolver {
 
     fn resolve(&self, image: &ClusterImage, overrides: &Configs) -> PartitionSettings {
         let mut settings = (self.settings_of)(overrides);
-        // An ISR and its minimum must come from one image, because the controller names eligible leader replicas by both. The broker's
-        // own configuration may be an image behind.
+        // The default of `min.insync.replicas` is taken from `image`, because the broker's own configuration may be an image behind. An ISR
+        // and its minimum must come from one image, because the controller names eligible leader replicas by both.
         if !overrides.contains_key(MIN_INSYNC_REPLICAS)
             && let Some(count) = self.default_min_isr(image)
         {

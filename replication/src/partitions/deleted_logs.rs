@@ -32,7 +32,7 @@ const LOG: &str = "sordini_replication::partitions::deleted";
 /// The value of [`PendingRemoval::due_at`] until the first image has brought the dynamic configuration.
 const DUE_TIME_UNKNOWN: i64 = i64::MAX;
 
-/// The note of a tiered topic outlives its logs by this long, because the note is the reason for deleting the remote segments.
+/// The note of a tiered topic outlives its logs by this long, because the expired note tells tiered storage to delete the remote segments.
 const TIERED_NOTE_LINGER_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[derive(Default)]

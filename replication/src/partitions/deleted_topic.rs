@@ -1,4 +1,7 @@
 //! The logs of a deleted topic in one directory, with the note that allows an [undelete](controller::decisions::undelete::plan).
+//!
+//! The note describes each log as a *copy* ([`LogCopy`]). A copy's *flaw* is the reason why it cannot be used. A *hold* checks the copies,
+//! and keeps them from removal while an undelete relies on them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -91,7 +94,7 @@ impl DeletionNote {
     }
 }
 
-/// Describes a log for a note. A compacted log is not compacted any more afterwards.
+/// Describes a log for a note, and stops the log's compaction.
 pub(super) fn describe_log(log: &Log, high_watermark: i64) -> LogCopy {
     // Only its size shows that a compacted log has lost a segment, so compaction must not change that size any more.
     if log.settings().compact {

@@ -63,7 +63,7 @@ impl HighWatermarkCheckpoint {
             })
             .collect();
         let current_offsets = || {
-            // The partitions are listed under the directory's lock, so that a slow writer does not bring a deleted log back.
+            // The partitions are listed under the directory's lock, so that a slow writer does not bring back the entry of a deleted log.
             let partitions = table.partitions().into_iter().filter(|it| self.covers(it));
             offsets.extend(partitions.map(|it| (it.name().to_string(), it.high_watermark())));
             offsets

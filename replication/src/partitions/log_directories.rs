@@ -3,8 +3,8 @@
 //! - An empty log never replaces one that may be in a failed directory.
 //! - Followers truncate whatever their leader lacks. A broker therefore replaces a lost log only when the empty one cannot be elected,
 //!   and stays fenced until it has reported the loss.
-//! - A directory id from a list of initial controllers proves nothing about the disk. Such a directory is marked until its broker has
-//!   served, and the logs that are expected in it count as lost.
+//! - A directory whose id was given in a list of initial controllers may be a new disk with the id of a lost one. Until its broker has
+//!   served from it, the missing logs that the metadata expects there count as lost.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -70,18 +70,19 @@ impl LogDirectories {
         let is_in_isr = info.isr.contains(&self.node_id);
         let is_eligible = info.eligible_leader_replicas.contains(&self.node_id);
         if found.is_empty() {
-            // A partition that was created after this broker had registered has not changed yet, and its ISR lacks the broker.
+            // An unchanged partition whose ISR lacks this broker was created after the broker had registered, so it had no log here.
             let had_replica = 0 < info.partition_epoch || is_in_isr;
             let had_log = |directory: Arc<Directory>| {
                 directory.has_checkpoint_entry(name)
                     || directory.may_be_replacement() && had_replica
-                    // An eligible leader replica is elected without a comparison of the logs. After a crash, its log may just not have been
-                    // created yet.
+                    // The missing log of an eligible leader replica counts as lost, because that replica is elected without a comparison of
+                    // the logs. This holds only after a clean shutdown: a crash may have come before the log was created.
                     || is_eligible && directory.shutdown() == ShutdownKind::Clean
             };
             return self.is_assigned_offline(info) || self.assigned(info).is_some_and(had_log);
         }
-        // A look into every folder would slow down a restart. A replica that must catch up first does no harm if it is empty.
+        // Only a replica that may lead is checked for lost segments, because a look into every folder would slow down a restart. Any other
+        // replica must catch up first, so it does no harm if it is empty.
         let may_lead = !info.has_leader() || is_in_isr || is_eligible;
         may_lead && self.has_assignment(info) && found.iter().all(|it| it.has_lost_segments(name))
     }

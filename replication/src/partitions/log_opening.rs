@@ -139,7 +139,8 @@ impl LogOpening {
             set_topic_id(directory, &name, self.name.topic_id)?;
         }
         match self.leadership.replicas.len() {
-            // The metadata may be an old copy, which does not know that the oldest records are in remote storage.
+            // On a broker with tiered storage, missing oldest segments do not count as lost. They may be in remote storage although the
+            // topic is not tiered in the metadata, which may come from a backup.
             _ if self.has_remote_storage => (),
             1 => log.report_lost_start(),
             _ => log.restore_lost_start(now)?,

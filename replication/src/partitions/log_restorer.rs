@@ -1,8 +1,9 @@
 //! A broker's part in an [undelete](controller::decisions::undelete::plan): it checks and holds its copies of the topic's logs, and
 //! restores them when an image has the topic again.
 //!
-//! A replica that was chosen for its copy and cannot restore it is offline. An empty log in its place would make the other replicas
-//! truncate theirs. Only a partial undelete takes the remains of a flawed copy, or creates an empty log.
+//! A replica that the undelete has chosen as complete is offline if it cannot restore its log. An empty log in its place would make the
+//! other replicas truncate theirs. Only a partial undelete, in which the operator gives up records, takes the readable part of a
+//! [flawed copy](super::deleted_topic), or creates an empty log.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -77,7 +78,8 @@ impl LogRestorer {
         Ok(())
     }
 
-    /// Gives the logs of undeleted topics their names back, and adds them to `unclaimed`. Removes the notes that `image` has outdated.
+    /// Gives the logs of undeleted topics their names back, and adds them to `unclaimed`. Removes the notes of the deletions that have been
+    /// undone in `image`.
     pub(super) fn restore_undeleted(
         &self,
         deleted: &DeletedLogs,
@@ -112,7 +114,8 @@ impl LogRestorer {
                         && !unclaimed.contains(&log_name(topic, *index))
                 })
             };
-            // The next start tries again, and the remaining files stay for the operator.
+            // If a replica that counts as complete has not got its log back, the note and the files stay. The next start tries again, and
+            // the operator can use the files.
             if undeleted_topic(&deleted_topic).is_some_and(lacks_chosen_log) {
                 continue;
             }
@@ -126,7 +129,7 @@ impl LogRestorer {
         restored
     }
 
-    /// Takes the replicas of an undeleted topic offline that count as complete and have no log.
+    /// Takes a replica of an undeleted topic offline if it has no log, although it [counts as complete](Self::counts_as_complete).
     pub(super) fn mark_unrestored(
         &self,
         replicas: &mut ReplicaMap,
@@ -288,7 +291,7 @@ fn check_copy(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static
         || copy.local_start_offset < log.local_start_offset()
         || log.size() < copy.size_bytes;
     let copy = if has_lost_records || copy.flaw.is_some() {
-        // Only a partial undelete takes this copy.
+        // The readable part of a flawed copy is described separately, in `remains`. Only a partial undelete takes it.
         log.accept_lost_segments()?;
         copy.remains.insert(describe_log(log, copy.high_watermark.min(log.end_offset())).into())
     } else {

@@ -2,9 +2,9 @@
 //!
 //! - The logs of a deleted topic get a note, so that they can be [undeleted](controller::decisions::undelete::plan). The note is written
 //!   before the logs are renamed.
-//! - Only a deletion that the running broker has replayed removes files. A log whose topic has vanished with a snapshot, or while the
-//!   broker was down, becomes a stray one and stays: the controllers may have lost its records. A replica that has
-//!   [moved](super::moved_logs) meanwhile is a stray one until its leader has confirmed its records.
+//! - Only a deletion that the running broker has replayed removes files. A log whose topic has vanished with a metadata snapshot, or while
+//!   the broker was down, is kept as a stray one, because the controllers may have lost the topic's metadata. The log of a replica that has
+//!   [moved](super::moved_logs) meanwhile is a stray one until the partition's leader is known to have its records.
 
 use std::{collections::HashMap, sync::Arc};
 
