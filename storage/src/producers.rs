@@ -5,13 +5,13 @@
 //! - A batch with the sequences of one of the producer's last five is a duplicate, and gets the offsets of the original.
 //! - Any other batch must continue the last sequence (0 follows `i32::MAX`). An unknown producer may begin at any sequence, because its
 //!   earlier records may have been deleted.
-//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`ProducerTable::note_pending_batch`]).
+//! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent ([`ProducerTable::note_pending_batch`]).
 //! - A new epoch begins at sequence 0. An older epoch is fenced.
 //!
 //! Two rules go further:
 //!
-//! - The last five batches under each of the previous leaders count too. The Java client's limit of five holds for one connection, so it
-//!   can write more to a new leader before it retries the batches that it has sent to the old one.
+//! - Duplicates are also found among the last five batches under each of the previous leaders. The Java client's limit of five holds for
+//!   one connection, so it can write more to a new leader before it retries the batches that it has sent to the old one.
 //! - A batch of a transaction is a duplicate only of a batch in the same transaction.
 //!
 //! [`ProducerTable::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`ProducerTable::apply`] records a batch,
@@ -54,7 +54,7 @@ pub enum AppendOrigin {
     Replication,
 }
 
-/// The checks of an append.
+/// The options that decide which rules [`ProducerTable::check`] applies to a batch.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct AppendChecks {
@@ -120,8 +120,8 @@ pub struct ProducerStateEntry {
     pub coordinator_epoch: i32,
     /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
-    /// When that batch or marker was appended or recovered, or -1 if that is unknown. Clients choose timestamps freely, so expiry
-    /// counts from the later of the two times.
+    /// When the producer's last batch or marker was appended or recovered, or -1 if that is unknown. Clients choose timestamps freely, so
+    /// expiry counts from the later of this time and `last_timestamp`.
     pub last_seen: i64,
     pub current_txn_first_offset: Option<i64>,
     /// The batches of the current epoch that the producer may still retry, oldest first.
@@ -241,8 +241,8 @@ struct PendingBatch {
     noted_at_ms: i64,
 }
 
-/// The limit on producers whose first batch is being verified and not yet written. It bounds the memory for invented producer ids. One more
-/// producer clears the table.
+/// The limit on producers whose first batch is being verified and not yet written. It bounds the memory for invented producer ids. When one
+/// more producer arrives, all pending batches are forgotten.
 const PENDING_BATCHES_MAX: usize = 10_000;
 
 /// The state that requests in flight depend on. No snapshot has it and no replay restores it, so a log passes it on whenever its producer
@@ -351,7 +351,7 @@ impl ProducerTable {
             _ if has_open_transaction(producer, header.producer_epoch) => true,
             VerificationGuard::Open => false,
             VerificationGuard::Verified { marker_count } => {
-                // The count expires with an idle producer, which has had no marker for long.
+                // A missing count leaves the guard valid. A count is removed only when its producer expires, long after the last marker.
                 let current = self.marker_count(header.producer_id);
                 current.is_none_or(|count| count == marker_count)
             }
@@ -517,7 +517,7 @@ impl ProducerTable {
         let is_same_batch = |batch: &BatchMetadata| batch.last_offset == header.last_offset();
         match producer.batches.back() {
             None => header.is_control() && producer.epoch == header.producer_epoch,
-            // The transaction has ended, so its batches are not retried.
+            // Only the producer's last batch is needed, because the transaction has ended and its batches are not retried.
             Some(last) if header.is_transactional() => is_same_batch(last),
             Some(_) => producer.batches.iter().any(is_same_batch),
         }
@@ -571,7 +571,8 @@ fn find_same_sequences(
     producer: &ProducerStateEntry,
     header: &BatchHeader,
 ) -> Option<BatchMetadata> {
-    // Sequences wrap, so the next batch can have those of a batch under an earlier leader.
+    // A batch that continues the sequence is never a duplicate. Sequences wrap, so it can have those of a batch that is remembered from an
+    // earlier leader.
     if header.producer_epoch != producer.epoch || is_in_sequence(producer, header, false) {
         return None;
     }
@@ -595,7 +596,8 @@ fn is_retry(
     let AppendOrigin::Transaction { bumps: bumps_epoch, .. } = origin else {
         return true;
     };
-    // librdkafka and franz-go reuse the sequences of a batch that was in doubt when they aborted.
+    // The original must be in the open transaction, because librdkafka and franz-go reuse the sequences of a batch that was in doubt when
+    // they aborted.
     let first_offset = producer.current_txn_first_offset;
     let is_same_transaction = first_offset.is_some_and(|first| first <= original.last_offset);
     // A coordinator that has lost the end of its log gives out an epoch again. Only the timestamp then tells a new batch from a retry. It

@@ -1,7 +1,7 @@
 //! Opens a log: finds its end, and after a crash its last intact batch.
 //!
-//! How much is checked depends on the last shutdown ([`ShutdownKind`]). `docs/internals/recovery.md` explains the three cases. Index
-//! entries are written every few hundred kilobytes, so little follows the last one, where the check after a kill begins.
+//! How much is checked depends on the last shutdown ([`ShutdownKind`]). `docs/internals/recovery.md` explains the three cases. The check
+//! after a kill begins at the last index entry. It is short, because entries are written every few hundred kilobytes.
 //!
 //! `scan` decides what is truncated, and `copies` keeps those bytes. The scan also rebuilds the index entries and leader epochs that their
 //! files may lack. It does not rebuild the producer state, which [`load_producers`] reads when it is first needed.
@@ -92,7 +92,8 @@ pub(crate) fn open(
 ) -> Result<RecoveredLog, Error> {
     let mut files = LogFiles::list_and_clean_up(folder)?;
     let mut epochs = read_epochs(folder)?;
-    // A tiered log recognises its remote segments by its epochs, so a missing file counts as a loss too.
+    // The epochs count as lost if their file is damaged. In a tiered log a missing file counts too, because the log recognises its remote
+    // segments by its epochs.
     let is_missing =
         |epochs: &LeaderEpochCache| settings.tiering.is_some() && epochs.entries().is_empty();
     let are_epochs_lost = epochs.as_ref().is_none_or(is_missing);
@@ -155,8 +156,8 @@ pub(crate) fn open(
         let (scanned, end) =
             scan.scan_segment(segment, next_base.map(|next| &*segments[&next]), indexes)?;
         end_offset = end;
-        // A sealed segment that lost its end in the power cut ends before the next one begins. Compaction leaves such gaps too, so a
-        // compacted log syncs a segment before it begins the next.
+        // A sealed segment that lost its end in the power cut ends before the next one begins. A compacted log is exempt, because
+        // compaction leaves such gaps too. It cannot lose a segment's end, because it syncs each segment before it begins the next.
         let has_gap = input.shutdown == ShutdownKind::PowerLost
             && !settings.compact
             && input.recovery_point <= end
@@ -166,7 +167,7 @@ pub(crate) fn open(
             && next_base.is_some_and(|next| input.recovery_point < next && next < end);
         let is_cut = scanned.size < file_size || has_gap || has_overlap;
         if is_trusted_as_sealed {
-            // The segment was scanned because its indexes or the epochs were lost. No later flush reaches it.
+            // The segment was scanned only because its indexes or the epochs were lost. It is synced now, because no later flush covers it.
             segment.sync(true)?;
         } else if next_base.is_some() {
             rewritten.push(Arc::clone(segment));
@@ -226,7 +227,7 @@ pub(crate) fn open(
     };
     let first = segments.keys().next().copied().unwrap_or(end_offset);
     let start_offset = match settings.tiering {
-        // If the log start offset were raised to the first local segment, the cluster would delete the remote segments before it.
+        // A tiered log keeps its start offset. If that were raised to the first local segment, the cluster would delete the remote ones.
         Some(_) => input.log_start_offset,
         None => input.log_start_offset.max(first),
     };
@@ -241,11 +242,11 @@ pub(crate) fn open(
     if input.log_start_offset > first || settings.tiering.is_some() {
         epochs.truncate_from_start(start_offset);
     }
-    // After a power cut, a snapshot above the recovery point may reflect writes that were lost. It may list a transaction as ended whose
-    // marker is in the log, but whose entry in the index is lost.
+    // After a power cut, the snapshots above the recovery point are removed, because they may reflect writes that were lost. Such a
+    // snapshot may treat a transaction as ended whose abort marker is in the log, but whose entry in the `.txnindex` is lost.
     let snapshots_end = match input.shutdown {
         ShutdownKind::Clean | ShutdownKind::Killed => end_offset,
-        // The snapshot at the first segment is kept, because no batch can replace it.
+        // The snapshot at the first segment is kept, because the batches from which it could be rebuilt are deleted.
         ShutdownKind::PowerLost => flushed_offset.max(first),
     };
     let snapshots = prune_snapshots(folder, files.snapshots, &segments, first..=snapshots_end)?;
@@ -265,9 +266,11 @@ pub(crate) fn open(
     })
 }
 
-/// Truncates a damaged index of aborted transactions, and removes the later snapshots, so that loading the producers completes it.
+/// Truncates a damaged index of aborted transactions, and removes the snapshots after the segment's base offset. The next load of the
+/// producer state then replays the segment, and completes the index.
 ///
-/// The snapshot before a compacted segment may have a transaction whose marker is gone. The index of such a segment is left to the scrub.
+/// If the segment may be compacted, an index that fails its checksum is left to the scrub instead. A replay would begin at an earlier
+/// snapshot, which may list an open transaction whose marker compaction has removed.
 fn repair_aborted_index(
     segment: &Segment,
     may_be_compacted: bool,
@@ -288,7 +291,8 @@ fn repair_aborted_index(
     Ok(())
 }
 
-/// Completes the indexes of aborted transactions where the offset index is missing, as Apache Kafka does: `rm *index` removes both.
+/// Completes the index of aborted transactions for the segments that lack an offset index, as Apache Kafka does. An operator's `rm *index`
+/// removes the `.txnindex` files together with the offset indexes.
 ///
 /// This must precede the scan, which rebuilds the offset indexes. The segments after the newest snapshot need no work here: their indexes
 /// are completed when the producer state is loaded.
@@ -341,7 +345,7 @@ fn read_epochs(folder: &LogFolder) -> Result<Option<LeaderEpochCache>, Error> {
     };
     match checkpoint::read_epochs(folder.disk(), &path).and_then(ascending) {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
-            // Apache Kafka leaves it empty until the log has a record.
+            // An empty file gets no warning, because Apache Kafka leaves the file empty until the log has a record.
             if !folder.disk().size(&path).is_ok_and(|size| size == 0) {
                 tracing::warn!(path = %path.display(), "a file is damaged; rebuilding it from the log");
             }

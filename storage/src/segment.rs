@@ -77,7 +77,8 @@ pub(crate) struct Segment {
     pub(crate) unchecked: UncheckedRanges,
     /// One of the batches that this process has written or checked has no records.
     has_empty_batch: AtomicBool,
-    /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
+    /// The position and the size of the last batch above 16 MiB that has failed its CRC. Its length is likely wrong. It is remembered so
+    /// that each retry of a client does not read it again.
     pub(crate) last_corrupt_huge_batch: Mutex<(u64, usize)>,
     /// The last scrub has found damage in the segment.
     pub(crate) is_damaged: AtomicBool,
@@ -130,7 +131,7 @@ impl Segment {
         segment
     }
 
-    /// Creates the state for a segment that compaction is about to write.
+    /// Creates the state for a segment that a compaction or a repair is about to write, in files with the suffix `.cleaned`.
     fn cleaned(folder: &Arc<LogFolder>, base_offset: i64) -> Segment {
         let segment = Segment::new(folder, base_offset);
         for handle in segment.handles() {
@@ -264,7 +265,7 @@ impl Segment {
         const TRIES: usize = 8;
         let mut relative = offset - self.base_offset;
         for attempt in 0..TRIES {
-            // The index of a truncated file has entries beyond its end.
+            // Entries at or beyond `end` are ignored, because the index of a truncated file may still have them.
             let is_before = |entry: &OffsetEntry| {
                 i64::from(entry.relative_offset) <= relative
                     && u64::try_from(entry.position).unwrap_or(0) < end
@@ -275,7 +276,8 @@ impl Segment {
             let position = u64::try_from(entry.position).unwrap_or(0);
             relative = i64::from(entry.relative_offset) - 1;
             let mut walk = BatchWalk::new(self, position, end, LOOKUP_CHUNK_SIZE)?;
-            // Apache Kafka 3 gives an entry the offset of the last record in several batches, which compaction may have shortened.
+            // An entry need not have the last offset of its batch: Apache Kafka 3 gives it the offset of the last record in several
+            // batches, which compaction may have shortened. After the first attempt, any batch that ends before `offset` is accepted too.
             let matches_entry = |header: &BatchHeader| {
                 (header.base_offset..header.next_offset())
                     .contains(&(self.base_offset + relative + 1))
@@ -291,7 +293,8 @@ impl Segment {
         BatchWalk::new(self, 0, end, LOOKUP_CHUNK_SIZE)
     }
 
-    /// Reads from the log file. If that waits for the disk, no batch counts as checked any more, because the kernel reads ahead.
+    /// Reads from the log file. If the read must wait for the disk, the whole segment counts as unchecked again, because the kernel's
+    /// read-ahead may load other batches too.
     pub(crate) fn read_at(
         &self,
         file: &OpenFile,
@@ -404,7 +407,7 @@ impl Segment {
     }
 
     /// Finds the first record at or after the offset `start` that `wanted` accepts, in a walk from the offset `from`. `wanted` gets the
-    /// batch's header and the record's timestamp. A batch's records are read only if it accepts the batch's largest timestamp.
+    /// batch's header and the record's timestamp. A batch's records are read only if `wanted` accepts the batch's largest timestamp.
     fn first_record(
         &self,
         from: i64,
@@ -451,7 +454,7 @@ impl Segment {
             u64::try_from(entry.position).unwrap_or(0) < end
         })?;
         let Some(entry) = entry else { return Ok(None) };
-        // A damaged entry could hide aborted transactions.
+        // The entry is checked against its batch, because a bound that is too low would hide aborted transactions.
         let at = u64::try_from(entry.position).unwrap_or(0);
         let bound = self.base_offset + i64::from(entry.relative_offset);
         let header = BatchWalk::new(self, at, self.size(), 0)?.header_at(at)?;

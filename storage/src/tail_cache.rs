@@ -49,7 +49,7 @@ pub(crate) struct CachedWrite {
 #[derive(Default)]
 struct Ring {
     entries: VecDeque<RingEntry>,
-    /// The number of the first entry.
+    /// The number of the oldest entry. A ring numbers its entries consecutively, and never reuses a number.
     first_number: u64,
     /// The bytes of all entries, in their order.
     bytes: VecDeque<u8>,
@@ -129,7 +129,7 @@ impl TailCache {
     }
 
     fn ring(&self, index: usize) -> MutexGuard<'_, Ring> {
-        // Only a failed allocation could interrupt a change, and that aborts.
+        // Poisoning can be ignored: only a failed allocation could interrupt a change of the ring, and that aborts the process.
         lock(&self.rings[index])
     }
 }

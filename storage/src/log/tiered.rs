@@ -177,11 +177,12 @@ impl<'a> TieredLog<'a> {
         let _segments = log.lock_segments_outside_journal()?;
         let mut writer = log.writer()?;
         Truncation::new(log, now).reset_to(&mut writer, start_offset, &ProducerTable::default())?;
-        // Beside the new segment, the empty one would make the remote records look like a gap.
+        // The reset has left an empty segment at the start offset. It is removed, or the remote records would look like a gap between it
+        // and the new segment.
         let empty = Arc::clone(&writer.active().segment);
         empty.mark_deleted()?;
         empty.remove()?;
-        // The new segment comes last, because recovery discards these two files without it.
+        // The epochs and the snapshot are written before the new segment is created. After a crash in between, recovery discards both.
         let rendered = checkpoint::render_epochs(epochs.entries());
         folder.with_path("write", EPOCHS_FILE, |path| {
             checkpoint::replace(folder.disk(), path, &rendered)
@@ -205,8 +206,8 @@ impl<'a> TieredLog<'a> {
         writer.write_epochs()
     }
 
-    /// Lowers the start offset to the first leader epoch. The two differ if this log was tiered, and was opened with older metadata in
-    /// which it is not. Its remote records have not been deleted then.
+    /// Lowers the start offset to the offset at which the first leader epoch begins. The two differ if this log was tiered, and was opened
+    /// with older metadata in which it is not. The remote records between them have not been deleted.
     pub(super) fn restore_start_offset(&self) {
         if let Ok(_writer) = self.log.writer() {
             self.log.view_mut().lower_start_offset_to_first_epoch();

@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct Truncation<'a> {
     log: &'a Log,
     now: i64,
-    /// The paths of the copies so far, if the segments that leave the log are to be kept.
+    /// The paths of the `.cut` files to which removed segments have been renamed so far. `None` if removed segments are not kept.
     kept_paths: Option<Vec<PathBuf>>,
 }
 
@@ -44,7 +44,7 @@ impl<'a> Truncation<'a> {
         paths
     }
 
-    /// Copies the bytes that a truncation to `to` would take from the segment in which the log goes on.
+    /// Saves in a `.cut` file the bytes that a truncation to `to` would cut off the last remaining segment. Returns that file's path.
     pub(super) fn copy_partial_segment(&self, to: i64) -> Result<Option<PathBuf>, Error> {
         let log = self.log;
         LogReader::new(log).retry_if_gone(|| {
@@ -88,7 +88,8 @@ impl<'a> Truncation<'a> {
         writer.count_truncation();
         writer.producer_state_mut().end_backlog();
         let Some(last) = last else {
-            // A tiered log has no producer state below its local part. It is fetched again from its start offset, which must not rise.
+            // `to` lies below the first local segment, where a tiered log has no producer state. The log is therefore emptied, and fetched
+            // again from its start offset, which must not rise.
             let new_start = to.min(start_offset);
             self.reset_to(&mut writer, new_start, &ProducerTable::default())?;
             return Ok(new_start);
@@ -167,7 +168,8 @@ impl<'a> Truncation<'a> {
         writer.count_truncation();
         let mut stale_snapshots = writer.snapshots_mut().forget_all();
         if !producers.is_empty() {
-            // The snapshot comes first, so that no crash leaves the new log without it. Recovery removes it if it is beyond the old log.
+            // The snapshot is written first, so that no crash leaves the new log without producer state. If the old log survives a crash,
+            // recovery removes a snapshot beyond its end.
             writer.snapshots_mut().replace(folder, new_start, &producers.encode())?;
             stale_snapshots.remove(&new_start);
         }
@@ -184,8 +186,8 @@ impl<'a> Truncation<'a> {
             self.keep(segment);
             segment.mark_deleted()?;
         }
-        // These go before the folder is synced. An old snapshot at `new_start` knows producers that the new log does not, so a power cut
-        // must not bring it back.
+        // The old snapshots are removed before the folder is synced. One at `new_start` knows producers that the new log does not, so a
+        // power cut must not bring it back.
         for offset in stale_snapshots {
             SnapshotFile::new(folder, offset).remove()?;
         }
@@ -202,8 +204,8 @@ impl<'a> Truncation<'a> {
         writer.recount_unflushed_bytes();
         writer.unsynced_mut().note_folder_change();
         writer.unload_producers(new_start)?;
-        // The log may skip a producer's first batch that is pending (`ProducerTable::note_pending_batch`), and would then refuse that producer's
-        // later batches.
+        // The pending first batches (`ProducerTable::note_pending_batch`) are forgotten. The new log may begin after such a batch, and
+        // would then wait for it and refuse that producer's later batches.
         writer.producer_state_mut().discard_in_flight();
         writer.write_epochs()?;
         log.marks.note_truncated(new_start, &log.settings())?;

@@ -188,7 +188,7 @@ impl<'a> LogWriter<'a> {
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
         if self.state.snapshots.is_due() {
-            // A log without producers needs a snapshot too, or a load would scan the log to learn that.
+            // The producer state is loaded for the snapshot. Even a log without producers needs one, or the next load would scan the log.
             self.producers(now)?;
             self.write_snapshot()?;
         }
@@ -271,11 +271,11 @@ impl<'a> LogWriter<'a> {
         log.journal_cursor.exclude_until_flush(self);
         self.state.active.seal()?;
         if settings.compact {
-            // If a power cut took the segment's end, recovery could not tell that gap from one of compaction. The sync is cheap, because
-            // write-back has left little to do.
+            // A compacted log syncs the sealed segment now. If a power cut took the segment's end, recovery could not tell that gap from
+            // one of compaction. The sync is cheap, because write-back has left little to do.
             self.state.active.segment.sync(false)?;
         }
-        // A follower's next batch may come after a gap, which must not be mistaken for a hole of lost records.
+        // A follower's next batch may come after a gap. The gap is recorded as compacted, so that it is not mistaken for lost records.
         let is_after_gap = self.state.next_offset < base_offset;
         if settings.compact || is_after_gap {
             let compacted_end = if is_after_gap { base_offset } else { 0 };
@@ -340,7 +340,7 @@ impl<'a> LogWriter<'a> {
             0
         };
         drop(view);
-        // Every flush syncs the active segment.
+        // The active segment is left out, because every flush syncs it anyway.
         segments.pop();
         for segment in segments {
             if !self.state.unsynced.has_segment(&segment) {
@@ -381,8 +381,8 @@ impl<'a> LogWriter<'a> {
         self.log.epoch_file.write(self.log)
     }
 
-    /// Gives `offsets` the leader epochs that were `found` in their batches, unless the log was truncated since they were read. Returns
-    /// whether the epochs have changed.
+    /// Replaces the leader epochs of `offsets` by those that were `found` in their batches. Does nothing if the log was truncated since the
+    /// caller read `truncation_count`. Returns whether the epochs have changed.
     pub(super) fn correct_epochs(
         &mut self,
         offsets: Range<i64>,
@@ -397,7 +397,7 @@ impl<'a> LogWriter<'a> {
         }
         *view.epochs_mut() = epochs;
         drop(view);
-        // A wrong entry may reach into the next segment.
+        // The next segment is marked for the scrub, because a wrong epoch entry may cover its offsets too.
         self.log.folder.mark_suspect(offsets.end);
         self.write_epochs()?;
         Ok(true)

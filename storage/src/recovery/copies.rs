@@ -112,7 +112,7 @@ pub(crate) fn try_keep(segment: &Segment, part: CutPart, now: i64) -> Option<Str
 
 fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
     let folder = &segment.folder;
-    // If the copy filled the disk, the next append to any log would take the directory offline.
+    // The disk must have room for twice the copy's size. If the copy filled the disk, the appends to all of its logs would fail.
     let needed = 2 * (segment.size() - position);
     let reported = folder.disk().space(&folder.dir())?;
     if !preallocation::has_room(folder.disk(), [folder.volume.root.as_path()], reported, needed) {
@@ -120,7 +120,7 @@ fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
     }
     let from = folder.volume.open(&segment.log.path(folder), OpenMode::Open)?;
     copy(&folder.volume, &*from, position, to).map_err(|(_, err)| {
-        // The file may not have been created.
+        // A failure to remove the partial copy is ignored, because its file may not have been created.
         let _ = folder.disk().remove_file(to);
         err
     })

@@ -131,7 +131,8 @@ fn finish_swap(folder: &LogFolder, names: &[String]) -> Result<(), Error> {
         covered = Some((low.min(base_offset), high.max(end)));
     }
     if let Some((low, high)) = covered {
-        // Compaction does not change the producer state, and the snapshot at the first segment cannot be rebuilt.
+        // The producer snapshots stay, because compaction does not change the producer state, and the snapshot at the first segment cannot
+        // be rebuilt.
         let is_replaced =
             |(offset, suffix)| (low..high).contains(&offset) && suffix != SNAPSHOT_SUFFIX;
         for name in names.iter().filter(|name| !is_temporary(name)) {

@@ -49,7 +49,7 @@ pub(crate) fn load_producers(
             }
         }
     }
-    // The batches do not say when they were appended, so their producers count as active.
+    // Producers expire before the replay. Batches do not say when they were appended, so those of the replay count as appended now.
     producers.expire(settings.producer_id_expiration_ms, now);
     let floor = segments.range(..=from).next_back().map_or(from, |(base_offset, _)| *base_offset);
     for segment in segments.range(floor..).map(|(_, segment)| segment) {

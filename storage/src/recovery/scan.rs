@@ -54,8 +54,8 @@ struct ScanStart {
 }
 
 impl RecoveryScan<'_> {
-    /// Scans a segment, and returns its writer and its end offset. The segment ends with its last intact batch, or with its file if no
-    /// crash explains the damage there. `successor` is the next segment, if there is one.
+    /// Scans a segment, and returns it as an [`ActiveSegment`], with its end offset. Damage that the crash explains is truncated. Other
+    /// damage stays, even at the end of the file. `successor` is the next segment, if there is one.
     pub(super) fn scan_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -76,7 +76,8 @@ impl RecoveryScan<'_> {
         let from = match index_trusted_below {
             Some(_) if is_clean => self.last_indexed(segment, file_size)?,
             Some(below) => self.keep_valid_index_entries(segment, file_size, below)?,
-            // Creating the two files would take longer than the rest of the scan. They are created at the next clean shutdown.
+            // The two index files are left missing until the next clean shutdown, because creating them would take longer than the rest of
+            // the scan.
             None if indexes == IndexFiles::Neither
                 && self.input.shutdown == ShutdownKind::Killed =>
             {
@@ -92,8 +93,8 @@ impl RecoveryScan<'_> {
             self.truncate_file(&active, file_size, end_offset)?;
         }
         match self.input.shutdown {
-            // The index of aborted transactions may have reached the disk without its batches, and truncated entries may be back. Loading
-            // the producers restores the entries that are dropped here.
+            // The aborted transactions from the recovery point on are dropped. Their entries may have reached the disk without the batches,
+            // and the power cut may have undone a truncation of the index. Loading the producers restores the valid entries.
             ShutdownKind::PowerLost => {
                 segment.truncate_aborted(end_offset.min(self.input.recovery_point))?;
             }
@@ -167,7 +168,8 @@ impl RecoveryScan<'_> {
         loop {
             let next = match walk.next() {
                 Ok(Some((at, mut header))) => {
-                    // No CRC covers the epoch and the base offset. The checkpoints know them, except for the last writes before a crash.
+                    // No CRC covers the leader epoch and the base offset, so they are compared with the epoch checkpoint and the recovery
+                    // point. Those two do not cover the last writes before a crash.
                     let flushed = self.input.recovery_point;
                     let is_checkpointed =
                         header.next_offset() <= flushed || !power_lost && walk.position() < end;
@@ -180,7 +182,8 @@ impl RecoveryScan<'_> {
                             .unwrap_or(header.leader_epoch);
                         self.folder.mark_suspect(segment.base_offset);
                     }
-                    // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
+                    // The epoch checkpoint begins at the start offset. The epoch of an earlier batch is capped at that of the first entry,
+                    // because epochs never descend.
                     if is_checkpointed
                         && let Some(&(epoch, first)) = self.checkpointed_epochs.entries().first()
                         && header.base_offset < first
@@ -193,7 +196,8 @@ impl RecoveryScan<'_> {
                             && walk.position() == end
                             && next_base.is_none()
                             && end_offset < header.base_offset;
-                    // Epochs never descend. Trusting a raised one would put the log ahead of the cluster's metadata.
+                    // Epochs never descend, so if the next batch has a lower one, damage may have raised the epoch of this batch. Trusting
+                    // a raised epoch would put the log ahead of the cluster's metadata.
                     let checkpointed_epoch = self.checkpointed_epochs.epoch_of(&header);
                     let mut has_raised_epoch = false;
                     if !is_checkpointed
@@ -202,7 +206,8 @@ impl RecoveryScan<'_> {
                         && let Some(next) = epoch_at(&segment, walk.position()..end, successor)?
                         && (leader_epoch.max(0)..header.leader_epoch).contains(&next)
                     {
-                        // Within a segment, the next batch may be a leftover instead, so neither can be trusted.
+                        // If the next batch is in the same segment, it may instead be left over from a truncation. Neither can be trusted,
+                        // so this batch counts as damaged. The last batch of a segment only has its epoch corrected.
                         has_raised_epoch = walk.position() < end;
                         header.leader_epoch =
                             checkpointed_epoch.unwrap_or(next).clamp(leader_epoch, next);
@@ -215,7 +220,8 @@ impl RecoveryScan<'_> {
                         && !walk.has_corrupt_base_offset(&header)?
                         && (header.leader_epoch >= leader_epoch || !power_lost)
                         && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
-                    // A damaged header must not change the end offset of the log.
+                    // A batch with fewer records than offsets has its CRC checked even after a clean shutdown, because a damaged header
+                    // must not change the end offset of the log.
                     let is_sparse = header.record_count <= header.last_offset_delta;
                     let is_intact = continues_log
                         && (!checks_batches && !is_sparse
@@ -264,11 +270,11 @@ impl RecoveryScan<'_> {
             if let Some((position, offset)) = damage.take() {
                 self.report_kept_damage(&segment, position..at, offset..header.base_offset);
             }
-            // The checkpoint's later entries may describe writes that the power cut has undone.
+            // The epochs from the first scanned batch on are dropped and rebuilt, because they may describe writes that a crash has undone.
             if checks_batches && !std::mem::replace(&mut self.are_epochs_truncated, true) {
                 self.epochs.truncate_from_end(header.base_offset);
             }
-            // The scan begins a little before the first epoch that the checkpoint lacks.
+            // Only a newer epoch is added, because the scan begins a little before the first epoch that the checkpoint lacks.
             if self.epochs.latest().is_none_or(|latest| latest < header.leader_epoch) {
                 self.epochs.assign(header.leader_epoch, header.base_offset);
             }
@@ -277,7 +283,8 @@ impl RecoveryScan<'_> {
             end_offset = header.next_offset();
         }
         if let Some((position, offset)) = damage {
-            // Only the recovery point shows how many records the damaged end of the log had. No offset may be assigned twice.
+            // The segment ends in damage, which hides how many records it had. No offset may be assigned twice, so the end offset is raised
+            // to the next segment's base offset, or in the last segment to the recovery point.
             let known = next_base.unwrap_or(self.input.recovery_point);
             end_offset = known.max(end_offset).max(offset + 1);
             self.report_kept_damage(&segment, position..end, offset..end_offset);
@@ -293,7 +300,8 @@ impl RecoveryScan<'_> {
     ) {
         self.is_damaged = true;
         self.folder.mark_suspect(segment.base_offset);
-        // Only the checkpoint knows the epochs that begin in the damage. A repair takes no batch of another epoch.
+        // The epochs that begin within the damage are taken from the checkpoint, because no batch shows them. A repair needs them: it
+        // refuses batches whose epoch differs from the log's.
         for &(epoch, first) in self.checkpointed_epochs.entries() {
             if offsets.contains(&first) && self.epochs.latest() < Some(epoch) {
                 self.epochs.assign(epoch, first);
@@ -310,7 +318,8 @@ impl RecoveryScan<'_> {
         );
     }
 
-    /// Returns the batch of the last index entry, for a segment that was closed cleanly.
+    /// Returns the start of the scan in a segment that was closed cleanly: the batch of the last index entry. If that entry is wrong, the
+    /// indexes are emptied, and the scan begins at the segment's start.
     fn last_indexed(&self, segment: &Segment, file_size: u64) -> Result<ScanStart, Error> {
         segment.offset_index.trim_zeros(self.folder)?;
         segment.time_index.trim_zeros(self.folder)?;
@@ -323,7 +332,7 @@ impl RecoveryScan<'_> {
         }
     }
 
-    /// Keeps the index entries below an offset that agree with the log. Returns the batch at which the scan continues.
+    /// Keeps the index entries that lie before the offset `below` and agree with the log. Returns the batch at which the scan begins.
     fn keep_valid_index_entries(
         &self,
         segment: &Segment,

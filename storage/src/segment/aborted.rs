@@ -29,7 +29,8 @@ impl AbortedIndex {
         !self.fails_checksum && self.size == self.entries.len() * ENTRY_SIZE
     }
 
-    /// Returns the index of the next entry, and the offset of the last marker. A damaged entry stays, so that readers notice it.
+    /// Returns the number of entries after which the next one is written, and the offset of the last intact entry's marker. An entry that
+    /// fails its checksum is counted, so that it is not overwritten and readers notice it.
     fn end(&self) -> (usize, i64) {
         let count = if self.fails_checksum {
             (self.size / ENTRY_SIZE).max(self.entries.len() + 1)
@@ -89,7 +90,7 @@ impl Segment {
         found: &mut Vec<AbortedTxn>,
     ) -> Result<bool, Error> {
         let Some(file) = self.open_aborted()? else {
-            // Checksums without their entries show that the index was removed.
+            // There is no index. The call fails if there are checksums, because they show that the index was removed.
             return self.aborted().map(|_| false);
         };
         let checksums = self.open_checksums()?;
@@ -130,7 +131,7 @@ impl Segment {
             return Ok(());
         }
         self.write_aborted(0, entries)?;
-        // Recovery does not rebuild the checksums of a compacted segment, so a torn one would count as damage.
+        // The checksums are synced here, because recovery does not rebuild those of a compacted segment. A torn one would count as damage.
         self.sync_file(&self.txn_checksums)
     }
 
@@ -158,7 +159,7 @@ impl Segment {
             if let Some(file) = file
                 && size < handle.check_io(&self.folder, "stat", file.size())?
             {
-                // A power cut must not pair an old checksum with a new entry.
+                // The truncation is synced, so that a power cut cannot pair an old checksum with a new entry.
                 handle.check_io(&self.folder, "truncate", file.set_size(size))?;
                 handle.check_io(&self.folder, "fsync", file.sync())?;
             }
@@ -166,7 +167,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the checksums of entries from the index `at` on. They need no sync, because a missing checksum is harmless.
+    /// Writes the checksums of `entries`, the first of which is entry number `at`. They need no sync, because a missing one is harmless.
     pub(crate) fn write_checksums(&self, at: usize, entries: &[AbortedTxn]) -> Result<(), Error> {
         let bytes =
             Vec::from_iter(entries.iter().flat_map(|entry| aborted::checksum(&entry.encode())));

@@ -14,8 +14,8 @@ use crate::{
     index::{IndexEntry, OffsetEntry, TimeEntry},
 };
 
-/// Index entries are written to their files at least once in this many bytes of the log. After a kill, the batches after the last written
-/// entry are checked, and a thousand logs should open within half a second.
+/// Index entries are written to their files at least once in this many bytes of the log. That bounds the check after a kill, which begins
+/// at the last written entry. The aim is to open a thousand logs within half a second.
 const INDEX_WRITE_INTERVAL_BYTES: u64 = 512 << 10;
 
 /// The newest segment of a log, with the state that only its single writer needs.
@@ -72,7 +72,7 @@ impl ActiveSegment {
         Ok(active)
     }
 
-    /// Creates the files of a compacted copy, with the suffix `.cleaned`.
+    /// Creates the files, with the suffix `.cleaned`, into which a compaction or a repair rewrites a segment.
     pub(crate) fn create_cleaned(
         folder: &Arc<LogFolder>,
         base_offset: i64,
@@ -129,13 +129,15 @@ impl ActiveSegment {
             && self.age_ms(max_timestamp, now)? > settings.roll_ms().saturating_sub(self.jitter_ms))
     }
 
-    /// Whether the first record is older than `lag_ms`. Records that are written with old timestamps do not make every segment overdue.
+    /// Whether the first record is older than `lag_ms`. A segment that was empty at `created_ms` must itself be that old too, or records
+    /// with old timestamps would make every new segment overdue.
     pub(crate) fn is_overdue(&mut self, lag_ms: i64, now: i64) -> Result<bool, Error> {
         let may_be_old = self.is_resumed || lag_ms < now.saturating_sub(self.created_ms);
         Ok(0 < self.size && may_be_old && lag_ms < self.age_ms(now, now)?)
     }
 
-    /// Returns the age of the segment, by the timestamps of its records if they have any.
+    /// Returns the time from the first batch's largest timestamp to `timestamp`. If that batch has none, returns the time since
+    /// `created_ms`.
     pub(crate) fn age_ms(&mut self, timestamp: i64, now: i64) -> Result<i64, Error> {
         if self.first_timestamp.is_none() && self.size > 0 {
             // Damaged batches are skipped, because damage must not block appends.

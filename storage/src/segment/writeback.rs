@@ -18,13 +18,14 @@ use crate::{config::LogSettings, directory::JOURNAL_ENTRY_BYTES_MAX};
 /// The number of bytes that a segment grows by between two write-backs.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// The step for a log in the journal. A sync of the journal waits behind all other writes to the disk, so few may pile up.
+/// The step for a log in the journal. It is smaller, because a sync of the journal waits behind all other writes to the disk.
 const JOURNALED_STEP_BYTES: u64 = 128 << 10;
 
 /// The number of different positions within a step at which a segment's steps can end. All are page boundaries.
 const SHIFTS: u64 = 16;
 
-/// Larger writes seldom meet a locked page. The kernel writes them at its own pace, or never if retention deletes them first.
+/// The largest write that starts a write-back in a log without a flush policy or compaction. Larger writes seldom meet a locked page, so
+/// the kernel writes them at its own pace, or never if retention deletes them first.
 const WRITE_BYTES_MAX: u64 = 64 << 10;
 
 impl Segment {
@@ -34,7 +35,7 @@ impl Segment {
         let step = match (settings.has_flush_policy(), end - start) {
             (true, ..=JOURNAL_ENTRY_BYTES_MAX) => JOURNALED_STEP_BYTES,
             (false, ..=WRITE_BYTES_MAX) => STEP_BYTES,
-            // A compacted log syncs the segment when it rolls, and appends wait for that.
+            // A compacted log writes back large writes too, because it syncs the segment when it rolls, and appends wait for that sync.
             _ if settings.compact => STEP_BYTES,
             _ => return,
         };
