@@ -170,7 +170,8 @@ impl LogFolder {
                 *dir = to;
                 return Ok(());
             }
-            // A call that has one file open may need the lock for another.
+            // The lock is released for the pause, because a call that has one file open may need the lock to open another before it can
+            // finish.
             drop(dir);
             thread::sleep(RENAME_PAUSE);
         }
@@ -261,7 +262,7 @@ pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileStage {
     Live,
-    /// Compaction is still writing the file, so recovery discards it.
+    /// A compaction or a repair is still writing the file, so recovery discards it.
     Cleaned,
     /// The file is complete, and about to replace the segments that it was made from.
     Swap,
@@ -460,9 +461,9 @@ impl FileHandle {
 
 /// Kafka's suffix for a file that will be removed after `file.delete.delay.ms`.
 pub(crate) const DELETED: &str = ".deleted";
-/// The suffix of a compacted copy while it is written.
+/// The suffix of a segment's compacted or repaired copy while it is written.
 pub(crate) const CLEANED: &str = ".cleaned";
-/// The suffix of a compacted copy that is complete.
+/// The suffix of a segment's compacted or repaired copy that is complete.
 pub(crate) const SWAP: &str = ".swap";
 
 /// Reads all of a small file. `None` if it does not exist.

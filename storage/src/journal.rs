@@ -1,4 +1,5 @@
-//! A journal: checksummed records in one small file, for state that is read completely at startup.
+//! A journal: checksummed records in one small file, for state that is read completely at startup. The controllers keep their Raft state in
+//! one. It is unrelated to the journal of group commit. Each record is stored as a *frame*:
 //!
 //! ```text
 //! size     u32   bytes after the checksum
@@ -209,7 +210,8 @@ impl JournalFrame {
         }
         let [s0, s1, s2, s3, c0, c1, c2, c3, durable @ ..] = head;
         let len = u64::from(u32::from_be_bytes([s0, s1, s2, s3]));
-        // A valid frame passes both checks. They avoid most of the reading during a search for frames.
+        // A valid frame and its `durable` field both end within the file. Checking that before the CRC avoids most of the reading when
+        // `max_durable_size_after` searches for frames byte by byte.
         let is_whole = DURABLE_SIZE as u64 <= len && len <= size - position - PREFIX_SIZE as u64;
         if !is_whole || size < u64::from_be_bytes(durable) {
             return Ok(None);

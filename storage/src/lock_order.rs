@@ -123,7 +123,7 @@ struct HeldRank(#[cfg(debug_assertions)] Rank);
 impl HeldRank {
     #[track_caller]
     fn checked(rank: Rank) -> HeldRank {
-        // A thread that exits can drop a log after its thread-local variables.
+        // The check is skipped if `HELD` is gone: a thread that exits can drop a log after its thread-local variables were destroyed.
         let highest = HELD.try_with(|held| held.borrow().iter().copied().max());
         if let Ok(Some(highest)) = highest {
             assert!(

@@ -1,11 +1,12 @@
 //! A log: the batches of one partition in the order of their offsets, in segments on one disk.
 //!
 //! ```text
-//! start_offset <= flushed_offset (after a while) <= end_offset
-//!      |                |                              |
-//!      |                | on the disk before, maybe    | the next batch goes here
-//!      | deleted before | only in the page cache after |
+//! start_offset    the records below it are deleted
+//! flushed_offset  the records below it are on the disk, and later ones may be only in the page cache
+//! end_offset      the next batch goes here
 //! ```
+//!
+//! These offsets ascend, except that a deletion can raise the start offset above the flushed offset for a while.
 //!
 //! One thread writes at a time, and holds the writer's lock during its calls into the page cache. A read finds its batches in the view,
 //! whose lock is held for arithmetic only. All locks have a rank in the [order of locks](crate::lock_order).
@@ -116,7 +117,8 @@ pub struct Log {
     /// A number that is unique in the process. Unlike an address, it sorts logs the same way in each run of a simulation.
     pub(crate) serial: u64,
     folder: Arc<LogFolder>,
-    /// The log's entry for its directory's list of pending logs. It dangles unless the log is in a directory.
+    /// The reference that the log puts on its directory's list of *pending* logs, which have a flush or a removal of files ahead. It
+    /// dangles unless the log is in a directory.
     weak_self: Weak<Log>,
     class: LogClass,
     settings: RankedRwLock<Arc<LogSettings>, { ranks::SETTINGS }>,
@@ -140,8 +142,8 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens the log in `dir`, or creates it. This is for a log outside a [`crate::directory::Directory`], because
-    /// [`crate::directory::Directory::load_log`] knows by itself how each of its logs was left.
+    /// Opens the log in `dir`, or creates it. This is for a log outside a [`crate::directory::Directory`], so the caller must say in
+    /// `input` how the log was left. [`crate::directory::Directory::load_log`] knows that by itself.
     #[doc(hidden)]
     pub fn load(
         disk: Arc<dyn Disk>,
@@ -236,7 +238,8 @@ impl Log {
             log.writer()?.write_epochs()?;
         }
         if is_damaged {
-            // Recovery would blame a power cut for damage above the recovery point, and truncate the log there.
+            // The flush raises the recovery point past the damage. A later recovery would otherwise blame a power cut for the damage, and
+            // truncate the log there.
             log.flush()?;
         }
         Ok(log)
@@ -340,7 +343,8 @@ impl Log {
         self.unflushed.discard(&self.folder.volume);
     }
 
-    /// Lists the log as pending, because records from before the current settings may be due for a flush.
+    /// Lists the log as pending if it has `flush.messages` or `flush.ms`, because records that were appended before these settings applied
+    /// may be due for a flush.
     fn list_as_pending_if_flush_policy(&self) {
         if self.settings().has_flush_policy() {
             LogWriter::lock_unchecked(self).list_as_pending();

@@ -8,14 +8,14 @@
 //! | from 900 | those under which a thread calls neither a partition nor a log, so that it may take them at any time |
 //!
 //! No thread holds the locks of two partitions, or of two logs, at once. [`COMPACTION`] is the only exception to that and to the order: a
-//! move between log directories holds it while it takes the lower ranks. A thread that holds a lower rank may therefore wait only for the
-//! compaction of a deleted topic's log, which no move holds.
+//! move between log directories holds it while it takes the lower ranks. A thread that holds a lower rank must therefore not wait for
+//! [`COMPACTION`], unless the log belongs to a deleted topic. No move holds the lock of such a log.
 //!
 //! A directory's lock of its group commit journal has no rank. It comes between [`FLUSH`] and [`WRITER`].
 
 use super::Rank;
 
-/// Guards the last applied image and the unclaimed logs. Only its holder replaces the table of replicas.
+/// Guards the last applied image, and the logs on disk that no replica has opened yet. Only its holder replaces the table of replicas.
 pub const IMAGE_APPLIER: Rank = 10;
 
 /// Admits one check or restoration of the logs of a deleted topic at a time.
@@ -24,7 +24,7 @@ pub const LOG_RESTORER: Rank = 15;
 /// Guards the newest image whose leaders and configs the partitions have, and is held while they get them.
 pub const REPLICA_ROLES: Rank = 20;
 
-/// Guards the registration note, and is held while the note is written.
+/// Guards the note from which the next start tells the controller what may be lost, and is held while the note is written.
 pub const REGISTRATION_NOTE: Rank = 25;
 
 /// Admits one write of a directory's high watermarks at a time. A thread holds the lock of only one directory at a time.
@@ -36,7 +36,8 @@ pub const PENDING_ASSIGNMENTS: Rank = 35;
 /// Guards the deleted logs and topics. It is never held across a file system call.
 pub const DELETED_LOGS: Rank = 40;
 
-/// Guards the logs of replicas that were moved to other brokers, until a task takes them to have their leaders confirm the records.
+/// Guards the logs of replicas that were moved to other brokers. They wait there for a task that checks whether each partition's leader has
+/// the log's last record.
 pub const MOVED_LOGS: Rank = 41;
 
 /// Guards the partition epochs in which logs were synced after their ISR shrank.
@@ -50,8 +51,8 @@ pub const ROLE: Rank = 50;
 
 /// Admits one compaction, repair or move to another directory at a time.
 ///
-/// A thread must not wait for this lock while it holds another lock of a log, and that is asserted. The lock does not count as held
-/// afterwards, because its holder calls back into replication, and a move writes to a second log.
+/// A thread must not wait for this lock while it holds another lock of a log, and that is asserted. Once the thread has the lock, the check
+/// of the order ignores it, because its holder calls back into replication, and a move writes to a second log.
 pub const COMPACTION: Rank = 100;
 
 /// Admits one flush at a time, so that a second flush finds its work done. Truncations and swaps hold it to exclude flushes.
@@ -84,7 +85,8 @@ pub const VIEW: Rank = 190;
 /// Guards the pointer to a log's settings.
 pub const SETTINGS: Rank = 200;
 
-/// Guards the moves between directories that are under way. A partition that ends its suspension takes it under its own lock.
+/// Guards the moves between directories that are under way. A partition takes it while it holds [`ROLE`], when it resumes after its disk
+/// has hung.
 pub const RELOCATIONS: Rank = 900;
 
 /// Guards the count of bytes that moves between directories have copied. A move takes it while it keeps its log from compaction.

@@ -62,7 +62,8 @@ impl<'a> Appender<'a> {
                         duplicate: Some(original.timestamp),
                     });
                 }
-                // A batch in flight behind one that was refused for lack of space gets the same error.
+                // The previous batch may be missing because it was refused for lack of space. While there is no space, this batch is
+                // therefore refused for that reason too, and not for its sequence.
                 Err(err @ Error::OutOfOrderSequence { .. }) => return admit().and(Err(err)),
                 Err(err) => return Err(err),
             }
@@ -177,7 +178,8 @@ impl<'a> Appender<'a> {
             .watch_for_hang(|| writer.write(parts, batches, &self.settings, self.now))
     }
 
-    /// Expires producers after each append of a [`Backlog`], so that they never pile up, and ends the backlog when it is copied.
+    /// Expires producers after each append of a [`Backlog`], so that they never pile up. Ends the backlog once all its batches are
+    /// appended.
     fn advance_backlog(&self, writer: &mut LogWriter<'_>) -> Result<(), Error> {
         let Some(end_offset) = writer.producer_state().backlog().map(Backlog::end_offset) else {
             return Ok(());

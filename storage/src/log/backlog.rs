@@ -10,7 +10,7 @@ use protocol::batch::{Batch, BatchHeader};
 use super::{Log, writer::LogWriter};
 use crate::producers::ProducerTable;
 
-/// The batches below `end_offset`, while they are being copied.
+/// The old batches that this log is still copying from the original log. They end at `end_offset`.
 #[derive(Debug)]
 pub(super) struct Backlog {
     end_offset: i64,
@@ -25,7 +25,7 @@ impl Backlog {
         Self { end_offset, last_seen }
     }
 
-    /// Whether the log has no backlog yet, and one of the batches below `end_offset` may add an expired producer to it.
+    /// Whether the log has no backlog yet, and one of the batches below `end_offset` may add an expired producer to the producer state.
     pub(super) fn is_needed(log: &Log, batches: &[Batch], end_offset: i64, now: i64) -> bool {
         let headers = batches.iter().map(Batch::header);
         let mut below = headers.take_while(|header| header.base_offset < end_offset).peekable();
@@ -49,8 +49,8 @@ impl Backlog {
         self.end_offset
     }
 
-    /// Returns when the original log last saw the batch's producer, or -1 if it has forgotten the producer. Returns `None` if its state
-    /// says nothing about the batch.
+    /// Returns when the original log last saw the batch's producer, or -1 if it has forgotten the producer. Returns `None` if the
+    /// original's producer state is unknown, or if the batch lies beyond the backlog.
     pub(super) fn last_seen(&self, header: &BatchHeader) -> Option<i64> {
         let last_seen = self.last_seen.as_ref()?.get(&header.producer_id);
         (header.base_offset < self.end_offset).then(|| last_seen.copied().unwrap_or(-1))

@@ -152,7 +152,7 @@ impl<'a> CompactionPass<'a> {
         };
         match pass.compact() {
             Ok(()) => pass.checkpoint_progress()?,
-            // Retention may have deleted a segment during the pass.
+            // A missing segment is no failure, because retention may have deleted it during the pass.
             Err(Interruption::Stopped | Interruption::Failed(Error::Gone { .. })) => (),
             Err(Interruption::Failed(err)) => return Err(err),
         }
@@ -345,7 +345,7 @@ impl<'a> CompactionPass<'a> {
         for (segment, end) in with_end_offsets(segments, end_offset) {
             let from = segment.base_offset;
             transactions.add_aborted(self.log.aborted(from, end, self.expiry.now)?);
-            // These batches were checked when their keys were read.
+            // The CRCs of the batches at these offsets were already checked by `build_offset_map`.
             let checked = self.dirty.first_dirty..self.mapped_end;
             let mut source = BatchReader::new(segment, 0, from..end, self.settings.buffer_bytes)
                 .skipping_crc_of(checked);
@@ -384,7 +384,8 @@ impl<'a> CompactionPass<'a> {
                 self.stats.records_without_key += counts.keyless;
                 match filtered {
                     FilteredBatch::Nothing => (),
-                    // With outdated records left in, a deleted key would come back when its tombstone goes.
+                    // The pass fails rather than keep the batch whole: with outdated records left in, a deleted key would come back when
+                    // its tombstone is removed.
                     FilteredBatch::TooLarge => return Err(TOO_LARGE.into()),
                     FilteredBatch::All => buffer.push(*header, batch.bytes()),
                     FilteredBatch::Part(bytes) => {
@@ -470,11 +471,13 @@ fn truncation_count_if_valid(
     let is_truncated = writer.active().segment.base_offset < dirty.end;
     let truncation_count = writer.truncation_count();
     drop(writer);
-    // A truncation may also have taken the marker of an older transaction.
+    // The last stable offset is checked too: a truncation beyond `dirty` may have removed the marker of a transaction that began before its
+    // end, and that transaction is then open again.
     if is_truncated || log.last_stable_offset(dirty.end, now)? < dirty.end {
         return Ok(None);
     }
-    // A repair may have brought back outdated records.
+    // A repair may have brought back outdated records below `dirty.first_dirty`. It has then lowered the log's entry in
+    // `cleaner-offset-checkpoint`, and the dirty part must be found anew.
     let cleaned = log.folder.volume.cleaned_offset(&log.name());
     let is_repaired = 0 < log.repair_count()
         && cleaned.is_some_and(|cleaned| cleaned.max(log.start_offset()) < dirty.first_dirty);

@@ -58,7 +58,8 @@ impl<'a> FlushGuard<'a> {
 
     fn sync_files(&self) -> Result<FlushedEnd, Error> {
         let log = self.log;
-        // A segment that retention has just detached is not synced. Its removal must be on the disk, or a power cut could bring it back.
+        // The flush waits for retention, because it does not sync a segment that retention has just taken out of the log. The removal of
+        // that segment must be on the disk first, or a power cut could bring it back.
         let no_removal = RemovalGuard::lock(log);
         let mut writer = log.writer()?;
         let end = FlushedEnd {
@@ -109,7 +110,7 @@ impl<'a> FlushGuard<'a> {
             !self.log.view().segments().contains_key(&segment.base_offset)
         };
         if is_deleted() {
-            // Retention may have failed before its work was on the disk.
+            // Retention may have failed before the deletion was on the disk. The directory is then offline, and the flush must fail too.
             return self.log.folder.volume.check_online();
         }
         match sync(segment) {
@@ -146,7 +147,7 @@ impl UnflushedBytes {
         volume.subtract_unflushed(self.take());
     }
 
-    /// Resets the count for a flush. The directory counts the bytes until that has ended.
+    /// Resets the count for a flush, and returns it. The directory's sum includes these bytes until the flush has ended.
     fn take(&self) -> u64 {
         self.0.swap(0, Ordering::Relaxed)
     }

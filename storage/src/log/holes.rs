@@ -103,7 +103,8 @@ impl<'a> HoleDetector<'a> {
         if recovery_point <= end_offset {
             return Ok(());
         }
-        // A truncation into a gap leaves the log's end after its last batch.
+        // Nothing is lost if the recovery point is where the compacted part ends. A truncation into a gap of compaction puts the log end
+        // offset beyond the last batch, and the reopened log ends with that batch.
         if log.marks.get()?.compacted_end() != recovery_point {
             log.damage.note_lost_end();
             tracing::error!(

@@ -15,7 +15,7 @@ const EXCLUDED: i64 = -1;
 pub(super) struct JournalCursor {
     /// The size up to which the active segment is durable or in a commit, or [`EXCLUDED`].
     position: AtomicI64,
-    /// The journal's generation with the log's newest entry, or 0 if the log has no valid entry.
+    /// The generation (one use of a journal file) that has the log's newest entry, or 0 if the log has no valid entry.
     generation: AtomicU64,
 }
 

@@ -51,7 +51,7 @@ impl<'a> LogReader<'a> {
             if !segments.iter().any(|segment| segment.has_aborted()) {
                 return Ok((slice, Vec::new()));
             }
-            // The list ends with the slice, because a million aborted transactions may lie before the last stable offset.
+            // The search for aborted transactions ends with the slice, because a million of them may lie before the last stable offset.
             let next_base_offset = segments.get(1).map(|next| next.base_offset);
             let bound = slice.end_offset_bound()?.or(next_base_offset);
             let to = bound.map_or(limits.end_offset, |bound| bound.min(limits.end_offset));
@@ -88,7 +88,8 @@ impl<'a> LogReader<'a> {
         self.retry_if_gone(|| {
             let (start_offset, segments) = self.log.view().start_offset_and_segments();
             for (index, (segment, size)) in segments.iter().enumerate() {
-                // A segment that is new enough may still have no such record, because that may lie below the start offset.
+                // The search may find nothing in a segment whose largest timestamp is late enough, because the matching records may lie
+                // below the start offset.
                 if segment.largest_timestamp()? >= timestamp
                     && let Some(found) = segment.find_timestamp(timestamp, start_offset, *size)?
                 {

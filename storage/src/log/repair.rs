@@ -1,4 +1,4 @@
-//! The repair of a damaged segment. It is rewritten with new indexes, and with the damaged batches from another replica.
+//! The repair of a damaged segment. A copy replaces it, which has new indexes and takes the damaged batches from another replica.
 //!
 //! `docs/internals/recovery.md` explains why that is safe, and why a compacted log may have to be [downloaded](download) as a whole.
 //!
@@ -232,7 +232,8 @@ impl<'a> SegmentRepair<'a> {
     /// Makes `producers` the snapshot of the segment, before its copy takes its place.
     fn replace_snapshot(&self, producers: &ProducerTable) -> Result<(), RepairError> {
         let log = self.log;
-        // The new snapshot fits only the copy, so the state must not be loaded from it and the old segment.
+        // The producer state is loaded first. The new snapshot fits only the copy, so a load before the swap would wrongly combine it with
+        // the batches of the old segment.
         log.load_producers(self.now)?;
         let _no_removal = RemovalGuard::lock(log);
         if !self.sources().are_current() {
@@ -242,11 +243,12 @@ impl<'a> SegmentRepair<'a> {
         Ok(log.writer()?.snapshots_mut().replace(&log.folder, offset, &producers.encode())?)
     }
 
-    /// Replays the log from the repaired segment on.
+    /// Rebuilds the producer state from the batches, beginning with the repaired segment. The later snapshots are removed.
     fn reload_producers(&self) -> Result<(), Error> {
         let log = self.log;
         let no_removal = RemovalGuard::lock(log);
-        // Retention may have removed that segment, and nothing can replace the snapshot of the first one.
+        // If retention has removed the repaired segment, the load begins at the log's first segment. The snapshot of the first segment must
+        // stay, because the batches from which it could be rebuilt are gone.
         let from = self.findings.base_offset().max(log.view().first_base_offset());
         log.writer()?.unload_producers(from)?;
         drop(no_removal);
@@ -277,7 +279,8 @@ impl<'a> SegmentRepair<'a> {
             && !self.may_have_gaps()?
             && self.isr().any(|replica| skips_offsets(replica, &damage.offsets))
         {
-            // Another program has compacted the log, before its cleanup policy was changed.
+            // An ISR member has the same gap, so it is no damage: another program has compacted the log before its cleanup policy was
+            // changed. The gap is recorded as one of compaction.
             self.log.marks.note_compacted(damage.offsets.end, 0, &self.log.settings())?;
             return Err(RepairError::Stale);
         }

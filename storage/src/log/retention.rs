@@ -1,8 +1,8 @@
 //! The deletion of a log's oldest records, by DeleteRecords and by retention. The rules are in [`crate::retention`].
 //!
 //! Retention does its disk I/O without the writer's lock, because holding that lock would stall the whole partition. That is safe because
-//! sealed segments do not change, and only the holder of the [`RemovalGuard`] takes them away. It does not wait for a flush, which can take
-//! many seconds.
+//! sealed segments do not change, and only the holder of the [`RemovalGuard`] takes them away. Retention does not wait for a flush either,
+//! which can take many seconds.
 
 use std::{
     mem,
@@ -135,7 +135,7 @@ impl<'a> RetentionPass<'a> {
         } else {
             candidates.len()
         };
-        // One more segment is considered: if that is the active one, it is rolled, so that it can be copied.
+        // One more segment is considered: if that is the active one, it is rolled, so that it can be copied to remote storage.
         let mut reasons = self.reasons(&candidates, count_max + 1)?;
         if reasons.is_empty() {
             return Ok(0);
@@ -153,7 +153,7 @@ impl<'a> RetentionPass<'a> {
             if writer.next_offset() == self.end_offset {
                 writer.roll(self.end_offset, &self.settings, self.now)?;
             } else {
-                // The last segment has more records by now, or is not the last any more.
+                // The last segment stays, because it has more records by now, or is not the last any more.
                 reasons.pop();
             }
         }
@@ -174,7 +174,8 @@ impl<'a> RetentionPass<'a> {
         );
         let deleted: Vec<_> =
             self.segments[..reasons.len()].iter().map(|(segment, _)| Arc::clone(segment)).collect();
-        // A log that is no longer tiered by now must not start below its first segment.
+        // Only a tiered log keeps its start offset. The setting is read again, because tiering may have been switched off during the pass,
+        // and the log must then not start below its first segment.
         let moved = if self.is_tiered() && log.settings().tiering.is_some() {
             None
         } else {
@@ -253,8 +254,8 @@ impl<'a> RetentionPass<'a> {
         Ok(reasons)
     }
 
-    /// Checks the largest timestamps of the first `count` segments against their batches, because a damaged time index must not shorten
-    /// the retention. If one was too low, the next pass has the true timestamp.
+    /// Checks the largest timestamps of the first `count` segments against their batches, because a damaged time index must not shorten the
+    /// retention. Returns `false` if one was too low. The next pass then has the true timestamp.
     fn verify_max_timestamps(&self, count: usize) -> Result<bool, Error> {
         for (segment, size) in &self.segments[..count] {
             let (indexed, _) = segment.max_timestamp_and_offset()?;
@@ -325,7 +326,8 @@ pub(super) fn delete_records(log: &Log, before: i64) -> Result<i64, Error> {
     let mut writer = log.writer()?;
     let start_offset = before.min(writer.next_offset());
     let moved = StartOffsetMove::apply(log, &mut writer, start_offset);
-    // The epochs may reach back before the start offset. `TieredLog::restore_start_offset` would then bring the records back.
+    // The epochs are trimmed even if the start offset has not moved, because they may begin before it. `TieredLog::restore_start_offset`
+    // would otherwise lower the start offset to the first epoch, and bring the deleted records back.
     let have_epochs_changed = log.view_mut().epochs_mut().truncate_from_start(start_offset);
     if have_epochs_changed || moved.as_ref().is_some_and(|moved| moved.have_epochs_changed) {
         writer.write_epochs()?;
@@ -340,7 +342,8 @@ pub(super) fn delete_records(log: &Log, before: i64) -> Result<i64, Error> {
 pub(super) fn sync_start_offset(log: &Log) -> Result<(), Error> {
     let start_offset = log.start_offset();
     if log.flushed_offset() < start_offset {
-        // A leader's retention ends at a segment boundary. Its followers then need not flush the records that they are about to delete.
+        // At a segment boundary, a sync of the snapshot there is enough. A leader's retention ends at such a boundary, so its followers
+        // need not flush the records that they are about to delete.
         let begins_segment = log.view().segments().contains_key(&start_offset);
         let snapshot = SnapshotFile::new(&log.folder, start_offset);
         if begins_segment && snapshot.read_valid()?.is_some() {

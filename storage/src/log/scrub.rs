@@ -173,7 +173,7 @@ impl<'a> SegmentScrub<'a> {
             return Ok(None);
         }
         let first_base_offset = log.view().first_base_offset();
-        // A gap below the start offset may come from a repair, which leaves out a damaged batch that is deleted.
+        // Gaps below the start offset are ignored. They may come from a repair, which leaves out a damaged batch whose records are deleted.
         let has_gaps = indexes.last_gap_end().is_some_and(|end| log.start_offset() < end);
         if has_gaps && damages.is_empty() {
             // Gaps in the offsets without damage mean that another program has compacted this log, or the replica that it was copied from.
@@ -239,8 +239,8 @@ impl<'a> SegmentScrub<'a> {
         }
     }
 
-    /// Rebuilds the segment's producer snapshot if it is not whole. Returns its path if the disk is to blame, and not a power cut, which
-    /// may tear a snapshot because those are not synced.
+    /// Rebuilds the segment's producer snapshot if it cannot be decoded. Returns its path if the disk is to blame. A snapshot that looks
+    /// torn is rebuilt but not reported: snapshots are not synced, so a power cut may tear one.
     fn rebuild_damaged_snapshot(&self) -> Result<Option<PathBuf>, Error> {
         let removal = RemovalGuard::lock(self.log);
         if !self.log.writer()?.snapshots().contains(self.base_offset) {

@@ -28,7 +28,8 @@ impl SourceSegments<'_> {
 
     /// Puts `copies` in the place of the segments. The copies are sealed, synced and in ascending order.
     ///
-    /// Removes the copies and returns `false` if the segments have changed. After an error the copies must stay, for the next start.
+    /// Removes the copies and returns `false` if the segments have changed, or after [`Log::end_compaction`]. After an error the caller
+    /// must not remove the copies, because the next start may need them to complete the swap.
     pub(super) fn swap(&self, copies: &[Arc<Segment>], now: i64) -> Result<bool, Error> {
         let log = self.log;
         let sources = self.segments;

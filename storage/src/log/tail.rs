@@ -74,7 +74,8 @@ impl Tail {
     }
 }
 
-/// The number of further writes that go into the tail cache. It runs out in a log without readers, which then pays for no copy.
+/// The number of further writes that are copied into the directory's [tail cache](crate::tail_cache). It falls to 0 in a log without
+/// readers, whose writes then cost no such copy.
 #[derive(Debug, Default)]
 pub(super) struct TailDemand(AtomicU8);
 

@@ -90,8 +90,8 @@ impl Log {
         self.begin_copy(new_start, ProducerTable::default(), now)
     }
 
-    /// Works like [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. It learns of the producers' earlier
-    /// batches from the `original` state, which is that at `new_start` or later.
+    /// Works like [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. `original` is the other log's
+    /// producer state at `new_start` or later. This log takes from it what it says about the batches before `new_start`.
     #[doc(hidden)]
     pub fn begin_copy(
         &self,

@@ -132,8 +132,9 @@ impl Log {
         )
     }
 
-    /// Marks an empty log as a complete copy of the `leader`, and returns whether it is empty. The log may then take only batches that the
-    /// leader sends from now on.
+    /// If the log is empty, records that it needs none of the tombstones and markers that the `leader` has purged, as after a finished
+    /// [download](Self::download_from_leader). Returns whether the log is empty. If so, it may take only batches that the leader sends from
+    /// now on.
     pub fn mark_complete_copy_if_empty(&self, leader: PurgeState) -> Result<bool, Error> {
         let is_empty = self.start_offset() == self.end_offset();
         if is_empty {
@@ -162,8 +163,8 @@ impl Log {
         LogDownload::begin(self, replica, now)?.replace_one_by_one(leader, pace)
     }
 
-    /// Works like [`Self::download_from_leader`], from any ISR member and in one step. The replica keeps its tombstones while it is read.
-    /// Returns the end offset of the copy.
+    /// Works like [`Self::download_from_leader`], but `replica` may be any ISR member, and all segments are replaced in one step. That
+    /// member's compactions keep their tombstones while a repair reads from it. Returns the offset at which the downloaded records end.
     pub fn download_in_one_swap(
         &self,
         replica: &dyn RepairSource,

@@ -58,7 +58,8 @@ impl Log {
         let has_room =
             file_system.is_none_or(|file_system| file_system.fits(WritePurpose::Produce, 0));
         if writer.expire_producers(now) && has_room {
-            // After a crash, the producers of all batches since the last snapshot count as active.
+            // A new snapshot keeps the expired producers from coming back: after a crash, the producers of all batches since the last
+            // snapshot count as active.
             writer.write_snapshot()?;
         }
         Ok(())

@@ -3,8 +3,9 @@
 //! A follower that has missed a [purge](crate::log::purges) replaces one segment after the other. Its leader has compacted all of these
 //! offsets, so the log is valid after each step. The copy needs room for one segment, and goes on where it was interrupted.
 //!
-//! The replica that repairs a damaged log may have compacted less, and so may a leader whose purges were made by a replica that it has
-//! copied. A partial copy of such a log could bring back deleted keys, so all segments are then replaced at once.
+//! Other sources may have compacted less: the replica from which a damaged log is repaired, or a leader that has not made its purges
+//! itself, but got them by copying another replica. A partial copy of such a source could bring back deleted keys, so all segments are then
+//! replaced at once.
 
 use std::{
     collections::VecDeque,
@@ -117,7 +118,7 @@ impl<'a> LogDownload<'a> {
         self.replace(&sources, end, pace, || {
             let purged_end = replica.purges()?.map_or(end, |purges| purges.end_offset);
             log.marks.note_compacted(end, purged_end, &log.settings())?;
-            // The replica may have outdated records that this log had removed.
+            // The replica may have outdated records that this log had removed, so the whole log counts as not compacted again.
             log.marks.update(&log.settings(), |marks| marks.forget_source())?;
             Ok(log.folder.volume.note_compacted_below(log, start)?)
         })?;
@@ -125,7 +126,7 @@ impl<'a> LogDownload<'a> {
         Ok(end)
     }
 
-    /// Learns the open transactions from a segment that needs no copy.
+    /// Learns the open transactions from a segment that an earlier attempt has already replaced.
     fn replay_transactions(&mut self, segment: &Segment) -> Result<(), Error> {
         segment.walk(0, segment.size(), CHUNK, |walk| {
             while let Some((position, header)) = walk.next_skipping_damage()? {
@@ -187,7 +188,8 @@ impl<'a> LogDownload<'a> {
         }
     }
 
-    /// Frees the space of a segment without the usual delay. A replica outside the ISR has no readers to wait for.
+    /// Frees the space of a replaced segment without waiting for `file.delete.delay.ms`. This replica is outside the ISR, so it has no
+    /// readers to wait for.
     fn remove_replaced(&self, segment: &Segment) -> Result<(), Error> {
         let removal = RemovalGuard::lock(self.log);
         removal.remove_due_files(i64::MAX)?;

@@ -22,8 +22,8 @@ use crate::{
 /// A copy is rolled before it exceeds this size, because positions in an index have 31 bits.
 const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
-/// The copy of one or more segments. It has a segment for each source, so that the producer snapshots stay valid. Its files are removed
-/// unless it is finished.
+/// The copy of one or more segments of the log, which are its *sources*. The copy begins a segment at each source's base offset, so that
+/// the producer snapshots stay valid. Its files are removed if it is dropped before it is finished.
 pub(super) struct SegmentCopy<'a, 'b> {
     sources: SourceSegments<'a>,
     /// The sources whose copies have not begun.
@@ -158,7 +158,7 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
 
 impl Drop for SegmentCopy<'_, '_> {
     fn drop(&mut self) {
-        // After a failure, the next start removes the files.
+        // An error is ignored, because the next start removes the files that are left.
         let _ = self.segments.iter().try_for_each(|segment| segment.remove());
     }
 }

@@ -83,7 +83,8 @@ impl IndexCheck {
         }
     }
 
-    /// Returns the offset from which no record is missing between or inside the batches that have passed, or `None` without any gap.
+    /// Returns the offset from which no record is missing between or inside the batches that were added so far, or `None` if they have no
+    /// gap.
     pub(super) fn last_gap_end(&self) -> Option<i64> {
         self.last_gap_end
     }
@@ -92,8 +93,8 @@ impl IndexCheck {
         SegmentEnd { offset: self.next_offset, max_timestamp: self.max_timestamp }
     }
 
-    /// Returns an index that contradicts the batches. Those of the active segment may lag behind the batches that have passed, or be
-    /// ahead of them.
+    /// Returns an index that contradicts the batches that were added. The indexes of the active segment are allowed to lag behind those
+    /// batches, or to be ahead of them.
     pub(super) fn damaged_index<'a>(&self, segment: &'a Segment) -> Option<&'a FileHandle> {
         let is_ahead = |offset: i32| {
             self.size < segment.size() && self.next_offset - self.base_offset <= offset.into()
@@ -116,7 +117,8 @@ impl IndexCheck {
     }
 }
 
-/// Whether the transaction index has the `derived` entries. If so, the entries without a checksum get one.
+/// Whether the transaction index has the aborted transactions that were `derived` from the segment's batches. If so, the entries without a
+/// checksum get one.
 ///
 /// The index may know of records that are gone: those before `first_base_offset`, and any if the log `is_compacted`.
 pub(super) fn check_txn_index(

@@ -10,7 +10,8 @@ use protocol::batch::HEADER_SIZE;
 use super::{LogSlice, size_of_range};
 use crate::error::Error;
 
-/// A slice ends at its next gap when it has this many. Each gap costs the response some memory and a system call.
+/// A slice leaves out at most this many runs of empty batches (gaps), and ends before the next one. Each gap costs the response some memory
+/// and a system call.
 const GAPS_MAX: usize = 256;
 
 /// One call passes over this many empty batches at most, which are a quarter of a megabyte.
