@@ -1,7 +1,8 @@
 //! The audit of Kafka requests. An [`Attempt`] notes what a request would change, and logs that with the outcomes in its response.
 //!
 //! The node that runs the handler logs the change. For a forwarded request that is the active controller, which has the real caller from
-//! the envelope, whatever program the broker runs. The broker logs the change only if the controller has not confirmed that it does.
+//! the envelope, even if the broker runs Apache Kafka. The controller says in its response that it has logged the change. Without that
+//! [`confirmation`], the forwarding broker logs it.
 
 mod changes;
 mod outcomes;
@@ -33,7 +34,8 @@ use crate::{
     },
 };
 
-/// The values of [`tag::AUDITED`](protocol::extensions::tag::AUDITED) in the response to an envelope. The console queries only brokers.
+/// The values of [`tag::AUDITED`](protocol::extensions::tag::AUDITED) in the response to an envelope. They say whether the controller that
+/// has logged the change is also a broker. If it is not, the forwarding broker keeps the entry for the console, which queries only brokers.
 const BY_BROKER: &[u8] = &[1];
 const BY_PURE_CONTROLLER: &[u8] = &[0];
 
@@ -83,8 +85,10 @@ impl Attempt {
         Some(attempt)
     }
 
-    /// Logs the changes of a request that this node has served. A withheld response makes the broker repeat the request at another
-    /// controller, so it counts only if this one was active, and may have proposed the change.
+    /// Logs the changes of a request that this node has served.
+    ///
+    /// `is_withheld` means that the client does not get this response, because the broker repeats the request at another controller. Such a
+    /// request is logged only if this node's controller was active, and so may have proposed the change.
     pub(super) fn end(&self, response: &dyn ErrorFields, is_withheld: bool) {
         if is_withheld && self.lacks_controller {
             self.cancel();
@@ -93,7 +97,8 @@ impl Attempt {
         }
     }
 
-    /// Takes the response of another node. `frame` begins with its size, and `confirmation` is that node's [`confirmation`].
+    /// Ends the attempt with the response of another node, and logs the changes unless that node has done so. `frame` begins with its size,
+    /// and `confirmation` is that node's [`confirmation`].
     pub(super) fn end_remote(
         &self,
         header: &RequestHeader,
@@ -138,8 +143,8 @@ impl Attempt {
         }
     }
 
-    /// Whether the client has any permission that could allow the change. Unknown outcomes are never left out of the log, so a client
-    /// without one must not get them by provoking timeouts.
+    /// Whether the client has any permission that could allow the change. If it has none, an unknown outcome is logged as a refusal. Only
+    /// refusals are rate-limited, so such a client could otherwise flood the log by provoking timeouts.
     fn may_change(&self, change: Change<'_>) -> bool {
         use Operation as O;
         let changing = [O::CREATE, O::DELETE, O::ALTER, O::ALTER_CONFIGS];

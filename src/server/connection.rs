@@ -375,8 +375,8 @@ impl Connection {
                 last_active_at = Instant::now();
                 continue;
             }
-            // The kernel may hold back the rest of a frame until it is complete, but not while other requests wait for this connection's
-            // memory: the client's pace is then measured by the bytes that have been read.
+            // The kernel is allowed to hold back the rest of a frame, which saves wake-ups. That is turned off while other requests wait
+            // for this connection's memory, because the client's pace is then measured by the bytes that have been read.
             let may_await_whole_frame = 0 < self.inbox.missing() && !self.memory.is_contended();
             self.stream.anticipate(if may_await_whole_frame { self.inbox.missing() } else { 0 })?;
             let is_reading = !is_stopping && self.outbox.len() < PENDING_RESPONSES_MAX;
@@ -504,9 +504,9 @@ impl Connection {
     /// Decodes one request, dispatches it, and sends or queues its response.
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), CloseReason> {
         let size = frame.len();
-        // A multiplexed call outlives the reads that follow it, and must not keep their buffer alive.
+        // A multiplexed call gets a copy of its frame, because it outlives the reads that follow it, and must not keep their buffer alive.
         let frame = if self.is_multiplexed { bytes::Bytes::copy_from_slice(&frame) } else { frame };
-        // In a cluster the request may have to be forwarded to the controller unchanged.
+        // In a cluster the frame is kept, because the request may have to be forwarded to the controller unchanged.
         let frame_to_forward = (!self.broker.link().is_alone()).then(|| frame.clone());
         let checked = request::check(frame).map_err(|err| self.reject_invalid_request(&err))?;
         let api_key = checked.header().api_key;

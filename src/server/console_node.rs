@@ -30,7 +30,8 @@ impl ConsoleNode {
         Self { broker: Arc::clone(broker), listener, log_in }
     }
 
-    /// The console has its own, shorter timeouts.
+    /// Sends a user's request to the broker `id`, which is not this one. The console applies its own timeouts, which are shorter than the
+    /// router's.
     async fn call_remote(&self, user: &User, id: i32, request: Request) -> io::Result<Bytes> {
         let (query, body) = match request.clone() {
             Request::Kafka(frame) => (None, frame),

@@ -56,7 +56,7 @@ pub(super) fn dispatch(
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
             fetch(broker, &ctx, header, req, activity, held_memory)
         }
-        // Clients turn to another broker after a disconnect, but may retry at the same one after an error.
+        // The connection is closed: clients turn to another broker after a disconnect, but may retry at the same one after an error.
         Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.disks().is_metadata_stale() => {
             let reason = "this broker's metadata is out of date, because a directory hangs";
             DispatchOutcome::Ready(Reply::Close(reason.to_owned()))

@@ -47,7 +47,8 @@ pub(super) fn should_forward(broker: &Broker, ctx: &Context, request: &DecodedRe
         (Role::Broker, _) => {
             is_controller_request(request) && !is_refused_locally(broker, ctx, request)
         }
-        // The active controller hands over before it is removed. Its client expects the outcome, and does not retry at the successor.
+        // The active controller hands over to a successor before it is removed. It must then forward the request itself, because the client
+        // expects the outcome, and does not retry at the successor.
         (Role::Controller, RequestBody::Codec(Req::RemoveRaftVoter(req))) => {
             req.voter_id == broker.node_id() && broker.link().active().is_some()
         }
@@ -87,8 +88,8 @@ fn is_refused_locally(broker: &Broker, ctx: &Context, request: &DecodedRequest) 
 /// Passes a client's request to the active controller. If that controller is remote, it gets `frame` unchanged.
 ///
 /// The local handler serves the request in two cases. If no controller is active within the request's timeout, the handler refuses every
-/// part of the request. If the request would turn on a payload check that cannot work, the handler refuses that, because a controller would
-/// accept it.
+/// part of the request. If the request would make a topic validate payloads by a schema that can check none, the handler refuses that
+/// change. A controller would accept it, because only brokers have the schemas.
 pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
@@ -154,7 +155,7 @@ async fn call_controller(
             attempt.inspect(|it| it.end_remote(&request.header, &frame, audited.as_deref()));
             return Some(Ok(frame));
         }
-        // Dropping the attempt logs it.
+        // The attempt is dropped without being cancelled, which logs its changes with an unknown outcome.
         Forwarded::Lost if !*was_lost => {
             *was_lost = true;
             return None;

@@ -1,7 +1,7 @@
 //! The report on the cluster's health, which `sordini cluster health` requests in a tagged field of DescribeCluster.
 //!
-//! The console's code makes the report, also where no console is served. Its queries are relayed in the client's name, which a handler in
-//! `api` could not do.
+//! The console's code makes the report, also where no console is served. That code queries the brokers in the client's name, through a
+//! [`ConsoleNode`]. A handler in `api` cannot import that type, so this handler is in `server`.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -39,7 +39,8 @@ pub(super) async fn describe_cluster(
 }
 
 async fn report(broker: &Arc<Broker>, ctx: &Context) -> Report {
-    // An error code would count as a refused client, and the cluster would be unhealthy for the next caller.
+    // The report itself says that the permission is missing. An error code would count as a refused client, and the cluster would be
+    // unhealthy for the next caller.
     if !ctx.access.has_cluster(Operation::DESCRIBE) {
         return Report::unknown("Nothing was checked. This needs DESCRIBE on the cluster.");
     }
@@ -51,7 +52,8 @@ async fn report(broker: &Arc<Broker>, ctx: &Context) -> Report {
     let Ok(_turn) = timeout(WAIT_MAX, turn).await else {
         return Report::unknown("The broker is busy with other health checks.");
     };
-    // No page is served, so only the Kafka listener matters: relayed responses have its addresses.
+    // No page is served, so the HTTP address is a placeholder. Only the Kafka listener matters: the responses to the console's queries have
+    // the brokers' addresses on that listener.
     let unbound = SocketAddr::from(([0, 0, 0, 0], 0));
     let listener = HttpListener { address: unbound, security: security.clone(), hosts: Vec::new() };
     let node = ConsoleNode::new(broker, listener, Box::new(|_, _| Box::pin(async { None })));

@@ -99,7 +99,7 @@ impl Drop for TaskCompletion {
     fn drop(&mut self) {
         let panicked = || Reply::Close(format!("serving {:?} has panicked", self.meter.api_key));
         let reply = self.reply.take().unwrap_or_else(panicked);
-        // The connection may have ended.
+        // The send fails only if the connection has ended, and the reply is not needed then.
         let _ = self.sender.send((self.meter, reply));
     }
 }

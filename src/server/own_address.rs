@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// Whether `host:port` resolves only to sockets that are bound to these addresses. It is false for a name without addresses, and for one
-/// that stands for several nodes.
+/// Whether every address of `host:port` reaches a socket that is bound to one of the addresses in `bound`. It is false for a name without
+/// addresses, and for one that stands for several nodes.
 pub(crate) async fn is_own_address(host: &str, port: u16, bound: &[SocketAddr]) -> bool {
     let Ok(addresses) = tokio::net::lookup_host((host, port)).await else {
         return false;
@@ -14,7 +14,8 @@ pub(crate) async fn is_own_address(host: &str, port: u16, bound: &[SocketAddr]) 
 }
 
 fn reaches(target: SocketAddr, bound_address: SocketAddr) -> bool {
-    // Apache Kafka's sample files say `localhost`, and operators keep that when they bind another address of the machine.
+    // The two addresses must be equal only if they are of one kind: IPv4 or IPv6, and loopback or not. Apache Kafka's sample files say
+    // `localhost`, and operators keep that when they bind another address of the machine.
     let is_same_address_kind = (target.is_ipv4(), target.ip().is_loopback())
         == (bound_address.is_ipv4(), bound_address.ip().is_loopback());
     let is_other_socket = is_same_address_kind

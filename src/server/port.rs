@@ -42,7 +42,8 @@ impl ReservedPort {
     }
 
     pub(crate) fn listen(self) -> io::Result<TcpListener> {
-        // Linux checks the port again, and connections of the last process may still be in TIME_WAIT.
+        // `SO_REUSEADDR` is needed here, because `listen` checks the port again on Linux, and connections of the last process may still be
+        // in TIME_WAIT.
         self.socket.set_reuse_address(true)?;
         self.socket.listen(self.backlog)?;
         TcpListener::from_std(self.socket.into())
@@ -55,8 +56,8 @@ impl ReservedPort {
             socket.set_only_v6(false)?;
         }
         socket.set_nonblocking(true)?;
-        // A restarted broker must get its port back while old connections are still being closed. `SO_REUSEADDR` is used only then, and
-        // does not stay set: Linux lets sockets share a port if they were bound with it and none listens.
+        // A restarted broker must get its port back while old connections are still being closed. `SO_REUSEADDR` is set only if a plain
+        // bind fails, and is cleared again: Linux lets sockets share a port if they were bound with it and none listens.
         if socket.bind(&address.into()).is_err() {
             socket.set_reuse_address(true)?;
             socket.bind(&address.into())?;

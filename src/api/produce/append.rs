@@ -141,7 +141,8 @@ impl Appender<'_> {
         self.broker.log_refusal(self.client_id, (topic, index), err);
         if let Some(activity) = self.activity {
             activity.record_refusal((topic, index), err, self.now_ms);
-            // Stale metadata makes these errors ordinary. They matter if a refresh would not lead the client to a leader either.
+            // Stale metadata makes these errors ordinary. The partition is therefore recorded as unavailable only if a refresh would not
+            // lead the client to a leader either.
             if matches!(
                 err.code(),
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::NotLeaderOrFollower

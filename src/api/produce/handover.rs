@@ -1,7 +1,8 @@
-//! The wait of a write with `acks=1` for a planned change of its leader.
+//! The wait of a write with `acks=1` for a handover, which is a planned change of its partition's leader.
 //!
-//! The next leader might lack the batch. If it had the batch, an error would make the producer write it twice. So the batch is not
-//! appended, and the producer learns of the next leader as soon as there is one.
+//! A batch that is appended during a handover may or may not reach the next leader. A success could therefore lose it, and an error could
+//! make the producer write it twice. So the request waits before its append, and the producer learns of the next leader as soon as there is
+//! one.
 
 use std::sync::Arc;
 

@@ -29,8 +29,9 @@ use crate::{broker::Broker, request::Error, services::activity::connection::Acti
 
 /// The retries that a known producer gets to close a gap.
 ///
-/// librdkafka can write to a new leader before another of its threads has queued the refused batch again. Two back-offs give that
-/// thread 0.3 s. Sarama and the console producer retry three times, and need the last retry for a new epoch if the gap stays.
+/// librdkafka needs this many, because it can write to a new leader before another of its threads has queued the refused batch again.
+/// Two back-offs give that thread 0.3 s. More retries would harm Sarama and the console producer, which retry three times, and need the
+/// last retry for a new epoch if the gap stays.
 const KNOWN_PRODUCER_RETRIES: u8 = 2;
 
 /// The retries that an unknown producer gets. Its state has usually just expired, and it may allow itself only one retry.
@@ -40,7 +41,7 @@ const UNKNOWN_PRODUCER_RETRIES: u8 = 1;
 pub(super) struct ProducerOrder<'a> {
     broker: &'a Broker,
     activity: Option<&'a Activity>,
-    /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless the batch is out of order.
+    /// The value of [`RefusedBatch::retries`] if this batch is refused too. It is 0 unless [`Self::take_refused`] finds an earlier refusal.
     retries: u8,
 }
 
@@ -57,8 +58,9 @@ impl<'a> ProducerOrder<'a> {
         header: &BatchHeader,
         append: impl Fn(AppendChecks) -> Result<AppendedBatch, PartitionError>,
     ) -> Result<AppendedBatch, Error> {
-        // In transaction version 1 the epoch outlives an abort, after which a client may reuse the sequences of batches that it has
-        // given up. The log then cannot see the gap that a refused batch leaves.
+        // In transaction version 1 the epoch outlives an abort, after which a client may reuse the sequences of batches that it has given
+        // up. The log then cannot see the gap that a refused batch leaves. A batch that begins a transaction is therefore compared with the
+        // producer's last refused batch before the append.
         let may_follow_abort = matches!(
             origin,
             AppendOrigin::Transaction { standing: guard, bumps: false } if guard != VerificationGuard::Open
@@ -91,7 +93,7 @@ impl<'a> ProducerOrder<'a> {
         }
         let may_still_arrive = match refused.or_else(|| self.take_refused(partition, header)) {
             Some(refused) => refused.may_be_resent,
-            // A gap only makes a known transactional producer abort, which loses and repeats nothing.
+            // A known transactional producer gets no retries here: a gap only makes it abort, which loses and repeats nothing.
             None if is_known_producer && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
@@ -134,7 +136,8 @@ impl<'a> ProducerOrder<'a> {
         }
     }
 
-    /// Returns the producer's last refused batch, if this batch follows it or is a retry.
+    /// Removes the producer's last refused batch from the partition's table. If this batch directly follows that one or is a retry, returns
+    /// it and updates `retries`.
     fn take_refused(
         &mut self,
         partition: &Partition,
@@ -158,13 +161,13 @@ impl<'a> ProducerOrder<'a> {
             0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len();
         let may_have_come_too_early =
             self.activity.is_some_and(|activity| activity.has_missed_partition.load(Relaxed));
-        // A full table cannot count the retries, so they would never end.
+        // A full table of refused batches cannot count the retries, so they would never end. The result is false in that case.
         (has_had_another_leader || may_have_come_too_early)
             && !partition.lock_refused_batches().is_full()
     }
 
-    /// Whether another broker may lead by now, because this one has no lease. The missing batch may be there, so the producer must go
-    /// there too.
+    /// Whether another broker may lead by now, because this one has no lease. That broker may have the missing batch, so the producer must
+    /// send this batch there too.
     fn may_have_new_leader(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }

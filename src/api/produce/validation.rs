@@ -49,8 +49,8 @@ const RECOMPRESSION_TIME_SLICE: Duration = Duration::from_millis(1);
 /// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
 
-/// Limits how many requests validate large batches of topics without schema validation at a time. Topics with schema validation have
-/// their own queue, and so delay none of these.
+/// Limits how many requests validate large batches at a time, in topics without schema validation. Topics with schema validation have their
+/// own queue, so they do not delay these requests.
 static DECOMPRESSION_PERMITS: LazyLock<Semaphore> = LazyLock::new(permits_for_half_of_the_cpus);
 
 /// A request's view of the schema registry.
@@ -70,7 +70,7 @@ struct ValidationPass<'a> {
     broker: &'a Broker,
     registry_view: &'a mut RegistryView,
     effort: Effort,
-    /// The deadline of schema validation. The first batch that needs it sets it, so other requests never read the clock.
+    /// The deadline of schema validation. The first batch that needs it sets it, so a request without such a batch never reads the clock.
     deadline: Option<Instant>,
 }
 
@@ -95,7 +95,7 @@ impl ResolvedRequest {
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
     pub(super) async fn validate_remaining(&mut self, broker: &Broker) {
         let registry = &broker.services.registry;
-        // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once. A pass
+        // The loop always ends. An unlimited pass skips a batch only if the registry view is `Behind`, which happens at most once. A pass
         // that yields has validated a batch.
         loop {
             if let RegistryView::Behind = self.registry_view {
@@ -217,7 +217,7 @@ impl ValidationPass<'_> {
         let state = match &*self.registry_view {
             RegistryView::CaughtUp(state) => state,
             RegistryView::Local | RegistryView::Unavailable(_) => &*local_state,
-            // Another pass follows in any case.
+            // The batch is left to the pass that follows when the broker has caught up with the registry.
             RegistryView::Behind => return None,
         };
         let is_contract =
@@ -284,7 +284,7 @@ impl SchemaCheck<'_> {
 
 fn permits_for_half_of_the_cpus() -> Semaphore {
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
-    // Each validation may fill a decompressor's window, and a small container may see many CPUs.
+    // The count shrinks with the memory limit: each validation may fill a decompressor's window, and a small container may see many CPUs.
     Semaphore::new(memory::scaled(cpus.div_ceil(2)))
 }
 

@@ -38,7 +38,7 @@ use crate::{
 /// The client ids of tools that reset offsets. The first is the default of Java's `Admin`.
 const TOOL_IDS: [&str; 3] = ["adminclient-", "sordini-groups", "sordini-streams-groups"];
 
-/// The size limit of a call in a tagged field. No handler accepts a larger one.
+/// The size limit in bytes of the JSON in a tagged field that calls undelete or the balancer. No handler accepts a larger one.
 const CALL_SIZE_MAX: usize = 1 << 20;
 
 /// The change of one resource.
@@ -47,9 +47,9 @@ pub(super) struct RequestedChange {
     pub(super) resource_type: &'static str,
     pub(super) resource: StrBytes,
     pub(super) key: ResultKey,
-    /// The new values. One that belongs to a partition has that partition's outcome.
+    /// The new values, each with its partition if it belongs to one. Such a value is logged with that partition's outcome.
     pub(super) values: Vec<(Option<i32>, Arc<str>)>,
-    /// The change applies to partitions, so it is void if it names none.
+    /// The change applies to partitions, so it is not logged if it names none.
     pub(super) needs_partitions: bool,
 }
 
@@ -61,7 +61,8 @@ pub(super) enum ResultKey {
     Position(usize),
 }
 
-/// Returns the name of the operation and its changes, or `None` if the request is no administrative change.
+/// Returns the name of the operation and its changes, or `None` if the request is no administrative change. Also counts the groups that the
+/// request describes, for [`is_reset`].
 pub(super) fn of(
     broker: &Broker,
     ctx: &Context,
@@ -129,7 +130,7 @@ fn can_be_change(api_key: ApiKey) -> bool {
         | OffsetCommit | OffsetDelete | RemoveRaftVoter | RenewDelegationToken | UnregisterBroker | UnregisterController
         | UpdateFeatures | WriteTxnMarkers => true,
 
-        // The request inside is audited, and the schema registry audits its own changes.
+        // The request inside a Console or an Envelope is audited, and the schema registry audits its own changes.
         Console | Envelope | SchemaRegistry => false,
 
         // These only read. `Host::create_topics` audits the topics that are created on demand.
@@ -151,9 +152,12 @@ fn can_be_change(api_key: ApiKey) -> bool {
     }
 }
 
-/// Whether an OffsetCommit is an operator's reset. A consumer that assigns its own partitions also commits as a non-member, but it
-/// never describes its group, and every tool does that first. A description accounts for one commit, so an application that does both on
-/// one connection has no more lines than descriptions.
+/// Whether an OffsetCommit is an operator's reset: the commit of a non-member that comes from the console, has a tool's client id, or
+/// follows the description of a group on the same connection.
+///
+/// A consumer that assigns its own partitions also commits as a non-member, but it never describes its group, and every tool does that
+/// first. Each description makes only one commit a reset, so an application that describes and commits on one connection has no more
+/// commits in the audit log than it has sent descriptions.
 fn is_reset(ctx: &Context, generation: i32, activity: Option<&Activity>) -> bool {
     let client_id = ctx.client_id.as_deref().unwrap_or_default();
     generation < 0
@@ -281,7 +285,7 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
             });
             deletions.chain(upsertions).map(|(user, value)| RequestedChange::new("user", user).values([value])).collect()
         }
-        // The response has the token's id and its owner.
+        // Only the response has the token's id and its owner, so `ResponseCodes::read` adds them.
         Req::CreateDelegationToken(req) => {
             let renewers = req.renewers.iter().map(|it| pair("renewer", &format!("{}:{}", it.principal_type, it.principal_name)));
             let lifetime = format!("max.lifetime.ms={}", req.max_lifetime_ms);

@@ -65,7 +65,7 @@ impl ResponseCodes {
                 add_elected(it, changes)
             },
             AlterPartitionReassignmentsResponse(it) => {
-                // A controller without the balancer ignores a call to it, and reports no error.
+                // A controller without the balancer ignores a call to it, and reports no error. The call is then logged as refused.
                 let is_ignored = it.error_code == 0 && it.responses.is_empty() && !it.unknown_tagged_fields.contains_key(&tag::BALANCER);
                 codes.whole = Some(if is_ignored { ErrorCode::UnsupportedVersion.code() } else { it.error_code });
                 partitions!(&it.responses, name, partitions, partition_index)
@@ -133,7 +133,7 @@ impl ResponseCodes {
         groups
     }
 
-    /// A request may repeat a resource. A success then prevails, so that a client cannot hide a change behind a refusal.
+    /// Records one result. If a request repeats a resource, a success prevails, so that a client cannot hide a change behind a refusal.
     fn add(&mut self, key: ResultKey, partition: Option<i32>, code: i16) {
         let known = self.results.entry((key, partition)).or_insert(code);
         if code == 0 {
@@ -154,7 +154,7 @@ fn name(name: &StrBytes) -> ResultKey {
     ResultKey::Name(name.clone())
 }
 
-/// Adds the partitions that an election in the whole cluster has concerned.
+/// Adds a change for each topic in the response, if the request was for an election in the whole cluster and so named no partitions.
 fn add_elected(response: &ElectLeadersResponse, changes: &mut Vec<RequestedChange>) {
     let Some(in_cluster) = changes.first().filter(|it| it.resource_type == "cluster") else {
         return;

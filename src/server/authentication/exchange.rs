@@ -194,7 +194,8 @@ impl SaslExchange {
                 };
                 let (identity, credential) = match account {
                     Some((identity, credential)) => (Some(identity), credential),
-                    // An unknown token is salted as real tokens are. A decoy user's salt would reveal that the token does not exist.
+                    // An unknown token gets a made-up credential that is salted as real tokens are. The credential for an unknown user
+                    // (`decoy`) has another salt, which would reveal that the token does not exist.
                     None if client_first.by_token => {
                         (None, Credential::salted_by_name(hash, &client_first.user, None))
                     }

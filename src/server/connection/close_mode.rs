@@ -53,7 +53,8 @@ impl Connection {
         }
     }
 
-    /// Logs why the connection has ended, closes the socket, and notifies the share sessions and the controller that have used it.
+    /// Logs why the connection has ended, and closes the socket. Notifies the share sessions that have used the connection, and the active
+    /// controller if a broker has sent its heartbeats on it.
     pub(super) async fn close(mut self: Box<Self>, result: Result<(), CloseReason>) {
         match result {
             Ok(()) | Err(CloseReason::Disconnected) => {

@@ -1,10 +1,11 @@
 //! The part of the [memory budget](crate::broker::budget) that one connection holds.
 //!
-//! A frame is charged when its beginning has arrived and more bytes are readable, so a size prefix alone holds no memory. While memory is
-//! plentiful, the connection keeps the buffer and its grant for the next request, so a steady producer is charged once. A decoded request
-//! is charged until its response is sent.
+//! A frame is charged when its beginning has arrived and more bytes are readable, so a size prefix alone holds no memory. The budget meets
+//! each charge with a *grant*. While memory is plentiful, the connection keeps the buffer and its grant for the next request, so a steady
+//! producer is charged once. A decoded request is charged until its response is sent.
 //!
-//! A connection keeps its memory until another request waits for it. The connection then gives it up as follows:
+//! A connection keeps its memory until that is *contended*, which means that another request waits for it. A waiting connection checks for
+//! this at every [`TICK`], and then gives the memory up as follows:
 //!
 //! | the connection waits for | consequence |
 //! |---|---|
@@ -12,7 +13,7 @@
 //! | the rest of a frame, or the client to read a response | The connection is closed if the client does not keep the [`TransferPace`]. |
 //! | records (Fetch) | The response is sent with the records that are available. |
 //! | records (ShareFetch) | Such a request waits for 2 s at most, whether or not others wait. |
-//! | other members (JoinGroup, SyncGroup) | An ordinary request counts as the group's state. A large one closes the connection. |
+//! | other members (JoinGroup, SyncGroup) | A large request closes the connection. Any other counts as group state, and is not charged. |
 //! | replicas, a disk or another node | After [`CONTENDED_TICKS_MAX`] the request goes on without a charge. |
 
 use std::{
@@ -46,9 +47,9 @@ const CHARGE_AFTER_BYTES: usize = 16 << 10;
 /// The sizes of buffers are multiples of this many bytes, so that a slightly larger frame needs no new buffer.
 const BUFFER_SIZE_STEP: usize = 64 << 10;
 
-/// After this many ticks with contended memory, a request that waits for the broker releases its grants and continues uncharged. Such a
-/// request cannot be dropped, and its timeout is the client's choice. A Produce that waits for replicas has already freed most of its
-/// memory.
+/// After this many ticks with contended memory, a request that waits for replicas, a disk or another node releases its grants and continues
+/// uncharged. Such a request cannot be dropped, and its timeout is the client's choice. A Produce that waits for replicas has already freed
+/// most of its memory.
 const CONTENDED_TICKS_MAX: usize = TransferPace::TRANSFER_TICKS;
 
 /// The longest wait of a ShareFetch that holds memory.
@@ -77,7 +78,7 @@ pub(super) struct ConnectionMemory {
     is_waiting_for_grant: bool,
     /// The rate at which the client sends the frame that is being read.
     pace: TransferPace,
-    /// The number of consecutive ticks at which the connection has held contended memory while it waited for the broker.
+    /// The number of consecutive ticks with contended memory, while a request has waited for replicas, a disk or another node.
     contended_ticks: usize,
 }
 
@@ -108,7 +109,7 @@ impl ConnectionMemory {
             return;
         };
         let is_frequent_api = matches!(api_key, ApiKey::Produce | ApiKey::Fetch);
-        // The inbox gives up its reservation by itself after many small frames.
+        // After many small frames the inbox gives up its reserved buffer by itself, and the grant for that buffer must then go too.
         if !is_frequent_api || inbox.reserved() == 0 || !buffer_grant.may_be_kept() {
             self.free_buffer(inbox);
         }
@@ -266,13 +267,14 @@ impl Connection {
         // Only the records of a Produce go from the frame to the log without a copy.
         let is_copied = header.api_key != ApiKey::Produce || request.copies_frame();
         let size = request.elements() * ELEMENT_SIZE + if is_copied { frame_size } else { 0 };
-        // Only the budget limits the number of a multiplexer's calls.
+        // Beyond `PENDING_RESPONSES_MAX`, even a multiplexer's small calls are charged, because only the budget limits their number.
         let size = match self.outbox.unordered_count() {
             ..PENDING_RESPONSES_MAX if size <= FREE_DECODED_MAX => return Ok(None),
             ..PENDING_RESPONSES_MAX => size,
             _ => size + MULTIPLEXED_CALL_SIZE,
         };
-        // A request that exceeds the budget is served alone, so it must fit into the process.
+        // The budget admits even a request that exceeds it, and serves that alone. A process with little memory therefore needs a lower
+        // limit on a request's elements.
         let elements_max = memory::scaled(request::ELEMENTS_MAX);
         if elements_max < request::ELEMENTS_MAX && elements_max < request.elements() {
             return Err(CloseReason::Protocol(format!(
