@@ -56,7 +56,7 @@ impl Lease {
     /// Records that the controller has responded to a heartbeat that was sent at `sent_at`, and has not fenced this broker.
     pub fn grant(&mut self, grant: LeaseGrant, sent_at: i64, now: i64) {
         let heard_at = sent_at.saturating_sub(grant.age_ms.max(0));
-        if self.revalidate(now) {
+        if self.check_valid(now) {
             self.heard_at = self.heard_at.max(heard_at);
         } else {
             // An earlier pending renewal is not replaced, because a broker that is always a little behind would never reach the newest
@@ -69,7 +69,7 @@ impl Lease {
     /// then: no majority of the controllers ran, or none could decide without this node's knowledge. The next active controller gives every
     /// broker a whole session.
     pub fn extend(&mut self, at: i64, now: i64) {
-        if self.revalidate(now) {
+        if self.check_valid(now) {
             self.heard_at = self.heard_at.max(at);
         }
     }
@@ -95,14 +95,14 @@ impl Lease {
     /// Makes these brokers the witnesses.
     pub fn set_witnesses(&mut self, ids: &[i32], now: i64) {
         // A lease that has expired under the old witnesses must stay expired.
-        self.revalidate(now);
+        self.check_valid(now);
         let probed_at = |id: &i32| (*id, self.witnesses.get(id).copied().unwrap_or(i64::MIN));
         self.witnesses = ids.iter().map(probed_at).collect();
     }
 
     /// Records that a witness has responded to a probe that was sent at `sent_at`.
     pub fn record_probe_response(&mut self, id: i32, sent_at: i64, now: i64) {
-        if self.revalidate(now)
+        if self.check_valid(now)
             && let Some(at) = self.witnesses.get_mut(&id)
         {
             *at = sent_at.max(*at);
@@ -110,7 +110,7 @@ impl Lease {
     }
 
     /// Returns whether the lease is valid. An expired lease forgets its heartbeats, so that no change of the witnesses revives it.
-    fn revalidate(&mut self, now: i64) -> bool {
+    fn check_valid(&mut self, now: i64) -> bool {
         if self.expires_at() <= now {
             self.heard_at = i64::MIN;
         }

@@ -465,7 +465,7 @@ impl Partition {
         Ok(Some(self.location.swap(Arc::new(location))))
     }
 
-    fn start_to_checkpoint(&self) -> Result<PendingStart, Error> {
+    fn pending_start_offset(&self) -> Result<PendingStart, Error> {
         // Under the lock, the log directory knows the log's current start offset.
         let _role = self.lock()?;
         Ok(PendingStart::new(self.location.load_full()))

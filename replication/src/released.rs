@@ -445,6 +445,16 @@ impl FollowerSession {
     pub fn wants(&self, key: PartitionKey, request: PartitionRequest) -> bool {
         self.is_current_request(key, request)
     }
+
+    #[deprecated = "use `pause_until`"]
+    pub fn throttle(&mut self, key: PartitionKey, until: i64) {
+        self.pause_until(key, until);
+    }
+
+    #[deprecated = "use `pause_until_new_epoch`"]
+    pub fn fail(&mut self, key: PartitionKey) {
+        self.pause_until_new_epoch(key);
+    }
 }
 
 impl FollowerTracker {
@@ -482,6 +492,11 @@ impl FollowerTracker {
     #[deprecated = "use `reject_proposal`"]
     pub fn refused(&mut self) {
         self.reject_proposal();
+    }
+
+    #[deprecated = "use `propose_isr_shrink`"]
+    pub fn look_for_laggards(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
+        self.propose_isr_shrink(log_end, lag_max_ms, now)
     }
 
     #[deprecated = "use `update_replicas_and_isr`"]

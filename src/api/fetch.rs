@@ -168,7 +168,7 @@ pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> F
             ReadProgress::BelowMinBytes
         };
     }
-    if fetch.progress == ReadProgress::Satisfied && fetch.is_in_memory() {
+    if fetch.progress == ReadProgress::Satisfied && fetch.try_load_from_memory() {
         FetchStage::Ready(fetch.respond())
     } else {
         FetchStage::Waiting(fetch)
@@ -185,7 +185,7 @@ impl DelayedFetch {
                 None => self.wait_without_session().await,
             }
         }
-        if !self.is_in_memory() {
+        if !self.try_load_from_memory() {
             self.load_slices_from_disk().await;
         }
         self.respond()
@@ -330,13 +330,13 @@ impl DelayedFetch {
 
     /// Whether all partitions have their producer state in memory, so that their last stable offsets are known without a disk read.
     fn has_producer_state(&self) -> bool {
-        self.partitions().all(|partition| partition.location().log.knows_producers())
+        self.partitions().all(|partition| partition.location().log.is_producer_state_loaded())
     }
 
-    /// Whether the response can be sent without a disk read.
-    fn is_in_memory(&mut self) -> bool {
+    /// Returns whether the response can be sent without a disk read.
+    fn try_load_from_memory(&mut self) -> bool {
         let sendfile_min_bytes = self.broker.config().sendfile_min_bytes;
-        self.reads.iter_mut().all(|read| read.is_in_memory(sendfile_min_bytes))
+        self.reads.iter_mut().all(|read| read.try_load_from_memory(sendfile_min_bytes))
     }
 
     /// Reads and checks the ranges that come from the disk, on a blocking thread.

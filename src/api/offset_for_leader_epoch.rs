@@ -89,7 +89,7 @@ fn first_log(broker: &Broker, req: &OffsetForLeaderEpochRequest) -> Option<Arc<L
 
 /// Loading the producer state may wait for the disk.
 async fn producer_snapshot(log: Arc<Log>, now: i64) -> Option<Bytes> {
-    let encode = move || log.producer_state(now).map(|it| it.encode());
+    let encode = move || log.clone_producer_table(now).map(|it| it.encode());
     let snapshot = task::spawn_blocking(encode).await.ok()?.ok()?;
     (snapshot.len() <= SNAPSHOT_MAX).then(|| snapshot.into())
 }

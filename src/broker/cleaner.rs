@@ -252,7 +252,7 @@ impl Cleaner {
                 continue;
             }
             let cleaned = home.directory.cleaned_offset(&log_id.name);
-            let dirty = match home.log.dirty(cleaned, partition.high_watermark(), now) {
+            let dirty = match home.log.dirty_range(cleaned, partition.high_watermark(), now) {
                 Ok(dirty) => dirty,
                 Err(err) => {
                     self.record_failure(log_id, &err, (home.log.size(), repairs));

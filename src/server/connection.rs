@@ -86,7 +86,7 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 enum CloseReason {
     /// The broker closes the connection for this reason, such as an invalid request.
-    Protocol(String),
+    ByBroker(String),
     /// No bytes were received or sent for `connections.max.idle.ms`.
     Idle,
     /// The client has disconnected while a request was waiting, or while the connection was muted.
@@ -280,7 +280,7 @@ impl Connection {
         let config = self.broker.config();
         let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
         let accounts = Accounts::Metadata(&image, token_key);
-        match session.authenticate(&request.body, accounts, Instant::now(), clock::now()) {
+        match session.check_request(&request.body, accounts, Instant::now(), clock::now()) {
             AuthenticationStep::Serve => None,
             other => Some(other),
         }
@@ -299,7 +299,7 @@ impl Connection {
             AuthenticationStep::Refused(response, reason) => (response, Some(reason)),
             AuthenticationStep::Close(reason) => {
                 self.activity.record_failed_authentication("SASL", &reason);
-                return Err(CloseReason::Protocol(format!(
+                return Err(CloseReason::ByBroker(format!(
                     "the re-authentication fails: {reason}"
                 )));
             }
@@ -307,7 +307,7 @@ impl Connection {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let reason = "its SASL session has expired, and it has not re-authenticated";
-                return Err(CloseReason::Protocol(reason.to_owned()));
+                return Err(CloseReason::ByBroker(reason.to_owned()));
             }
         };
         if let (Some(reason), Some(session)) = (&refusal_reason, &self.session) {
@@ -315,13 +315,13 @@ impl Connection {
             tokio::time::sleep(session.refusal_delay()).await;
         }
         let encoded = response::to_frame(header, &response)
-            .map_err(|err| CloseReason::Protocol(err.to_string()))?;
+            .map_err(|err| CloseReason::ByBroker(err.to_string()))?;
         let sent = tokio::time::timeout(self.idle_timeout, self.stream.send(&encoded));
         sent.await.map_err(|_| CloseReason::Idle)??;
         match refusal_reason {
             None => Ok(()),
             Some(reason) => {
-                Err(CloseReason::Protocol(format!("the re-authentication is refused: {reason}")))
+                Err(CloseReason::ByBroker(format!("the re-authentication is refused: {reason}")))
             }
         }
     }
@@ -379,7 +379,7 @@ impl Connection {
             // for this connection's memory, because the client's pace is then measured by the bytes that have been read.
             let may_await_whole_frame = 0 < self.inbox.missing() && !self.memory.is_contended();
             self.stream.anticipate(if may_await_whole_frame { self.inbox.missing() } else { 0 })?;
-            let is_reading = !is_stopping && self.outbox.len() < PENDING_RESPONSES_MAX;
+            let is_reading = !is_stopping && self.outbox.ordered_count() < PENDING_RESPONSES_MAX;
             last_active_at = tokio::select! {
                 biased;
                 (meter, reply) = self.outbox.next() => {
@@ -418,7 +418,7 @@ impl Connection {
                         self.outbox.shrink();
                     }
                     let mut next = next_idle_check(last_active_at, idle_for, self.idle_timeout);
-                    if !self.memory.is_empty() {
+                    if !self.memory.is_idle() {
                         next = next.min(last_active_at + idle_for + TICK);
                         if self.memory.tick_while_reading(&mut self.inbox, is_reading) {
                             let reason = "the client sends a request too slowly";
@@ -429,7 +429,7 @@ impl Connection {
                     continue;
                 }
             };
-            let period = if self.memory.is_empty() { IDLE_BUFFER_TIMEOUT } else { TICK };
+            let period = if self.memory.is_idle() { IDLE_BUFFER_TIMEOUT } else { TICK };
             if period < idle_timer.deadline().duration_since(last_active_at.into()) {
                 idle_timer.as_mut().reset((last_active_at + period.min(self.idle_timeout)).into());
             }
@@ -451,10 +451,10 @@ impl Connection {
 
     /// Serves every whole request in the buffer.
     async fn serve_buffered(&mut self) -> Result<(), CloseReason> {
-        while self.outbox.len() < PENDING_RESPONSES_MAX && self.muted_until.is_none() {
+        while self.outbox.ordered_count() < PENDING_RESPONSES_MAX && self.muted_until.is_none() {
             let next = self.inbox.next(self.request_size_max).map_err(|err| {
                 self.activity.record_oversized(err, self.inbox.arrived());
-                CloseReason::Protocol(err.to_string())
+                CloseReason::ByBroker(err.to_string())
             })?;
             let Some(frame) = next else { break };
             yield_if_due().await;
@@ -498,7 +498,7 @@ impl Connection {
 
     fn reject_invalid_request(&self, err: &DecodeError) -> CloseReason {
         self.activity.record_invalid_request(err);
-        CloseReason::Protocol(err.to_string())
+        CloseReason::ByBroker(err.to_string())
     }
 
     /// Decodes one request, dispatches it, and sends or queues its response.
@@ -530,7 +530,7 @@ impl Connection {
                  its bootstrap servers, the published ports and advertised.listeners"
             );
             self.activity.record_invalid_request(&reason);
-            return Err(CloseReason::Protocol(reason));
+            return Err(CloseReason::ByBroker(reason));
         }
         let ctx = self.request_context(api_key, request.header.version, size);
         if !self.is_admitted {
@@ -563,7 +563,7 @@ impl Connection {
             self.is_witness |= ctx.node == Some(NodeClient::Witness);
             self.is_multiplexed |= ctx.node == Some(NodeClient::Multiplexer);
         } else if self.is_witness {
-            return Err(CloseReason::Protocol(format!("a witness has sent {api_key:?}")));
+            return Err(CloseReason::ByBroker(format!("a witness has sent {api_key:?}")));
         } else if self.is_multiplexed {
             return self.spawn_multiplexed_call(ctx, request, meter);
         }

@@ -136,7 +136,7 @@ impl Outbox {
     }
 
     /// Returns the number of responses that keep their order.
-    pub(super) fn len(&self) -> usize {
+    pub(super) fn ordered_count(&self) -> usize {
         self.slots.len()
     }
 

@@ -310,7 +310,7 @@ impl Directory {
 
     /// Returns the tracker of the free space, which can be read without a system call. The directories of a running node have one.
     #[doc(hidden)]
-    pub fn file_system(&self) -> Option<&Arc<space::FileSystem>> {
+    pub fn file_system(&self) -> Option<&Arc<space::SpaceTracker>> {
         self.volume.file_system.as_ref()
     }
 

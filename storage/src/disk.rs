@@ -23,7 +23,7 @@ use platform::{file_system, page_cache, process::kernel_file};
 
 pub use crate::released::disk::*;
 use crate::{
-    directory::space::{FileSystem, LogClass},
+    directory::space::{LogClass, SpaceTracker},
     mutex::lock,
 };
 
@@ -129,7 +129,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
     /// Returns the object that tracks the free space of the path's file system. Without one, no write is refused before it fails.
     #[doc(hidden)]
-    fn file_system(&self, _path: &Path) -> Option<Arc<FileSystem>> {
+    fn file_system(&self, _path: &Path) -> Option<Arc<SpaceTracker>> {
         None
     }
     /// Returns the class of the log with this name, which decides how much of a nearly full [file system](Self::file_system) the log may

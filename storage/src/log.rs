@@ -181,14 +181,14 @@ impl Log {
             epochs,
             epochs_changed,
             snapshots,
-            rewritten,
+            reindexed_segments,
             copies,
             is_damaged,
             has_marks,
         } = recovery::open(&folder, &settings, input, now)?;
         let has_changed = input.shutdown != ShutdownKind::Clean
             || active.size == 0
-            || !rewritten.is_empty()
+            || !reindexed_segments.is_empty()
             || is_damaged;
         // A new log has no producers, so its producer state needs no load.
         let is_new = active.size == 0 && segments.len() == 1 && snapshots.is_empty();
@@ -201,7 +201,7 @@ impl Log {
             end_offset,
             if is_new { ProducerState::empty() } else { ProducerState::unloaded() },
             ProducerSnapshots::new(snapshots),
-            UnsyncedFiles::new(rewritten, has_changed, unflushed_since),
+            UnsyncedFiles::new(reindexed_segments, has_changed, unflushed_since),
         );
         let may_be_compacted = settings.compact || has_marks;
         let gaps_end = if may_be_compacted { end_offset } else { 0 };
@@ -284,7 +284,7 @@ impl Log {
         *self.settings.write() = Arc::new(settings);
         if switches_tiering {
             // This fails only if the log is deleted or its directory is offline.
-            let _ = TieredLog::new(self).apply_switch();
+            let _ = TieredLog::new(self).apply_tiering_change();
         }
         self.list_as_pending_if_flush_policy();
     }

@@ -544,7 +544,7 @@ impl ProducerTable {
     }
 
     /// Forgets the open transactions of the producers that have none in `other`.
-    pub(crate) fn keep_transactions_of(&mut self, other: &ProducerTable) {
+    pub(crate) fn retain_transactions_open_in(&mut self, other: &ProducerTable) {
         let is_open = |id: &i64| other.has_open_transaction(*id);
         self.ongoing.retain(|_, id| is_open(id));
         for (_, producer) in self.by_id.iter_mut().filter(|(id, _)| !is_open(id)) {

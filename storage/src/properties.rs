@@ -50,7 +50,7 @@ pub fn new_directory_id() -> Uuid {
 const META_VERSION: &str = "1";
 
 /// Renders a `meta.properties`.
-pub(crate) fn meta(identity: &NodeIdentity, directory_id: Uuid, now: i64) -> String {
+pub(crate) fn render_meta(identity: &NodeIdentity, directory_id: Uuid, now: i64) -> String {
     format!(
         "#\n#{}\nnode.id={}\ndirectory.id={}\nversion={META_VERSION}\ncluster.id={}\n",
         java_date(now),
@@ -197,7 +197,7 @@ mod tests {
         let path = Path::new("meta.properties");
         let ours = NodeIdentity { cluster_id: "c1".to_owned(), node_id: 3 };
         let id = Uuid::from_u128(7);
-        let text = meta(&ours, id, 0);
+        let text = render_meta(&ours, id, 0);
         assert_eq!(
             text,
             "#\n#Thu Jan 01 00:00:00 UTC 1970\nnode.id=3\n\

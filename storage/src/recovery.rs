@@ -71,7 +71,7 @@ pub(crate) struct RecoveredLog {
     /// The offsets of the producer snapshots that were kept.
     pub(crate) snapshots: BTreeSet<i64>,
     /// The sealed segments whose indexes were rebuilt, and are not synced yet.
-    pub(crate) rewritten: Vec<Arc<Segment>>,
+    pub(crate) reindexed_segments: Vec<Arc<Segment>>,
     /// The files in which this recovery and earlier ones have saved truncated records: the creation time in ms, and the file name.
     pub(crate) copies: Vec<(i64, String)>,
     /// The log has damaged records, which were kept.
@@ -131,7 +131,7 @@ pub(crate) fn open(
         is_damaged: false,
     };
     let mut active = None;
-    let mut rewritten = Vec::new();
+    let mut reindexed_segments = Vec::new();
     let mut end_offset = input.log_start_offset;
     let base_offsets: Vec<i64> = segments.keys().copied().collect();
     for (at, base_offset) in base_offsets.iter().enumerate() {
@@ -170,7 +170,7 @@ pub(crate) fn open(
             // The segment was scanned only because its indexes or the epochs were lost. It is synced now, because no later flush covers it.
             segment.sync(true)?;
         } else if next_base.is_some() {
-            rewritten.push(Arc::clone(segment));
+            reindexed_segments.push(Arc::clone(segment));
         }
         active = Some(scanned);
         if is_cut {
@@ -259,7 +259,7 @@ pub(crate) fn open(
         epochs_changed: checkpointed_epochs.as_ref() != Some(&epochs),
         epochs,
         snapshots,
-        rewritten,
+        reindexed_segments,
         copies: copies.into_iter().filter_map(copies::with_creation_time).collect(),
         is_damaged,
         has_marks: files.has_marks,

@@ -7,6 +7,7 @@ use protocol::batch::BatchHeader;
 use self::config::Config;
 use crate::{
     checkpoint::OffsetsByLog,
+    compaction::DirtyRange,
     directory::Directory,
     disk::Disk,
     error::Error,
@@ -173,6 +174,26 @@ impl Log {
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         self.verification_guard(producer_id, epoch, bumps_epoch, now)
+    }
+
+    #[deprecated = "use `dirty_range`"]
+    pub fn dirty(
+        &self,
+        cleaned: Option<i64>,
+        high_watermark: i64,
+        now: i64,
+    ) -> Result<DirtyRange, Error> {
+        self.dirty_range(cleaned, high_watermark, now)
+    }
+
+    #[deprecated = "use `truncation_count`"]
+    pub fn truncations(&self) -> u64 {
+        self.truncation_count()
+    }
+
+    #[deprecated = "use `is_producer_state_loaded`"]
+    pub fn knows_producers(&self) -> bool {
+        self.is_producer_state_loaded()
     }
 }
 

@@ -83,7 +83,7 @@ pub(crate) struct Segment {
     /// The last scrub has found damage in the segment.
     pub(crate) is_damaged: AtomicBool,
     /// Producer state was loaded from the segment's batches.
-    pub(crate) has_loaded_producers: AtomicBool,
+    pub(crate) was_replayed_for_producers: AtomicBool,
     /// The largest timestamp, and the last offset of the batch that has it. `None` until it is first needed.
     cached_max_timestamp: Mutex<Option<(i64, i64)>>,
 }
@@ -118,7 +118,7 @@ impl Segment {
             has_empty_batch: AtomicBool::new(false),
             last_corrupt_huge_batch: Mutex::default(),
             is_damaged: AtomicBool::new(false),
-            has_loaded_producers: AtomicBool::new(false),
+            was_replayed_for_producers: AtomicBool::new(false),
             cached_max_timestamp: Mutex::new(None),
         }
     }
@@ -213,7 +213,7 @@ impl Segment {
     }
 
     /// Returns the base offset of the first intact batch that begins after `offset`, and before the position `end`.
-    pub(crate) fn next_batch(
+    pub(crate) fn next_intact_base_offset(
         &self,
         offset: i64,
         end: u64,

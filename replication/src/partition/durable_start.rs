@@ -13,7 +13,8 @@ use super::{Error, LogLocation, Partition};
 /// Makes the log start offsets of these partitions durable, with one write for each log directory. Returns an outcome for each
 /// partition, in their order. Waits for the disk.
 pub fn checkpoint_start_offsets(partitions: &[Arc<Partition>]) -> Vec<Result<(), Error>> {
-    let starts = Vec::from_iter(partitions.iter().map(|partition| partition.start_to_checkpoint()));
+    let starts =
+        Vec::from_iter(partitions.iter().map(|partition| partition.pending_start_offset()));
     let mut written = Vec::new();
     let outcomes = partitions.iter().zip(starts).map(|(partition, start)| {
         let start = start?;
@@ -48,7 +49,7 @@ impl DurableStart {
         // Nothing changes if the log has been truncated or moved meanwhile. A truncation may have checkpointed a lower start offset, also
         // in the directory that the log has moved to.
         if Arc::ptr_eq(&start.location, location)
-            && start.location.log.truncations() == start.truncation_count
+            && start.location.log.truncation_count() == start.truncation_count
         {
             self.offset.store(start.offset, Relaxed);
         }
@@ -66,7 +67,7 @@ impl PendingStart {
     pub(super) fn new(location: Arc<LogLocation>) -> Self {
         Self {
             offset: location.log.start_offset(),
-            truncation_count: location.log.truncations(),
+            truncation_count: location.log.truncation_count(),
             location,
         }
     }

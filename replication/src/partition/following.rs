@@ -81,7 +81,11 @@ impl Partition {
                 if is_empty && base_offset < end && end < first.header().next_offset() {
                     self.watermarks.reset_high(base_offset);
                     self.durable_start.lower_to(base_offset);
-                    log.begin_copy(base_offset, log.producer_state(now)?, now)?;
+                    log.truncate_fully_with_producers(
+                        base_offset,
+                        log.clone_producer_table(now)?,
+                        now,
+                    )?;
                 }
                 log.append_assigned(batches, now)?;
             }
@@ -224,7 +228,7 @@ impl Partition {
                 start,
                 "the leader's log begins after the end of this one: deleting all records here"
             );
-            log.begin_copy(start, producers, now)?;
+            log.truncate_fully_with_producers(start, producers, now)?;
             self.watermarks.reset_high(start);
             self.watermarks.notify_readers(Event::Committed);
             Ok(())
@@ -269,12 +273,12 @@ impl Partition {
         self.early_acks.end().max(self.high_watermark())
     }
 
-    /// Truncates `log` at `to`, and logs which kind of records it has lost. `copy` is a file in which the caller has saved some of them.
+    /// Truncates `log` at `to`, and logs which kind of records it has lost. The caller has saved some of them in `cut_file`, if given.
     fn truncate_log(
         &self,
         log: &Log,
         to: i64,
-        copy: Option<PathBuf>,
+        cut_file: Option<PathBuf>,
         now: i64,
     ) -> Result<(), Error> {
         let end = log.end_offset();
@@ -292,7 +296,7 @@ impl Partition {
         } else {
             (log.truncate(to, now)?, Vec::new())
         };
-        let files: Vec<PathBuf> = copy.into_iter().chain(renamed).collect();
+        let files: Vec<PathBuf> = cut_file.into_iter().chain(renamed).collect();
         let recovered_end = self.early_acks.lower_recovered_end(cut);
         if cut < high_watermark {
             // The election was unclean, or the leader was restored from a backup.
@@ -423,7 +427,7 @@ mod tests {
         follower.set_leadership(leadership(2, 4), 0);
         follower.log().truncate_fully(1, 0).unwrap();
         follower.watermarks.reset_high(1);
-        let start = follower.start_to_checkpoint().unwrap();
+        let start = follower.pending_start_offset().unwrap();
         follower.confirm_checkpointed_start(&start).unwrap();
 
         let request = PartitionRequest { leader_epoch: 4, position: follower.position() };

@@ -17,7 +17,7 @@ impl LeaderPurge {
         let mut field = Vec::new();
         field.put_i32(self.leader);
         field.put_i64(self.broker_epoch);
-        field.put_i64(self.purges.end_offset);
+        field.put_i64(self.purges.purged_end);
         field.put_u64(self.purges.serial);
         field.put_i32(self.purges.end_epoch);
         field.put_i64(self.purges.cleaned_end);
@@ -31,7 +31,7 @@ impl LeaderPurge {
             leader: field.try_get_i32().ok()?,
             broker_epoch: field.try_get_i64().ok()?,
             purges: PurgeState {
-                end_offset: field.try_get_i64().ok()?,
+                purged_end: field.try_get_i64().ok()?,
                 serial: field.try_get_u64().ok()?,
                 // Version 0.4.0 sends none of the following fields.
                 end_epoch: field.try_get_i32().unwrap_or(i32::MAX),

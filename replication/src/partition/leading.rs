@@ -87,7 +87,7 @@ impl Partition {
         }
         let Ok(mut role) = self.lock() else { return false };
         let Some(tracker) = role.follower_tracker_mut() else { return false };
-        let has_proposal = tracker.look_for_laggards(self.watermarks.log_end(), lag_max_ms, now);
+        let has_proposal = tracker.propose_isr_shrink(self.watermarks.log_end(), lag_max_ms, now);
         self.advance_watermarks(&role);
         has_proposal
     }

@@ -95,7 +95,7 @@ impl DeletionNote {
 }
 
 /// Describes a log for a note, and stops the log's compaction.
-pub(super) fn describe_log(log: &Log, high_watermark: i64) -> LogCopy {
+pub(super) fn end_compaction_and_describe(log: &Log, high_watermark: i64) -> LogCopy {
     // Only its size shows that a compacted log has lost a segment, so compaction must not change that size any more.
     if log.settings().compact {
         log.end_compaction();

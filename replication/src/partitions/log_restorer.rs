@@ -27,7 +27,7 @@ use uuid::Uuid;
 use super::{
     config_resolver::ConfigResolver,
     deleted_logs::{DeletedLogs, PendingRemoval},
-    deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, LACKS_TIERING, describe_log},
+    deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, LACKS_TIERING, end_compaction_and_describe},
     log_directories::LogDirectories,
     log_opening::set_aside_as_stray,
     replica_table::{ReplicaMap, ReplicaState, log_name},
@@ -293,7 +293,9 @@ fn check_copy(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static
     let copy = if has_lost_records || copy.flaw.is_some() {
         // The readable part of a flawed copy is described separately, in `remains`. Only a partial undelete takes it.
         log.accept_lost_segments()?;
-        copy.remains.insert(describe_log(log, copy.high_watermark.min(log.end_offset())).into())
+        copy.remains.insert(
+            end_compaction_and_describe(log, copy.high_watermark.min(log.end_offset())).into(),
+        )
     } else {
         copy
     };

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::{
     config_resolver::ConfigResolver,
     deleted_logs::{DeletedLogs, PendingRemoval},
-    deleted_topic::{DeletedTopic, DeletionNote, describe_log},
+    deleted_topic::{DeletedTopic, DeletionNote, end_compaction_and_describe},
     log_directories::LogDirectories,
     moved_logs::MovedLogs,
     replica_table::log_name,
@@ -64,7 +64,7 @@ impl LogRetirement<'_> {
             let name = partition.name();
             let location = LogLocation::clone(&partition.location());
             if image.removal(name.topic_id).is_some() {
-                let copy = describe_log(&location.log, partition.high_watermark());
+                let copy = end_compaction_and_describe(&location.log, partition.high_watermark());
                 let log = RetiringLog { index: name.index, location, copy };
                 by_topic.entry(name.topic_id).or_default().push(log);
             } else if new_state == FolderState::Stray
@@ -109,7 +109,7 @@ impl LogRetirement<'_> {
                 let copy = LogCopy {
                     flaw: may_lack_records
                         .then(|| "may have lost records before the broker's start".to_owned()),
-                    ..describe_log(&log, high_watermark)
+                    ..end_compaction_and_describe(&log, high_watermark)
                 };
                 let location = LogLocation { log, directory: Arc::clone(directory) };
                 logs.push(RetiringLog { index, location, copy });

@@ -164,13 +164,13 @@ impl Relocations {
         let name = partition.name().to_string();
         let moved = loop {
             let original = partition.log();
-            let truncations = original.truncations();
-            let moved = self.copy_and_switch(relocation, &name, truncations, clock, &on_moved);
+            let truncation_count = original.truncation_count();
+            let moved = self.copy_and_switch(relocation, &name, truncation_count, clock, &on_moved);
             // After a truncation the move starts again, even if the attempt has failed: records that are truncated during a read look
             // damaged.
             let may_be_truncated =
                 matches!(moved, Err(RelocationError::Diverged | RelocationError::Failed(_)));
-            if !may_be_truncated || original.truncations() == truncations {
+            if !may_be_truncated || original.truncation_count() == truncation_count {
                 break moved;
             }
         };
@@ -201,12 +201,12 @@ impl Relocations {
         }
     }
 
-    /// Makes one attempt at a move. `truncations` is the original's count of truncations before the attempt.
+    /// Makes one attempt at a move. `truncation_count` is the original's count of truncations before the attempt.
     fn copy_and_switch(
         &self,
         relocation: &Relocation,
         name: &str,
-        truncations: u64,
+        truncation_count: u64,
         clock: fn() -> i64,
         on_moved: impl Fn(&LogLocation, Option<String>),
     ) -> Result<(), RelocationError> {
@@ -256,7 +256,7 @@ impl Relocations {
             if to.is_hung() {
                 return Err(RelocationError::Cancelled);
             }
-            if location.log.truncations() != truncations {
+            if location.log.truncation_count() != truncation_count {
                 return Err(RelocationError::Diverged);
             }
             while copy_chunk(&location.log, log, clock())? {}
@@ -337,7 +337,7 @@ fn start_copy(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
     let batches = read_batches(original, start)?;
     let first = batches.first().map(|first| first.header().base_offset);
     let start = first.map_or(start, |first| first.min(start));
-    copy.begin_copy(start, original.producer_state(now)?, now)
+    copy.truncate_fully_with_producers(start, original.clone_producer_table(now)?, now)
 }
 
 /// Copies the next chunk. Returns `false` if nothing is left to copy.
@@ -362,7 +362,7 @@ fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {
             if copy.needs_backlog(&batches, end, now) {
-                copy.begin_backlog(Some(&original.producer_state(now)?), end)?;
+                copy.begin_backlog(Some(&original.clone_producer_table(now)?), end)?;
             }
             copy.append_assigned(&batches, now).map(|_| true)
         }

@@ -64,7 +64,7 @@ impl FetchError {
                 return session.back_off(key, backoff_max_ms, now);
             }
             Self::Here(PartitionError::FencedLeaderEpoch) => session.leave(key),
-            Self::Here(_) | Self::Fenced => session.fail(key),
+            Self::Here(_) | Self::Fenced => session.pause_until_new_epoch(key),
         }
         0
     }

@@ -271,14 +271,14 @@ impl Fetcher {
                     self.moves.insert(key, MoveProgress::default());
                     // Without this check, many small partitions would escape the rate limit, since each needs only one Fetch.
                     if let Some(due) = lock(&self.context.move_budget).throttled_until(now) {
-                        self.session.throttle(key, due);
+                        self.session.pause_until(key, due);
                     }
-                    self.wait_for_flush(key, &partition);
+                    self.pause_until_flushed(key, &partition);
                 }
                 if !partition.is_in_isr() && !has_room(&partition, 0) {
-                    self.session.throttle(key, now + FULL_DISK_DELAY_MS);
+                    self.session.pause_until(key, now + FULL_DISK_DELAY_MS);
                 }
-                self.wait_for_copy(key, &partition);
+                self.pause_until_copied(key, &partition);
                 self.partitions.insert(key, FetchedPartition { partition, progress });
             }
             FetcherCommand::Leave(key) => self.leave(key),
@@ -302,7 +302,7 @@ impl Fetcher {
             self.partitions.get(&key).is_none_or(|fetched| has_room(&fetched.partition, size))
         };
         for key in self.full_disk.take_fitting(now, fits) {
-            self.session.throttle(key, now);
+            self.session.pause_until(key, now);
         }
         self.awaiting_flush.retain(|key, end| {
             let waits = self
@@ -310,7 +310,7 @@ impl Fetcher {
                 .get(key)
                 .is_some_and(|fetched| fetched.partition.log().flushed_offset() < *end);
             if waits {
-                self.session.throttle(*key, now + FLUSH_CHECK_MS);
+                self.session.pause_until(*key, now + FLUSH_CHECK_MS);
             }
             waits
         });
@@ -319,17 +319,17 @@ impl Fetcher {
             for key in std::mem::take(&mut self.awaiting_copy) {
                 if let Some(FetchedPartition { partition, .. }) = self.partitions.get(&key).cloned()
                 {
-                    self.wait_for_copy(key, &partition);
+                    self.pause_until_copied(key, &partition);
                 }
             }
         }
         self.session.wake(now);
     }
 
-    fn wait_for_copy(&mut self, key: PartitionKey, partition: &Partition) {
+    fn pause_until_copied(&mut self, key: PartitionKey, partition: &Partition) {
         if partition.missed_purge().is_some() {
             self.awaiting_copy.insert(key);
-            self.session.throttle(key, self.context.now() + COPY_CHECK_MS);
+            self.session.pause_until(key, self.context.now() + COPY_CHECK_MS);
         }
     }
 
@@ -520,7 +520,7 @@ impl Fetcher {
                 self.full_disk.remove(key);
                 let parsed = PartitionResponse::read(data, &received.partition, &request);
                 if self.needs_backlog_fetcher(&received.partition, request, &parsed) {
-                    self.session.fail(key);
+                    self.session.pause_until_new_epoch(key);
                     self.pending_transfers.push((key, received.progress));
                     continue;
                 }

@@ -274,12 +274,12 @@ impl FollowerSession {
     }
 
     /// Pauses the partition until the time `until`, for example because it has exceeded its quota.
-    pub fn throttle(&mut self, key: PartitionKey, until: i64) {
+    pub fn pause_until(&mut self, key: PartitionKey, until: i64) {
         self.pause(key, FetchState::Waiting(until));
     }
 
     /// Pauses the partition until it has a new leader epoch.
-    pub fn fail(&mut self, key: PartitionKey) {
+    pub fn pause_until_new_epoch(&mut self, key: PartitionKey) {
         self.pause(key, FetchState::Failed);
     }
 
@@ -522,12 +522,14 @@ mod tests {
                     session.follow(key(partition), epoch, at(number(&position[1..])));
                 }
                 ["leave", partition] => session.leave(key(partition)),
-                ["fail", partition] => session.fail(key(partition)),
+                ["fail", partition] => session.pause_until_new_epoch(key(partition)),
                 ["back_off", partition, now] => {
                     session.back_off(key(partition), BACKOFF_MAX, number(now));
                     got = format!("due {}", session.next_due().expect("it waits"));
                 }
-                ["throttle", partition, until] => session.throttle(key(partition), number(until)),
+                ["throttle", partition, until] => {
+                    session.pause_until(key(partition), number(until));
+                }
                 ["position", partition, position] => {
                     session.update_position(key(partition), at(number(&position[1..])));
                 }

@@ -201,7 +201,7 @@ impl FollowerTracker {
     }
 
     /// Proposes to remove the followers that have not caught up for longer than `lag_max_ms`. Returns whether there is a new proposal.
-    pub fn look_for_laggards(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
+    pub fn propose_isr_shrink(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
         let is_proposing = self.has_proposal();
         let mut has_new_proposal = false;
         for follower in &mut self.followers {
@@ -606,7 +606,7 @@ mod tests {
                 }
                 ["at", time] => {
                     now = number(time);
-                    tracker.look_for_laggards(log_end, LAG_MAX_MS, now);
+                    tracker.propose_isr_shrink(log_end, LAG_MAX_MS, now);
                 }
                 ["inactive", id] => tracker.mark_broker_inactive(id.parse().expect("an id")),
                 ["refused"] => tracker.reject_proposal(),

@@ -17,7 +17,9 @@ pub(crate) async fn load<'a>(
     now: i64,
 ) {
     let mut unknown: BTreeMap<Option<usize>, Vec<Arc<Partition>>> = BTreeMap::new();
-    for partition in partitions.filter(|partition| !partition.location().log.knows_producers()) {
+    for partition in
+        partitions.filter(|partition| !partition.location().log.is_producer_state_loaded())
+    {
         let disk = host.disk_reads().disk_of(partition).filter(|_| !is_node);
         unknown.entry(disk).or_default().push(Arc::clone(partition));
     }

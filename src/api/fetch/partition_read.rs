@@ -229,9 +229,9 @@ impl PartitionRead {
         self.outcome.as_ref().is_ok_and(|read| sent.is_some_and(|sent| sent < read.high_watermark))
     }
 
-    /// Whether the records can be sent without a disk read. Copies them into `inline_records` if they are smaller than
+    /// Returns whether the records can be sent without a disk read. Copies them into `inline_records` if they are smaller than
     /// `sendfile_min_bytes`.
-    pub(super) fn is_in_memory(&mut self, sendfile_min_bytes: usize) -> bool {
+    pub(super) fn try_load_from_memory(&mut self, sendfile_min_bytes: usize) -> bool {
         let Some(slice) = self.slice() else {
             return true;
         };

@@ -253,11 +253,11 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
         Req::AlterConfigs(req) => by_position(&req.resources, |it| {
             let kind = it.resource_type;
             let settings = it.configs.iter().map(|it| setting(kind, &it.name, "=", it.value.as_deref()));
-            configured(kind, &it.resource_name).values(settings)
+            config_change(kind, &it.resource_name).values(settings)
         }),
         Req::IncrementalAlterConfigs(req) => by_position(&req.resources, |it| {
             let kind = it.resource_type;
-            configured(kind, &it.resource_name).values(it.configs.iter().map(|it| match it.config_operation {
+            config_change(kind, &it.resource_name).values(it.configs.iter().map(|it| match it.config_operation {
                 DELETE => format!("delete {}", word(&it.name)),
                 APPEND => setting(kind, &it.name, "+=", it.value.as_deref()),
                 SUBTRACT => setting(kind, &it.name, "-=", it.value.as_deref()),
@@ -307,7 +307,8 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
 
 fn undelete(req: &CreateTopicsRequest) -> Option<RequestedChange> {
     let UndeleteCall::Undelete { topic: name, topic_id, decisions } =
-        serde_json::from_slice(call(req.unknown_tagged_fields.get(&tag::UNDELETE)?)?).ok()?
+        serde_json::from_slice(within_size_limit(req.unknown_tagged_fields.get(&tag::UNDELETE)?)?)
+            .ok()?
     else {
         return None;
     };
@@ -323,7 +324,11 @@ fn balancer_call(
     req: &AlterPartitionReassignmentsRequest,
 ) -> Option<(&'static str, Vec<RequestedChange>)> {
     Some(
-        match serde_json::from_slice(call(req.unknown_tagged_fields.get(&tag::BALANCER)?)?).ok()? {
+        match serde_json::from_slice(within_size_limit(
+            req.unknown_tagged_fields.get(&tag::BALANCER)?,
+        )?)
+        .ok()?
+        {
             BalancerCall::Describe | BalancerCall::Plan { .. } => return None,
             BalancerCall::Execute => ("StartBalancing", vec![cluster()]),
             BalancerCall::Cancel => ("CancelBalancing", vec![cluster()]),
@@ -342,7 +347,7 @@ fn balancer_call(
     )
 }
 
-fn call(field: &[u8]) -> Option<&[u8]> {
+fn within_size_limit(field: &[u8]) -> Option<&[u8]> {
     (field.len() <= CALL_SIZE_MAX).then_some(field)
 }
 
@@ -363,7 +368,7 @@ fn elections(req: &ElectLeadersRequest) -> Vec<RequestedChange> {
     }
 }
 
-fn configured(kind: i8, name: &StrBytes) -> RequestedChange {
+fn config_change(kind: i8, name: &StrBytes) -> RequestedChange {
     let resource_type = match kind {
         config_resource::TOPIC => "topic",
         config_resource::BROKER => "broker",

@@ -68,7 +68,7 @@ impl SaslSession {
     }
 
     /// Checks a request against the session, and advances a re-authentication if the request belongs to one.
-    pub(in crate::server) fn authenticate(
+    pub(in crate::server) fn check_request(
         &mut self,
         request: &RequestBody,
         accounts: Accounts<'_>,
@@ -193,11 +193,11 @@ mod tests {
             Self { session: SaslSession::new(sasl, user), started_at }
         }
 
-        fn authenticate(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
+        fn check_request(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
             let now = self.started_at + Duration::from_millis(after_ms);
             let now_ms = NOW + i64::try_from(after_ms).expect("soon");
             let body = RequestBody::Codec(request.into());
-            match self.session.authenticate(&body, Accounts::Own(None), now, now_ms) {
+            match self.session.check_request(&body, Accounts::Own(None), now, now_ms) {
                 AuthenticationStep::Serve => "served".to_owned(),
                 AuthenticationStep::Expired => "ended".to_owned(),
                 AuthenticationStep::Respond(ResponseKind::SaslAuthenticate(it)) => {
@@ -226,24 +226,24 @@ mod tests {
     #[test]
     fn an_expired_session_serves_again_only_after_a_reauthentication() {
         let mut fixture = SessionFixture::new();
-        assert_eq!(fixture.authenticate(9_999, MetadataRequest::default()), "served");
-        assert_eq!(fixture.authenticate(10_000, MetadataRequest::default()), "ended");
-        assert_eq!(fixture.authenticate(10_000, handshake()), "go on");
-        assert_eq!(fixture.authenticate(10_001, password(b"\0alice\0a")), "lasts 10000");
-        assert_eq!(fixture.authenticate(20_000, MetadataRequest::default()), "served");
-        assert_eq!(fixture.authenticate(20_001, MetadataRequest::default()), "ended");
+        assert_eq!(fixture.check_request(9_999, MetadataRequest::default()), "served");
+        assert_eq!(fixture.check_request(10_000, MetadataRequest::default()), "ended");
+        assert_eq!(fixture.check_request(10_000, handshake()), "go on");
+        assert_eq!(fixture.check_request(10_001, password(b"\0alice\0a")), "lasts 10000");
+        assert_eq!(fixture.check_request(20_000, MetadataRequest::default()), "served");
+        assert_eq!(fixture.check_request(20_001, MetadataRequest::default()), "ended");
     }
 
     /// A token can be about to expire when a client connects with it.
     #[test]
     fn the_first_reauthentication_may_come_at_once_and_the_next_a_second_later() {
         let mut fixture = SessionFixture::new();
-        assert_eq!(fixture.authenticate(1, handshake()), "go on");
-        assert_eq!(fixture.authenticate(900, password(b"\0alice\0a")), "lasts 10000");
+        assert_eq!(fixture.check_request(1, handshake()), "go on");
+        assert_eq!(fixture.check_request(900, password(b"\0alice\0a")), "lasts 10000");
         // The ordinary handler responds with ILLEGAL_SASL_STATE, as in a session that never expires.
-        assert_eq!(fixture.authenticate(1000, handshake()), "served");
-        assert_eq!(fixture.authenticate(1000, MetadataRequest::default()), "served");
-        assert_eq!(fixture.authenticate(1001, handshake()), "go on");
+        assert_eq!(fixture.check_request(1000, handshake()), "served");
+        assert_eq!(fixture.check_request(1000, MetadataRequest::default()), "served");
+        assert_eq!(fixture.check_request(1001, handshake()), "go on");
     }
 
     #[test]
@@ -269,9 +269,9 @@ mod tests {
     fn a_reauthentication_needs_the_same_user_and_the_right_password() {
         for message in [b"\0bob\0b", b"\0alice\0b" as &[u8]] {
             let mut fixture = SessionFixture::new();
-            assert_eq!(fixture.authenticate(1000, handshake()), "go on");
-            assert_eq!(fixture.authenticate(1000, password(message)), "refused 58");
+            assert_eq!(fixture.check_request(1000, handshake()), "go on");
+            assert_eq!(fixture.check_request(1000, password(message)), "refused 58");
         }
-        assert_eq!(SessionFixture::new().authenticate(1000, password(b"\0alice\0a")), "served");
+        assert_eq!(SessionFixture::new().check_request(1000, password(b"\0alice\0a")), "served");
     }
 }

@@ -70,7 +70,7 @@ impl Connection {
                 self.log_close(&format!("silent for {silent_ms} ms (connections.max.idle.ms)"));
             }
             Err(CloseReason::Refused) => (),
-            Err(CloseReason::Protocol(reason)) => self.log_close(&reason),
+            Err(CloseReason::ByBroker(reason)) => self.log_close(&reason),
         }
         self.inbox = FrameBuffer::default();
         self.memory = ConnectionMemory::default();

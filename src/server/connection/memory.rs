@@ -83,7 +83,7 @@ pub(super) struct ConnectionMemory {
 }
 
 impl ConnectionMemory {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         !self.is_waiting_for_grant && self.grants().next().is_none()
     }
 
@@ -141,7 +141,7 @@ impl ConnectionMemory {
     /// contended.
     pub(super) fn limit_share_fetch_wait(&self, request: &mut DecodedRequest) {
         if let RequestBody::ShareFetch(fetch) = &mut request.body
-            && !self.is_empty()
+            && !self.is_idle()
         {
             fetch.max_wait_ms = fetch.max_wait_ms.min(SHARE_FETCH_WAIT_MAX_MS);
         }
@@ -190,7 +190,7 @@ impl ConnectionMemory {
 
     /// Handles the ticks while the connection is muted. The future never completes.
     pub(super) async fn tick_while_muted(&mut self, inbox: &mut FrameBuffer) {
-        while !self.is_empty() {
+        while !self.is_idle() {
             tokio::time::sleep(TICK).await;
             self.tick_between_requests(inbox);
         }
@@ -277,7 +277,7 @@ impl Connection {
         // limit on a request's elements.
         let elements_max = memory::scaled(request::ELEMENTS_MAX);
         if elements_max < request::ELEMENTS_MAX && elements_max < request.elements() {
-            return Err(CloseReason::Protocol(format!(
+            return Err(CloseReason::ByBroker(format!(
                 "the request has more than {elements_max} elements, for which this process has too little memory"
             )));
         }
@@ -345,7 +345,7 @@ impl Connection {
 /// Counts a connection that is closed because it keeps memory from other requests, and returns the reason for closing it.
 pub(super) fn record_eviction(budget: &MemoryBudget, reason: &str) -> CloseReason {
     budget.evictions.fetch_add(1, Relaxed);
-    CloseReason::Protocol(format!(
+    CloseReason::ByBroker(format!(
         "{reason}, while other requests wait for its memory (queued.max.request.bytes)"
     ))
 }

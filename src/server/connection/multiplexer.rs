@@ -29,7 +29,7 @@ impl Connection {
     ) -> Result<(), CloseReason> {
         let api_key = meter.api_key;
         if !versions::MULTIPLEXED.contains(&api_key) {
-            return Err(CloseReason::Protocol(format!("a multiplexer has sent {api_key:?}")));
+            return Err(CloseReason::ByBroker(format!("a multiplexer has sent {api_key:?}")));
         }
         self.memory.finish_request(&mut self.inbox);
         let broker = Arc::clone(&self.broker);

@@ -27,7 +27,7 @@ impl Connection {
     /// Waits for all pending responses, and sends them.
     pub(super) async fn drain_outbox(&mut self) -> Result<(), CloseReason> {
         while !self.outbox.is_empty() {
-            let next = if self.memory.is_empty() {
+            let next = if self.memory.is_idle() {
                 Ok(self.outbox.next().await)
             } else {
                 timeout(TICK, self.outbox.next()).await
@@ -55,7 +55,7 @@ impl Connection {
         while !self.outbox.is_empty() {
             let wait_for_timeout = async {
                 let mut remaining = self.idle_timeout;
-                while !self.memory.is_empty() && TICK < remaining {
+                while !self.memory.is_idle() && TICK < remaining {
                     sleep(TICK).await;
                     remaining -= TICK;
                     if !waits_for_group {
@@ -101,7 +101,7 @@ impl Connection {
         reply: Reply,
     ) -> Result<(), CloseReason> {
         let reply = match reply {
-            Reply::Close(reason) => return Err(CloseReason::Protocol(reason)),
+            Reply::Close(reason) => return Err(CloseReason::ByBroker(reason)),
             Reply::Charged(reply, throttling) => {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
@@ -169,7 +169,7 @@ impl Connection {
         let mut pace = TransferPace::default();
         let mut now = started_at;
         loop {
-            let until = if self.memory.is_empty() { deadline } else { deadline.min(now + TICK) };
+            let until = if self.memory.is_idle() { deadline } else { deadline.min(now + TICK) };
             match timeout_at(until.into(), &mut sending).await {
                 Ok(sent) => return Ok(sent?),
                 Err(_) if until == deadline => return Err(CloseReason::Idle),

@@ -15,7 +15,7 @@ use replication::partition::Partition;
 use storage::{
     directory::{
         Directory,
-        space::{FileSystem, LogClass, MeteredDisk},
+        space::{LogClass, MeteredDisk, SpaceTracker},
     },
     disk::Disk,
 };
@@ -39,7 +39,7 @@ const BALLAST_BYTES_PER_LOG: u64 = 16 << 10;
 
 struct Keeper {
     host: Arc<Host>,
-    file_system: Arc<FileSystem>,
+    file_system: Arc<SpaceTracker>,
     /// The open log directories on the file system.
     directories: Vec<Arc<Directory>>,
     retention_due: Instant,
@@ -65,7 +65,7 @@ pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<MeteredDisk> {
 
 /// Starts the tasks, which go on until the broker stops.
 pub(crate) fn watch(host: &Arc<Host>, spaces: &MeteredDisk) -> Vec<JoinHandle<()>> {
-    let start = |file_system: &Arc<FileSystem>| {
+    let start = |file_system: &Arc<SpaceTracker>| {
         let is_here =
             |it: &&Arc<Directory>| file_system.roots().iter().any(|root| root == it.path());
         let directories = host.partitions().directories().iter();

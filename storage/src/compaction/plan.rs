@@ -48,7 +48,7 @@ impl DirtyRange {
     }
 }
 
-/// The offsets and times that limit the range which [`dirty`] returns.
+/// The offsets and times that limit the range which [`dirty_range`] returns.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompactionBounds {
     pub(crate) start_offset: i64,
@@ -62,7 +62,7 @@ pub(crate) struct CompactionBounds {
 
 /// Returns the range to compact. `cleaned` is the end of the last compaction, if there was one. `segments` are all segments of the log,
 /// with the active one last.
-pub(crate) fn dirty(
+pub(crate) fn dirty_range(
     cleaned: Option<i64>,
     segments: &[SegmentSummary],
     bounds: CompactionBounds,
@@ -135,7 +135,11 @@ pub(crate) struct SegmentLimits {
 
 /// Returns the number of old segments to merge into each new one. A group takes as many as fit by their current sizes, which compaction
 /// only reduces. `end` is the end offset of the last segment.
-pub(crate) fn groups(segments: &[SegmentSizes], limits: SegmentLimits, end: i64) -> Vec<usize> {
+pub(crate) fn merge_group_sizes(
+    segments: &[SegmentSizes],
+    limits: SegmentLimits,
+    end: i64,
+) -> Vec<usize> {
     let mut groups = Vec::new();
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
@@ -189,7 +193,7 @@ mod tests {
 
     /// Returns the first dirty offset, the end, and the clean and dirty bytes.
     fn check(cleaned: Option<i64>, bounds: CompactionBounds) -> (i64, i64, u64, u64) {
-        let dirty = dirty(cleaned, &segments(5), bounds);
+        let dirty = dirty_range(cleaned, &segments(5), bounds);
         let DirtyRange { first_dirty, end, .. } = dirty;
         (first_dirty, end, dirty.clean_bytes, dirty.dirty_bytes)
     }
@@ -232,7 +236,7 @@ mod tests {
     fn it_is_due_by_ratio_or_by_age() {
         let of = |cleaned, max_lag_ms| {
             let bounds = CompactionBounds { max_lag_ms, ..bounds() };
-            dirty(Some(cleaned), &segments(5), bounds)
+            dirty_range(Some(cleaned), &segments(5), bounds)
         };
         assert!(of(0, i64::MAX).is_due(0.5));
         assert!(!of(20, i64::MAX).is_due(0.5), "must be more");
@@ -255,7 +259,7 @@ mod tests {
             })
             .collect();
         let limits = SegmentLimits { size: 100, index_bytes: 9 };
-        groups(&segments, limits, end)
+        merge_group_sizes(&segments, limits, end)
     }
 
     #[test]

@@ -27,7 +27,7 @@ const REWRITTEN_LOGS_MAX: usize = 1000;
 
 /// The checkpointed offsets of all logs in a directory.
 #[derive(Debug)]
-pub(super) struct LogPositions {
+pub(super) struct CheckpointedOffsets {
     recovery_points: OffsetCheckpoint,
     start_offsets: OffsetCheckpoint,
     /// The start offsets that are not checkpointed until their log is flushed that far. Otherwise a power cut could leave a log that ends
@@ -45,7 +45,7 @@ pub(super) struct LogPositions {
 }
 
 /// Selects one of the checkpoints.
-type CheckpointSelector = fn(&mut LogPositions) -> &mut OffsetCheckpoint;
+type CheckpointSelector = fn(&mut CheckpointedOffsets) -> &mut OffsetCheckpoint;
 
 const RECOVERY_POINTS: CheckpointSelector = |positions| &mut positions.recovery_points;
 const START_OFFSETS: CheckpointSelector = |positions| &mut positions.start_offsets;
@@ -55,9 +55,9 @@ const NEW_LOGS: CheckpointSelector = |positions| &mut positions.new_logs;
 const ALL_CHECKPOINTS: [CheckpointSelector; 5] =
     [RECOVERY_POINTS, START_OFFSETS, CLEANED, HIGH_WATERMARKS, NEW_LOGS];
 
-impl Default for LogPositions {
-    fn default() -> LogPositions {
-        LogPositions {
+impl Default for CheckpointedOffsets {
+    fn default() -> CheckpointedOffsets {
+        CheckpointedOffsets {
             recovery_points: OffsetCheckpoint::new("recovery-point-offset-checkpoint"),
             start_offsets: OffsetCheckpoint::new("log-start-offset-checkpoint"),
             unflushed_starts: OffsetsByLog::new(),
@@ -69,10 +69,10 @@ impl Default for LogPositions {
     }
 }
 
-impl LogPositions {
+impl CheckpointedOffsets {
     /// Creates the positions for a log that is not in a [`super::Directory`].
-    pub(super) fn standalone() -> LogPositions {
-        LogPositions { standalone: true, ..LogPositions::default() }
+    pub(super) fn standalone() -> CheckpointedOffsets {
+        CheckpointedOffsets { standalone: true, ..CheckpointedOffsets::default() }
     }
 
     /// Removes a log from all checkpoints in memory.
@@ -209,7 +209,11 @@ impl Volume {
 
     /// Makes sure that the file has a recovery point of at least `offset`, before compaction leaves gaps below it. Recovery treats a gap
     /// above the recovery point as the effect of a power cut.
-    pub(crate) fn write_recovery_point(&self, name: &str, offset: i64) -> Result<(), Error> {
+    pub(crate) fn ensure_recovery_point_written(
+        &self,
+        name: &str,
+        offset: i64,
+    ) -> Result<(), Error> {
         self.write_if(RECOVERY_POINTS, |checkpoint| {
             let written = checkpoint.written.get(name);
             written.is_none_or(|written| *written < offset)
@@ -371,7 +375,7 @@ impl Volume {
         self.check_io("write", &path, done)
     }
 
-    fn positions(&self) -> MutexGuard<'_, LogPositions> {
+    fn positions(&self) -> MutexGuard<'_, CheckpointedOffsets> {
         lock(&self.positions)
     }
 }

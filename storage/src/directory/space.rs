@@ -1,4 +1,4 @@
-//! The free space of a file system, and which writes it still admits. All log directories on a file system share one [`FileSystem`].
+//! The free space of a file system, and which writes it still admits. All log directories on a file system share one [`SpaceTracker`].
 //!
 //! ```text
 //! free space
@@ -17,7 +17,7 @@
 //!
 //! Followers continue below the reserve, so that they copy what a leader with an equally full disk has accepted, and stay in the ISR.
 //!
-//! The broker [measures](FileSystem::measure) the free space periodically, and [`MeteredDisk`] subtracts every write in between. Only
+//! The broker [measures](SpaceTracker::measure) the free space periodically, and [`MeteredDisk`] subtracts every write in between. Only
 //! `measure` and the methods of the ballast make system calls.
 
 mod ballast;
@@ -50,8 +50,8 @@ const NEW_LOG_BYTES: u64 = 12 << 10;
 /// The free space that is assumed for a file system that does not report its size.
 const UNLIMITED: i64 = i64::MAX / 2;
 
-/// After a write has failed for lack of space, producers are refused for this many [ticks](FileSystem::tick). Quotas and inodes can run out
-/// while the file system still reports free space.
+/// After a write has failed for lack of space, producers are refused for this many [ticks](SpaceTracker::tick). Quotas and inodes can run
+/// out while the file system still reports free space.
 const TICKS_AFTER_FAILURE: u8 = 8;
 
 /// The importance of a log's writes to the node.
@@ -83,7 +83,7 @@ pub enum WritePurpose {
 }
 
 #[derive(Debug)]
-pub struct FileSystem {
+pub struct SpaceTracker {
     /// The underlying disk, which does not count writes.
     disk: Arc<dyn Disk>,
     roots: Vec<PathBuf>,
@@ -121,7 +121,7 @@ struct SpaceThresholds {
     headroom: i64,
 }
 
-impl FileSystem {
+impl SpaceTracker {
     fn new(disk: Arc<dyn Disk>, roots: Vec<PathBuf>, configured_reserve: Option<u64>) -> Self {
         let file_system = Self {
             ballast: Ballast::find(&disk, &roots),

@@ -53,7 +53,7 @@ pub fn format(
     id: Uuid,
     now: i64,
 ) -> Result<(), Error> {
-    let meta = properties::meta(identity, id, now);
+    let meta = properties::render_meta(identity, id, now);
     for (name, content) in [(GIVEN_ID, ""), (META, &meta)] {
         let path = path.join(name);
         checkpoint::replace(disk, &path, content.as_bytes()).map_err(|source| Error::Io {

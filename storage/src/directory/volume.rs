@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     META, call_counters::CallCounters, flusher::Flusher, group_commit::CommitJournal,
-    names::is_live, positions::LogPositions, space::FileSystem,
+    names::is_live, positions::CheckpointedOffsets, space::SpaceTracker,
 };
 use crate::{
     checkpoint,
@@ -36,7 +36,7 @@ pub(super) const NO_PAGE_CACHE_ID: &str = "";
 pub(crate) struct Volume {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
-    pub(crate) file_system: Option<Arc<FileSystem>>,
+    pub(crate) file_system: Option<Arc<SpaceTracker>>,
     pub(crate) files: FileCache,
     pub(crate) tail_cache: TailCache,
     /// The duration of the slowest append since the value was last taken, in microseconds.
@@ -47,7 +47,7 @@ pub(crate) struct Volume {
     /// The callback that runs when a segment is suspected of damage, and needs a scrub.
     pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
     preallocate_warning: Once,
-    pub(super) positions: Mutex<LogPositions>,
+    pub(super) positions: Mutex<CheckpointedOffsets>,
     /// A thread holds this lock while it writes a checkpoint file.
     pub(super) checkpoint_writer: Mutex<()>,
     pub(super) flusher: Flusher,
@@ -133,7 +133,7 @@ impl Volume {
     pub(crate) fn standalone(disk: Arc<dyn Disk>, root: PathBuf) -> Volume {
         const FILES_MAX: usize = 16;
         Volume {
-            positions: Mutex::new(LogPositions::standalone()),
+            positions: Mutex::new(CheckpointedOffsets::standalone()),
             ..Volume::new(disk, root, FILES_MAX)
         }
     }
@@ -268,7 +268,7 @@ impl Volume {
         let path = self.root.join(META);
         let create_id = || {
             let id = properties::new_directory_id();
-            self.replace(&path, properties::meta(identity, id, now).as_bytes()).map(|()| id)
+            self.replace(&path, properties::render_meta(identity, id, now).as_bytes()).map(|()| id)
         };
         let found = self.check_io("read", &path, read_small(&*self.disk, &path))?;
         let Some(found) = found else {

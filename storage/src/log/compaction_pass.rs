@@ -44,7 +44,7 @@ pub(super) struct CompactionPass<'a> {
     settings: &'a CompactionSettings,
     expiry: TombstoneExpiry,
     pace: PaceCallback<'a>,
-    /// [`Log::truncations`] when the compaction began.
+    /// [`Log::truncation_count`] when the compaction began.
     truncation_count: u64,
     offset_map: OffsetMap,
     /// A bitmap of the dirty offsets that are the newest of their key. With it, the copy need not hash the keys of dirty records.
@@ -107,7 +107,7 @@ impl<'a> CompactionPass<'a> {
             max_lag_ms: log_settings.max_compaction_lag_ms,
             now,
         };
-        Ok(plan::dirty(cleaned, &summaries, bounds))
+        Ok(plan::dirty_range(cleaned, &summaries, bounds))
     }
 
     pub(super) fn run(
@@ -190,7 +190,7 @@ impl<'a> CompactionPass<'a> {
         };
         let mut transactions = CleanedTransactions::default();
         let mut rest = &segments[..];
-        for count in plan::groups(&sizes, limits, self.dirty.end) {
+        for count in plan::merge_group_sizes(&sizes, limits, self.dirty.end) {
             let (group, after) = rest.split_at(count);
             rest = after;
             let end_offset = rest.first().map_or(self.dirty.end, |next| next.base_offset);
@@ -339,7 +339,7 @@ impl<'a> CompactionPass<'a> {
         copy: &mut ActiveSegment,
         transactions: &mut CleanedTransactions,
     ) -> Result<(), Interruption> {
-        let producers = self.log.producer_state(self.expiry.now)?;
+        let producers = self.log.clone_producer_table(self.expiry.now)?;
         let mut aborted = Vec::new();
         let mut buffer = WriteBuffer::default();
         for (segment, end) in with_end_offsets(segments, end_offset) {
@@ -461,7 +461,7 @@ impl WriteBuffer {
     }
 }
 
-/// Returns [`Log::truncations`], or `None` if the log has changed so that `dirty` no longer describes it.
+/// Returns [`Log::truncation_count`], or `None` if the log has changed so that `dirty` no longer describes it.
 fn truncation_count_if_valid(
     log: &Log,
     dirty: &DirtyRange,

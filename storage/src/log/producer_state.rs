@@ -73,7 +73,7 @@ impl ProducerState {
         };
         let count_before = producers.len();
         producers.expire(expiration_ms, now);
-        summary.count_producers(producers);
+        summary.note_producer_count(producers);
         producers.len() < count_before
     }
 

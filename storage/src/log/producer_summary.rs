@@ -79,7 +79,7 @@ impl ProducerSummary {
         let mut transactions = self.transactions.lock();
         transactions.is_loaded = true;
         transactions.oldest_open = producers.oldest_ongoing();
-        self.count_producers(producers);
+        self.note_producer_count(producers);
     }
 
     pub(super) fn note_unloaded(&self) {
@@ -101,7 +101,7 @@ impl ProducerSummary {
         }
     }
 
-    pub(super) fn count_producers(&self, producers: &ProducerTable) {
+    pub(super) fn note_producer_count(&self, producers: &ProducerTable) {
         self.producer_count.store(producers.len(), Ordering::Relaxed);
     }
 }

@@ -37,10 +37,10 @@ use crate::{
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PurgeState {
     /// No tombstone or marker is missing from this offset on.
-    pub end_offset: i64,
+    pub purged_end: i64,
     /// A number that changes with each purge, and is unique in the process.
     pub serial: u64,
-    /// The leader epoch of the offset before `end_offset`.
+    /// The leader epoch of the offset before `purged_end`.
     pub end_epoch: i32,
     /// The log is compacted up to this offset: it has no record that a tombstone or a marker below this offset deletes or aborts.
     pub cleaned_end: i64,
@@ -117,13 +117,13 @@ impl MarksFile {
     }
 
     pub(super) fn purges(&self, log: &Log) -> Result<PurgeState, Error> {
-        let end_offset = self.get()?.purged_end;
+        let purged_end = self.get()?.purged_end;
         let cleaned_end = self.cleaned_offset();
         let view = log.view();
         Ok(PurgeState {
-            end_offset,
+            purged_end,
             serial: self.purge_serial.load(Ordering::SeqCst),
-            end_epoch: view.epochs().at(end_offset - 1).unwrap_or(0),
+            end_epoch: view.epochs().at(purged_end - 1).unwrap_or(0),
             cleaned_end,
             latest_epoch: view.epochs().latest().unwrap_or(0),
         })
@@ -168,7 +168,7 @@ impl MarksFile {
                 marks.lower_source_cleaned_end(leader.map_or(0, |leader| leader.cleaned_end));
             }
             if let Some(gap) = first_gap(start, batches) {
-                let purged_end = leader.map_or(end, |leader| leader.end_offset);
+                let purged_end = leader.map_or(end, |leader| leader.purged_end);
                 if gap < purged_end {
                     self.add_purge(marks, purged_end);
                 }
@@ -288,7 +288,7 @@ impl CompactionMarks {
     /// Whether the copied records need none of the tombstones and markers that this leader has purged. That is so if their source had
     /// compacted at least as far as the purges reach, and the purges end in a leader epoch no later than the source's latest.
     fn is_unaffected_by_purges_of(self, leader: PurgeState) -> bool {
-        leader.end_offset <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
+        leader.purged_end <= self.source_cleaned_end && leader.end_epoch <= self.source_epoch
     }
 
     fn encode(self) -> Vec<u8> {

@@ -75,7 +75,11 @@ impl<'a> LogReader<'a> {
     pub(super) fn next_batch(&self, offset: i64) -> Result<i64, Error> {
         self.retry_if_gone(|| {
             let plan = self.plan(offset, offset, i64::MAX)?;
-            let next = plan.segment.next_batch(offset, plan.segment_size, &plan.constraints)?;
+            let next = plan.segment.next_intact_base_offset(
+                offset,
+                plan.segment_size,
+                &plan.constraints,
+            )?;
             Ok(next.or(plan.next_base_offset).unwrap_or_else(|| self.log.end_offset()))
         })
     }

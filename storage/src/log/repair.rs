@@ -176,13 +176,13 @@ impl<'a> SegmentRepair<'a> {
         }
         let copied_producers = copy.finish()?;
 
-        let own_producers = log.producer_state(now)?;
+        let own_producers = log.clone_producer_table(now)?;
         let is_producer_state_wrong = own_producers
             .has_open_transaction_ended_in(&copied_producers, constraints.end_offset)
             || start_state.is_some_and(|state| {
                 own_producers.state_before(start).last_batches() != state.last_batches()
             });
-        if (is_producer_state_wrong || segment.has_loaded_producers.load(Ordering::Relaxed))
+        if (is_producer_state_wrong || segment.was_replayed_for_producers.load(Ordering::Relaxed))
             && findings.damages.iter().any(|damage| damage.header.is_none())
         {
             // The producer state may lack the effects of the damaged batches.

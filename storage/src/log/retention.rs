@@ -72,7 +72,7 @@ pub(super) struct RetentionPass<'a> {
     local_retention_settings: Option<LogSettings>,
     high_watermark: i64,
     /// The offset below which the records are in remote storage.
-    copied_end: i64,
+    uploaded_end: i64,
     now: i64,
     /// The log's offsets and segments when the pass began, each segment with its size.
     start_offset: i64,
@@ -85,7 +85,7 @@ impl<'a> RetentionPass<'a> {
     pub(super) fn run(
         log: &'a Log,
         high_watermark: i64,
-        copied_end: i64,
+        uploaded_end: i64,
         now: i64,
     ) -> Result<usize, Error> {
         log.folder.volume.check_online()?;
@@ -116,7 +116,7 @@ impl<'a> RetentionPass<'a> {
             local_retention_settings: settings.local_retention(),
             settings,
             high_watermark,
-            copied_end,
+            uploaded_end,
             now,
             start_offset,
             end_offset,
@@ -128,7 +128,7 @@ impl<'a> RetentionPass<'a> {
     fn delete_segments(&self) -> Result<usize, Error> {
         let log = self.log;
         let candidates = self.candidates()?;
-        let remote_end = self.copied_end.max(self.start_offset);
+        let remote_end = self.uploaded_end.max(self.start_offset);
         // A tiered log deletes only segments that are in remote storage.
         let count_max = if self.is_tiered() {
             candidates.partition_point(|candidate| candidate.end_offset <= remote_end)
@@ -170,7 +170,7 @@ impl<'a> RetentionPass<'a> {
         debug_assert!(
             !self.is_tiered() || deleted_end <= remote_end,
             "local retention deletes up to {deleted_end}, but remote storage ends at {}",
-            self.copied_end
+            self.uploaded_end
         );
         let deleted: Vec<_> =
             self.segments[..reasons.len()].iter().map(|(segment, _)| Arc::clone(segment)).collect();

@@ -39,7 +39,7 @@ pub(super) const STEP_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct SegmentFindings {
     pub(super) segment: Arc<Segment>,
-    /// [`Log::truncations`] before the scrub.
+    /// [`Log::truncation_count`] before the scrub.
     pub(super) truncation_count: u64,
     pub(super) constraints: BatchConstraints,
     pub(super) damages: Vec<DamagedRange>,

@@ -14,14 +14,14 @@ pub(super) struct SourceSegments<'a> {
     pub(super) log: &'a Log,
     /// The segments, in ascending order.
     pub(super) segments: &'a [Arc<Segment>],
-    /// [`Log::truncations`] before the segments were read.
+    /// [`Log::truncation_count`] before the segments were read.
     pub(super) truncation_count: u64,
 }
 
 impl SourceSegments<'_> {
     /// Whether the segments are still in the log, and the log was neither truncated nor abandoned.
     pub(super) fn are_current(&self) -> bool {
-        self.log.truncations() == self.truncation_count
+        self.log.truncation_count() == self.truncation_count
             && !self.log.folder.is_abandoned()
             && self.segments.iter().all(|segment| self.log.view().contains(segment))
     }
@@ -89,7 +89,7 @@ pub(super) fn prepare(log: &Log, end_offset: i64) -> Result<(), Error> {
     FlushGuard::lock(log).leave_journal()?;
     // The later records are flushed too, because their markers decide which records a copy lacks.
     log.flush()?;
-    log.folder.volume.write_recovery_point(&log.name(), end_offset)?;
+    log.folder.volume.ensure_recovery_point_written(&log.name(), end_offset)?;
     // A copy need not have the records below the start offset, so a crash must not lower that offset.
     log.folder.volume.write_start_offsets()
 }

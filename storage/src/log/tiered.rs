@@ -215,7 +215,7 @@ impl<'a> TieredLog<'a> {
     }
 
     /// Applies a change of `remote.storage.enable`. A log that is no longer tiered gives up the records that are only remote.
-    pub(super) fn apply_switch(&self) -> Result<(), Error> {
+    pub(super) fn apply_tiering_change(&self) -> Result<(), Error> {
         if self.log.settings().tiering.is_none() {
             self.log.delete_records(self.log.local_start_offset())?;
         }

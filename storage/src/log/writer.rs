@@ -239,7 +239,7 @@ impl<'a> LogWriter<'a> {
         let completed = producers.apply(header, header.base_offset, marker, last_seen);
         producer_state::assert_applied(producers, header, marker.is_some());
         let oldest_open = producers.oldest_ongoing();
-        summary.count_producers(producers);
+        summary.note_producer_count(producers);
         if let Some(completed) = completed
             && !completed.commit
         {

@@ -41,7 +41,7 @@ fn name(segment: &Segment, position: u64, now: i64) -> String {
     file_name(segment.base_offset, &format!("{position}-{now}{SUFFIX}"))
 }
 
-pub(crate) fn is_copy(name: &str) -> bool {
+pub(crate) fn is_cut_file(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 

@@ -55,7 +55,7 @@ impl LogFiles {
                     let kind = FileKind::ALL.iter().find(|kind| kind.suffix() == suffix);
                     if let Some(kind) = kind {
                         collected.indexes.insert((offset, kind.suffix()));
-                    } else if copies::is_copy(name) {
+                    } else if copies::is_cut_file(name) {
                         collected.copies.push(name.clone());
                     }
                 }

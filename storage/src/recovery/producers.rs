@@ -76,7 +76,7 @@ fn replay(
     now: i64,
 ) -> Result<bool, Error> {
     let size = segment.size();
-    segment.has_loaded_producers.store(true, Ordering::Relaxed);
+    segment.was_replayed_for_producers.store(true, Ordering::Relaxed);
     let start = match segment.locate(offsets.start, size) {
         Ok(Some(located)) => located.position,
         Ok(None) => return Ok(false),

@@ -170,9 +170,9 @@ impl RecoveryScan<'_> {
                 Ok(Some((at, mut header))) => {
                     // No CRC covers the leader epoch and the base offset, so they are compared with the epoch checkpoint and the recovery
                     // point. Those two do not cover the last writes before a crash.
-                    let flushed = self.input.recovery_point;
-                    let is_checkpointed =
-                        header.next_offset() <= flushed || !power_lost && walk.position() < end;
+                    let recovery_point = self.input.recovery_point;
+                    let is_checkpointed = header.next_offset() <= recovery_point
+                        || !power_lost && walk.position() < end;
                     if is_checkpointed
                         && walk.has_corrupt_epoch(at, &header, &self.checkpointed_epochs)?
                     {
@@ -191,7 +191,7 @@ impl RecoveryScan<'_> {
                         header.leader_epoch = header.leader_epoch.min(epoch);
                     }
                     let has_raised_base_offset =
-                        end_offset + i64::from(header.last_offset_delta) + 1 == flushed
+                        end_offset + i64::from(header.last_offset_delta) + 1 == recovery_point
                             && self.input.shutdown == ShutdownKind::Clean
                             && walk.position() == end
                             && next_base.is_none()
@@ -203,7 +203,8 @@ impl RecoveryScan<'_> {
                     if !is_checkpointed
                         && leader_epoch < header.leader_epoch
                         && checkpointed_epoch != Some(header.leader_epoch)
-                        && let Some(next) = epoch_at(&segment, walk.position()..end, successor)?
+                        && let Some(next) =
+                            next_intact_batch_epoch(&segment, walk.position()..end, successor)?
                         && (leader_epoch.max(0)..header.leader_epoch).contains(&next)
                     {
                         // If the next batch is in the same segment, it may instead be left over from a truncation. Neither can be trusted,
@@ -395,13 +396,13 @@ impl ScanStart {
 }
 
 /// Returns the leader epoch of the first batch in the `rest` of a segment, or else in its successor. `None` unless that batch is intact.
-fn epoch_at(
+fn next_intact_batch_epoch(
     segment: &Segment,
     rest: Range<u64>,
     successor: Option<&Segment>,
 ) -> Result<Option<i32>, Error> {
     if let Some(successor) = successor.filter(|_| rest.is_empty()) {
-        return epoch_at(successor, 0..successor.size(), None);
+        return next_intact_batch_epoch(successor, 0..successor.size(), None);
     }
     segment.walk(rest.start, rest.end, 0, |walk| match walk.next() {
         Ok(Some((at, header))) => {

@@ -63,7 +63,7 @@ fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
 }
 
 fn compact(directory: &Directory, log: &Log, now: i64) -> CompactionStats {
-    let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), now).unwrap();
+    let dirty = log.dirty_range(directory.cleaned_offset(NAME), log.end_offset(), now).unwrap();
     let done = log.compact(&dirty, &COMPACTION, now, &mut |_| PaceDecision::Continue).unwrap();
     if done.cleaned.is_some() {
         assert_eq!(directory.cleaned_offset(NAME), done.cleaned);
@@ -207,7 +207,7 @@ fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
     let log = directory.load_log(NAME, settings(), NOW).unwrap();
     log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW).unwrap();
     roll_segment(&log, NOW);
-    let (expected, dirty) = (content(&log), log.dirty(None, log.end_offset(), NOW).unwrap());
+    let (expected, dirty) = (content(&log), log.dirty_range(None, log.end_offset(), NOW).unwrap());
     log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
     drop((log, directory));
     let directory = open(disk::real(), dir.path());
@@ -248,7 +248,7 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
         fill();
 
         let cleaned = directory.cleaned_offset(NAME);
-        let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
+        let dirty = log.dirty_range(cleaned, log.end_offset(), NOW).unwrap();
         let refused =
             log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap_err();
         let reason = "the batch's CRC is wrong";
@@ -653,7 +653,7 @@ fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
     log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
     roll_segment(&log, NOW);
     end_transaction(&log, 1, true);
-    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    let dirty = log.dirty_range(None, log.end_offset(), NOW).unwrap();
     log.truncate(log.end_offset() - 1, NOW).unwrap();
     log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap();
     end_transaction(&log, 1, false);
@@ -679,7 +679,7 @@ fn a_small_offset_map_needs_several_passes() {
     let mut turns = 0;
     loop {
         let cleaned = directory.cleaned_offset(NAME);
-        let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
+        let dirty = log.dirty_range(cleaned, log.end_offset(), NOW).unwrap();
         if !dirty.is_due(0.0) {
             break;
         }
@@ -700,7 +700,7 @@ fn a_small_offset_map_needs_several_passes() {
     roll_segment(&log, NOW);
     let mut failed = None;
     for _ in 0..3 {
-        let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), NOW).unwrap();
+        let dirty = log.dirty_range(directory.cleaned_offset(NAME), log.end_offset(), NOW).unwrap();
         match log.compact(&dirty, &little, NOW, &mut |_| PaceDecision::Continue) {
             Ok(_) => (),
             Err(err) => failed = Some(err),
@@ -718,7 +718,7 @@ fn a_stopped_compaction_leaves_no_files() {
     for at in 0..200 {
         log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
-    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    let dirty = log.dirty_range(None, log.end_offset(), NOW).unwrap();
     for calls in 0..20 {
         let mut left = calls;
         let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| {
@@ -742,7 +742,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
     for at in 0..200 {
         log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
-    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    let dirty = log.dirty_range(None, log.end_offset(), NOW).unwrap();
     let mut truncated = false;
     let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| {
         if !truncated {
@@ -827,7 +827,7 @@ fn records_within_min_compaction_lag_ms_are_not_compacted() {
     roll_segment(&log, NOW);
     let second = log.end_offset() - 1;
     for (now, end) in [(999, 0), (1001, first), (1499, first), (1501, second)] {
-        let dirty = log.dirty(None, log.end_offset(), NOW + now).unwrap();
+        let dirty = log.dirty_range(None, log.end_offset(), NOW + now).unwrap();
         assert_eq!(dirty.end, end, "{now} ms later");
     }
 }
@@ -841,7 +841,7 @@ fn records_beyond_max_compaction_lag_ms_are_compacted() {
     let log = directory.load_log(NAME, prompt, NOW).unwrap();
     roll_segment(&log, NOW);
     let is_due = |now| {
-        let dirty = log.dirty(None, log.end_offset(), now).unwrap();
+        let dirty = log.dirty_range(None, log.end_offset(), now).unwrap();
         dirty.is_due(1.0)
     };
     assert!(!is_due(NOW + 999));
@@ -898,7 +898,7 @@ fn a_crash_at_any_point_loses_nothing() {
                 disk.restart();
                 let directory = open(disk.disk(), Path::new(ROOT));
                 let log = directory.load_log(NAME, settings(), NOW).unwrap();
-                let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+                let dirty = log.dirty_range(None, log.end_offset(), NOW).unwrap();
                 disk.fail_in(calls, Fault::Die);
                 let done = log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue);
                 done.is_err()

@@ -152,7 +152,7 @@ fn a_replay_undoes_no_compaction() {
     let (disk, directory, log) = committed(1, settings);
     directory.note_registration(&StoredRegistration::default()).unwrap();
     commit(&directory, &log, "in the next segment");
-    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    let dirty = log.dirty_range(None, log.end_offset(), NOW).unwrap();
     log.compact(&dirty, &compaction, NOW, &mut |_| PaceDecision::Continue).unwrap();
     drop((log, directory));
     let (directory, log) = after_power_cut(&disk, NAME);

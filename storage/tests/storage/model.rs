@@ -588,7 +588,7 @@ impl Scenario {
             return;
         }
         let cleaned = directory.cleaned_offset(NAME);
-        let dirty = log.dirty(cleaned, self.high_watermark, self.clock).unwrap();
+        let dirty = log.dirty_range(cleaned, self.high_watermark, self.clock).unwrap();
         if !dirty.is_due(0.0) {
             return;
         }

@@ -234,7 +234,7 @@ fn compact(directory: &Directory, shared: &SharedLog<'_>, at: i64) {
     }
     let log = shared.log;
     let cleaned = directory.cleaned_offset(NAME);
-    let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
+    let dirty = log.dirty_range(cleaned, log.end_offset(), NOW).unwrap();
     shared.holes_below.fetch_max(dirty.end, Ordering::AcqRel);
     log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue).unwrap();
 }

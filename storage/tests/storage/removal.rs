@@ -257,7 +257,7 @@ fn call_every_method(log: &Log, directory: &Directory) {
     let online = |what: &str| assert!(!directory.is_offline(), "after {what}");
     let _ = log.retain(log.end_offset(), NOW);
     online("retain");
-    let _ = log.dirty(None, log.end_offset(), NOW);
+    let _ = log.dirty_range(None, log.end_offset(), NOW);
     online("dirty");
     let _ = log.offset_for_timestamp(NOW);
     online("offset_for_timestamp");
@@ -421,7 +421,7 @@ fn a_compaction_stops_when_retention_has_removed_what_it_was_about_to_read() {
     }
     let directory = directory(root.path());
     let log = directory.load_log(NAME, settings, NOW).unwrap();
-    let dirty = log.dirty(None, 400, NOW).unwrap();
+    let dirty = log.dirty_range(None, 400, NOW).unwrap();
     let compaction = CompactionSettings {
         map_bytes: 1 << 16,
         map_load_factor: 0.9,

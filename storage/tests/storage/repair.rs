@@ -359,8 +359,8 @@ fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history()
     let copied =
         (node.log).download_from_leader(&leader, purges, NOW, &mut |_| PaceDecision::Continue);
     copied.unwrap();
-    let would_miss = |end_offset, end_epoch| {
-        let later = PurgeState { end_offset, end_epoch, ..purges };
+    let would_miss = |purged_end, end_epoch| {
+        let later = PurgeState { purged_end, end_epoch, ..purges };
         node.log.would_miss_purge(later, 0).unwrap()
     };
     assert!(!would_miss(purges.cleaned_end, purges.latest_epoch));
@@ -456,7 +456,7 @@ fn a_gap_that_a_replica_in_sync_serves_too_is_no_damage() {
 #[test]
 fn purges_survive_a_restart_and_a_compaction_by_another_program_counts_as_one() {
     let marks = Path::new(ROOT).join(NAME).join("sordini-compaction-checkpoint");
-    let purged_end = |node: &Node| node.log.purges().unwrap().end_offset;
+    let purged_end = |node: &Node| node.log.purges().unwrap().purged_end;
     let (once, often) =
         (Node::filled(compacted()).compact(1), Node::filled(compacted()).compact(4));
     assert_eq!(purged_end(&once.restarted(FaultyDisk::lose_power)), 0);
@@ -481,7 +481,7 @@ fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches
             });
             let error = node.log.read(header.base_offset, 1000, true, i64::MAX).err();
             assert!(matches!(error, Some(Error::Corrupt { .. })), "{case}");
-            let dirty = node.log.dirty(None, node.log.end_offset(), NOW).unwrap();
+            let dirty = node.log.dirty_range(None, node.log.end_offset(), NOW).unwrap();
             let compaction =
                 node.log.compact(&dirty, &COMPACTION, NOW, &mut |_| PaceDecision::Continue);
             assert!(compaction.is_err() && scrub(&node.log, &[]).is_err(), "{case}");
@@ -531,7 +531,7 @@ impl Node {
         for now in NOW..NOW + rounds {
             let dirty = self
                 .log
-                .dirty(self.directory.cleaned_offset(NAME), self.log.end_offset(), now)
+                .dirty_range(self.directory.cleaned_offset(NAME), self.log.end_offset(), now)
                 .unwrap();
             self.log.compact(&dirty, &COMPACTION, now, &mut |_| PaceDecision::Continue).unwrap();
         }
@@ -594,7 +594,7 @@ impl RepairSource for Node {
     }
 
     fn producer_state(&self) -> Result<Option<ProducerTable>, RepairError> {
-        Ok(Some(self.log.producer_state(NOW)?))
+        Ok(Some(self.log.clone_producer_table(NOW)?))
     }
 
     fn is_in_sync(&self) -> bool {

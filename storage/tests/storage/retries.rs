@@ -86,7 +86,8 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
 fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
     let leader = Node::with_seven_batches(0);
     let batches = whole_batches(leader.log.read(0, 1000, true, 7).unwrap().read().unwrap());
-    let (known, forgotten) = (leader.log.producer_state(NOW).unwrap(), ProducerTable::default());
+    let (known, forgotten) =
+        (leader.log.clone_producer_table(NOW).unwrap(), ProducerTable::default());
     for (state, is_kept) in [(Some(&known), true), (None, true), (Some(&forgotten), false)] {
         let Node { log, .. } = &Node::new(1);
         assert!(log.needs_backlog(&batches, 4, NOW));
@@ -232,7 +233,7 @@ impl Node {
             buffer_bytes: 1 << 12,
             decompressed_max: 1 << 20,
         };
-        let dirty = self.log.dirty(None, self.log.end_offset(), NOW).unwrap();
+        let dirty = self.log.dirty_range(None, self.log.end_offset(), NOW).unwrap();
         let done = (self.log).compact(&dirty, &compaction, NOW, &mut |_| PaceDecision::Continue);
         done.unwrap();
         self

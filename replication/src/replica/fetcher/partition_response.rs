@@ -113,7 +113,7 @@ impl Fetcher {
             return Ok(position);
         }
         let has_records = response.has_records();
-        if has_records && !partition.log().knows_producers() {
+        if has_records && !partition.log().is_producer_state_loaded() {
             // The producer state is loaded on a blocking thread, because that reads the log from its last producer snapshot on.
             with_log(partition, move |log| log.load_producers(now)).await?;
         }

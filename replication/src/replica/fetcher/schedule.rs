@@ -33,7 +33,7 @@ impl Fetcher {
                 progress.set_lag((high_watermark - position.offset).max(0));
                 self.update_position(key, partition, position);
                 let until = self.full_disk.add(key, size, self.context.now());
-                self.session.throttle(key, until);
+                self.session.pause_until(key, until);
             }
             Ok(position) => {
                 let lag = (high_watermark - position.offset).max(0);
@@ -49,10 +49,10 @@ impl Fetcher {
                 );
                 // A replica without lag may be in the ISR, where throttling it would slow producers down.
                 if let Some(until) = received.throttled_until.max(due).filter(|_| 0 < lag) {
-                    self.session.throttle(key, until);
+                    self.session.pause_until(key, until);
                 }
                 if 0 < size && position.offset == received.from_offset {
-                    self.wait_for_copy(key, partition);
+                    self.pause_until_copied(key, partition);
                 }
                 if received.is_from_session {
                     self.transfer_if_needed(key, partition, progress, lag);
@@ -75,7 +75,7 @@ impl Fetcher {
         let progress = self.moves.get_mut(&key).filter(|progress| !progress.has_caught_up())?;
         let charged_bytes = progress.record_response(size as u64, offset_count, lag);
         if lag == 0 {
-            self.wait_for_flush(key, partition);
+            self.pause_until_flushed(key, partition);
         }
         let rate = self.context.move_rate(partition)?;
         let now = self.context.now();
@@ -86,12 +86,12 @@ impl Fetcher {
 
     /// Pauses a moved partition until its log is on disk, or for ever if the flush fails. Its next Fetch may complete the move, after which
     /// the old replica is deleted.
-    pub(super) fn wait_for_flush(&mut self, key: PartitionKey, partition: &Partition) {
+    pub(super) fn pause_until_flushed(&mut self, key: PartitionKey, partition: &Partition) {
         let end = partition.position().offset;
         if partition.log().flushed_offset() < end {
             drop(partition.flush(end));
             self.awaiting_flush.insert(key, end);
-            self.session.throttle(key, self.context.now() + FLUSH_CHECK_MS);
+            self.session.pause_until(key, self.context.now() + FLUSH_CHECK_MS);
         }
     }
 }

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{FileSystem, LogClass, ballast::PIECE_BYTES, is_out_of_space, nearest_existing};
+use super::{LogClass, SpaceTracker, ballast::PIECE_BYTES, is_out_of_space, nearest_existing};
 use crate::{
     directory::names::live_name,
     disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode},
@@ -33,14 +33,14 @@ type LogClassifier = dyn Fn(&str) -> LogClass + Send + Sync;
 /// A [`Disk`] that counts the writes to each file system of a node's directories.
 pub struct MeteredDisk {
     disk: Arc<dyn Disk>,
-    file_systems: Vec<Arc<FileSystem>>,
+    file_systems: Vec<Arc<SpaceTracker>>,
     classify: Box<LogClassifier>,
 }
 
 #[derive(Debug)]
 struct MeteredFile {
     file: Box<dyn File>,
-    file_system: Arc<FileSystem>,
+    file_system: Arc<SpaceTracker>,
     /// The class of the file's log. A file without records counts as `Metadata`, and so may use all ballast, because the directory goes
     /// offline if such a file cannot be written.
     class: LogClass,
@@ -49,7 +49,7 @@ struct MeteredFile {
 #[derive(Debug)]
 struct MeteredLock {
     lock: Box<dyn DirectoryLock>,
-    file_system: Arc<FileSystem>,
+    file_system: Arc<SpaceTracker>,
 }
 
 impl MeteredDisk {
@@ -68,16 +68,16 @@ impl MeteredDisk {
                 None => groups.push((device, vec![root])),
             }
         }
-        let new = |(_, roots)| Arc::new(FileSystem::new(Arc::clone(&disk), roots, reserve_bytes));
+        let new = |(_, roots)| Arc::new(SpaceTracker::new(Arc::clone(&disk), roots, reserve_bytes));
         Self { file_systems: groups.into_iter().map(new).collect(), disk, classify }
     }
 
-    pub fn file_systems(&self) -> &[Arc<FileSystem>] {
+    pub fn file_systems(&self) -> &[Arc<SpaceTracker>] {
         &self.file_systems
     }
 
     /// Returns the file system of `path`. One directory may be mounted inside another, so the longest root counts.
-    fn file_system_of(&self, path: &Path) -> Option<&Arc<FileSystem>> {
+    fn file_system_of(&self, path: &Path) -> Option<&Arc<SpaceTracker>> {
         self.file_systems
             .iter()
             .flat_map(|file_system| file_system.roots.iter().map(move |root| (root, file_system)))
@@ -87,7 +87,7 @@ impl MeteredDisk {
     }
 
     fn class_of_file(&self, path: &Path) -> LogClass {
-        let has_records = |name: &str| name.contains(".log") || copies::is_copy(name);
+        let has_records = |name: &str| name.contains(".log") || copies::is_cut_file(name);
         match (name_of(path), path.parent()) {
             (name, Some(log)) if has_records(name) => self.class_of(name_of(log)),
             _ => LogClass::Metadata,
@@ -108,7 +108,7 @@ impl MeteredDisk {
     }
 }
 
-impl FileSystem {
+impl SpaceTracker {
     /// Makes a call that needs about `size` bytes, and retries it with released ballast if the disk is full. `call` must have no effect
     /// when it fails.
     pub(in crate::directory) fn retry_with_ballast<T>(
@@ -241,7 +241,7 @@ impl Disk for MeteredDisk {
         self.disk.device(path)
     }
 
-    fn file_system(&self, path: &Path) -> Option<Arc<FileSystem>> {
+    fn file_system(&self, path: &Path) -> Option<Arc<SpaceTracker>> {
         self.file_system_of(path).cloned()
     }
 

@@ -30,15 +30,15 @@ impl Log {
         self.retain_copied(high_watermark, 0, now)
     }
 
-    /// Works like [`Self::retain`], for a log whose records below `copied_end` are in remote storage. A tiered log deletes only such
+    /// Works like [`Self::retain`], for a log whose records below `uploaded_end` are in remote storage. A tiered log deletes only such
     /// records, by its local retention, and its start offset stays.
     pub fn retain_copied(
         &self,
         high_watermark: i64,
-        copied_end: i64,
+        uploaded_end: i64,
         now: i64,
     ) -> Result<usize, Error> {
-        RetentionPass::run(self, high_watermark, copied_end, now)
+        RetentionPass::run(self, high_watermark, uploaded_end, now)
     }
 
     /// Removes stale snapshots, and the files of the segments that were deleted more than `file.delete.delay.ms` ago. Call it
@@ -87,13 +87,13 @@ impl Log {
     /// Deletes all records, so that the next batch gets the offset `new_start`. A follower does this when the leader's log starts after
     /// its own end.
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
-        self.begin_copy(new_start, ProducerTable::default(), now)
+        self.truncate_fully_with_producers(new_start, ProducerTable::default(), now)
     }
 
     /// Works like [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. `original` is the other log's
     /// producer state at `new_start` or later. This log takes from it what it says about the batches before `new_start`.
     #[doc(hidden)]
-    pub fn begin_copy(
+    pub fn truncate_fully_with_producers(
         &self,
         new_start: i64,
         original: ProducerTable,
@@ -109,7 +109,7 @@ impl Log {
     }
 
     /// A count that rises with each truncation since the log was opened. A caller that copies the log compares it before and after.
-    pub fn truncations(&self) -> u64 {
+    pub fn truncation_count(&self) -> u64 {
         LogWriter::lock_unchecked(self).truncation_count()
     }
 }
@@ -117,7 +117,7 @@ impl Log {
 /// Compaction.
 impl Log {
     /// Returns the part of the log that is to be compacted. `cleaned` is the offset at which the last compaction ended.
-    pub fn dirty(
+    pub fn dirty_range(
         &self,
         cleaned: Option<i64>,
         high_watermark: i64,
@@ -126,8 +126,9 @@ impl Log {
         CompactionPass::find_dirty(self, cleaned, high_watermark, now)
     }
 
-    /// Compacts the part that [`Self::dirty`] has found, and checkpoints the progress. It blocks for long, so it must not run on a thread
-    /// that serves connections. It does nothing during another compaction, or while a guard of [`Self::keep_from_compaction`] exists.
+    /// Compacts the part that [`Self::dirty_range`] has found, and checkpoints the progress. It blocks for long, so it must not run on a
+    /// thread that serves connections. It does nothing during another compaction, or while a guard of [`Self::keep_from_compaction`]
+    /// exists.
     ///
     /// An error other than [`Error::Io`] and [`Error::Offline`] says that this log cannot be compacted as it is. The log is unchanged from
     /// the place of the error on.

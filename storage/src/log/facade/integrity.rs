@@ -105,7 +105,7 @@ impl Log {
     /// Whether the log may keep records that the leader has deleted, if it accepts batches that leave a gap at the offset `gap`.
     pub fn would_miss_purge(&self, leader: PurgeState, gap: i64) -> Result<bool, Error> {
         let is_covered = self.marks.get()?.is_complete_copy_for(leader);
-        Ok(gap < leader.end_offset && !is_covered)
+        Ok(gap < leader.purged_end && !is_covered)
     }
 
     /// Whether batches without a gap need [`Self::note_leader_purges`] too. That is so while the log ends below the offset up to which an

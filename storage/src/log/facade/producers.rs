@@ -13,14 +13,14 @@ use crate::{
 /// The producer state.
 impl Log {
     /// Whether the producer state is in memory. If not, its next use waits for [`Self::load_producers`].
-    pub fn knows_producers(&self) -> bool {
+    pub fn is_producer_state_loaded(&self) -> bool {
         self.producer_summary.is_loaded()
     }
 
     /// Loads the producer state unless it is in memory. That reads the batch headers since the last snapshot, usually of a few MiB of log,
     /// and may block.
     pub fn load_producers(&self, now: i64) -> Result<(), Error> {
-        if !self.knows_producers() {
+        if !self.is_producer_state_loaded() {
             self.writer()?.producers(now)?;
         }
         Ok(())
@@ -40,7 +40,7 @@ impl Log {
 
     /// A copy of the producer state, for a log that copies this one.
     #[doc(hidden)]
-    pub fn producer_state(&self, now: i64) -> Result<ProducerTable, Error> {
+    pub fn clone_producer_table(&self, now: i64) -> Result<ProducerTable, Error> {
         self.writer()?.producers(now).cloned()
     }
 
@@ -68,7 +68,7 @@ impl Log {
     /// Takes over the verification guards, pending batches and purges of `original`, which this complete copy is about to replace.
     #[doc(hidden)]
     pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
-        let in_flight = original.producer_state(now)?.in_flight;
+        let in_flight = original.clone_producer_table(now)?.in_flight;
         self.writer()?.producers(now)?.in_flight = in_flight;
         let original_marks = original.marks.get()?;
         self.marks.update(&self.settings(), |marks| *marks = original_marks)

@@ -41,7 +41,7 @@ pub(in crate::log) struct LogDownload<'a> {
     /// The closed segments of the log when the attempt began.
     sources: Vec<Arc<Segment>>,
     offsets: Range<i64>,
-    /// [`Log::truncations`] when the attempt began.
+    /// [`Log::truncation_count`] when the attempt began.
     truncation_count: u64,
     /// The batches that are fetched and not yet copied.
     fetched: VecDeque<Batch>,
@@ -59,7 +59,7 @@ impl<'a> LogDownload<'a> {
         now: i64,
     ) -> Result<Self, RepairError> {
         let no_compaction = log.compaction.lock();
-        let truncation_count = log.truncations();
+        let truncation_count = log.truncation_count();
         roll_past(log, i64::MAX, now)?;
         let mut sources = Vec::from_iter(log.view().segments().values().cloned());
         let end = sources.pop().ok_or(RepairError::Stale)?.base_offset;
@@ -89,7 +89,7 @@ impl<'a> LogDownload<'a> {
         let sources = mem::take(&mut self.sources);
         let end = self.offsets.end;
         log.marks.update(&log.settings(), |marks| marks.resume_or_begin_copy(leader))?;
-        log.marks.note_compacted(end, leader.end_offset, &log.settings())?;
+        log.marks.note_compacted(end, leader.purged_end, &log.settings())?;
         let copied_end = log.marks.get()?.copied_end().max(self.offsets.start);
         let ends = Vec::from_iter(sources.iter().skip(1).map(|next| next.base_offset).chain([end]));
         let copied_count = ends.partition_point(|end| *end <= copied_end).min(sources.len());
@@ -101,7 +101,7 @@ impl<'a> LogDownload<'a> {
             log.marks.update(&log.settings(), |marks| marks.advance_copy(end))?;
             self.remove_replaced(source)?;
         }
-        self.end_transactions()?;
+        self.drop_ended_transactions_from_snapshot()?;
         Ok(log.marks.update(&log.settings(), |marks| marks.finish_copy())?)
     }
 
@@ -116,13 +116,13 @@ impl<'a> LogDownload<'a> {
             return Ok(end);
         }
         self.replace(&sources, end, pace, || {
-            let purged_end = replica.purges()?.map_or(end, |purges| purges.end_offset);
+            let purged_end = replica.purges()?.map_or(end, |purges| purges.purged_end);
             log.marks.note_compacted(end, purged_end, &log.settings())?;
             // The replica may have outdated records that this log had removed, so the whole log counts as not compacted again.
             log.marks.update(&log.settings(), |marks| marks.forget_source())?;
             Ok(log.folder.volume.note_compacted_below(log, start)?)
         })?;
-        self.end_transactions()?;
+        self.drop_ended_transactions_from_snapshot()?;
         Ok(end)
     }
 
@@ -200,7 +200,7 @@ impl<'a> LogDownload<'a> {
     }
 
     /// Corrects the snapshot at the end of the copy, so that no transaction is open there unless it is open in the copied batches.
-    fn end_transactions(&self) -> Result<(), Error> {
+    fn drop_ended_transactions_from_snapshot(&self) -> Result<(), Error> {
         let Self { log, now, .. } = *self;
         let offset = self.offsets.end;
         let copied = &self.aborts.producers;
@@ -212,7 +212,7 @@ impl<'a> LogDownload<'a> {
             return Ok(());
         }
         let mut producers = writer.snapshots_mut().load(log, offset, now)?;
-        producers.keep_transactions_of(copied);
+        producers.retain_transactions_open_in(copied);
         writer.unload_producers(offset)?;
         writer.snapshots_mut().replace(&log.folder, offset, &producers.encode())?;
         writer.producers(now).map(drop)
