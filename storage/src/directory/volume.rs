@@ -42,6 +42,8 @@ pub(crate) struct Volume {
     /// The duration of the slowest append since the value was last taken, in microseconds.
     longest_append_us: AtomicU64,
     is_offline: AtomicBool,
+    /// Whether a failure may have lost earlier writes.
+    has_lost_writes: AtomicBool,
     lock: OnceLock<Weak<dyn DirectoryLock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// The callback that runs when a segment is suspected of damage, and needs a scrub.
@@ -115,6 +117,7 @@ impl Volume {
             tail_cache: TailCache::default(),
             longest_append_us: AtomicU64::new(0),
             is_offline: AtomicBool::new(false),
+            has_lost_writes: AtomicBool::new(false),
             lock: OnceLock::new(),
             on_offline: OnceLock::new(),
             on_suspect: OnceLock::new(),
@@ -217,10 +220,12 @@ impl Volume {
     /// Takes the directory offline because the call `op` has failed, and returns the error for the caller. Only the first failure is
     /// logged.
     pub(crate) fn go_offline(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
-        if !self.is_offline.swap(true, Ordering::AcqRel) {
-            if may_have_lost_writes(op, &source) {
-                self.erase_page_cache_id();
-            }
+        let was_offline = self.is_offline.swap(true, Ordering::AcqRel);
+        // A sync that was running can fail after a harmless failure has taken the directory offline.
+        if may_have_lost_writes(op, &source) && !self.has_lost_writes.swap(true, Ordering::AcqRel) {
+            self.erase_page_cache_id();
+        }
+        if !was_offline {
             tracing::error!(
                 op,
                 path = %path.display(),
@@ -309,4 +314,26 @@ fn may_have_lost_writes(op: &str, err: &io::Error) -> bool {
 fn is_out_of_descriptors(err: &io::Error) -> bool {
     use nix::libc::{EMFILE, ENFILE};
     matches!(err.raw_os_error(), Some(EMFILE | ENFILE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        directory::{Directory, ShutdownKind},
+        disk,
+    };
+
+    #[test]
+    fn a_sync_that_fails_after_a_harmless_failure_still_counts_as_a_power_cut() {
+        let root = tempfile::tempdir().unwrap();
+        let identity = NodeIdentity { cluster_id: "cluster".to_owned(), node_id: 1 };
+        let open = || Directory::open(disk::real(), root.path(), &identity, 16, 0).unwrap();
+        let directory = open();
+        directory.mark_recovered().unwrap();
+        directory.volume.go_offline("write", root.path(), io::ErrorKind::StorageFull.into());
+        directory.volume.go_offline("fsync", root.path(), io::ErrorKind::Other.into());
+        drop(directory);
+        assert_eq!(open().shutdown(), ShutdownKind::PowerLost);
+    }
 }
