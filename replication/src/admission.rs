@@ -115,15 +115,15 @@ impl DecompressionBudget {
         inspect: Option<Inspect<'_>>,
     ) -> Option<Result<AdmittedBatch, BatchRefusal>> {
         let result = admit_within(self.0, bytes, rules, now, inspect);
-        match &result {
-            Ok(admitted) => self.0 = self.0.saturating_sub(admitted.decompressed_size),
+        // The cost of a rejected batch is not known, so it uses up the budget.
+        self.0 =
+            result.as_ref().map_or(0, |admitted| self.0.saturating_sub(admitted.decompressed_size));
+        match result {
             Err(BatchRefusal::Records(validate::BatchRefusal::Malformed(
                 BatchError::DecompressedTooLarge { .. },
-            ))) => return None,
-            // The cost of a rejected batch is not known, so it uses up the budget.
-            Err(_) => self.0 = 0,
+            ))) => None,
+            result => Some(result),
         }
-        Some(result)
     }
 }
 
@@ -296,7 +296,9 @@ mod tests {
         };
         let small = zeros(1, 3 << 20);
         let large = zeros(4, 3 << 20);
-        assert_eq!(admit_within_budget(&mut DecompressionBudget::default(), &large), None);
+        let budget = &mut DecompressionBudget::default();
+        assert_eq!(admit_within_budget(budget, &large), None);
+        assert_eq!(admit_within_budget(budget, &small), None, "the attempt has cost the budget");
         assert!(admit(large, &rules, NOW).is_ok());
         // All batches of a request count together.
         let budget = &mut DecompressionBudget::default();
