@@ -19,6 +19,7 @@ use crate::{Failure, console::Console, not_together, usage};
 type Properties = Vec<(String, String)>;
 
 const REGISTRY_URL: &str = "schema.registry.url";
+const REGISTRY_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
 
 /// Where the cluster is and how to talk to it.
 #[derive(Debug, Clone, Args)]
@@ -171,6 +172,8 @@ impl Connection {
         urls: Option<&str>,
         properties: &[(String, String)],
     ) -> Result<Option<Registry>, Failure> {
+        let urls = urls.map(|urls| registry_urls(Some(urls), properties, false)).transpose()?;
+        let urls = urls.as_deref();
         // The registry's default address is a guess, which must not get the credentials of the variable's file.
         if urls == Some("") && !names_registry(properties) && self.target()?.config.is_some() {
             return usage(format!(
@@ -224,6 +227,27 @@ pub(crate) fn registry_properties() -> Result<Properties, Failure> {
     let file = environment().config_file().map_err(Failure::Usage)?;
     let properties = file.as_ref().map(read_variables_file).transpose()?;
     Ok(properties.filter(|it| names_registry(it)).unwrap_or_default())
+}
+
+/// The URLs for [`Registry::new`]. They are empty if the properties name the registry, or if the default address is to be tried.
+///
+/// A user who has named a cluster by the variable does not mean whatever listens at the default address, so a change fails then.
+pub(crate) fn registry_urls(
+    option: Option<&str>,
+    properties: &[(String, String)],
+    is_change: bool,
+) -> Result<String, Failure> {
+    let option = option.unwrap_or_default();
+    if !option.is_empty() || names_registry(properties) {
+        return Ok(option.to_owned());
+    }
+    let urls = env::var(REGISTRY_VARIABLE).unwrap_or_default();
+    if urls.is_empty() && is_change && environment().servers.is_some() {
+        return usage(format!(
+            "{SERVERS_VARIABLE} names a cluster, but nothing names its schema registry. Set {REGISTRY_VARIABLE}, or add --registry URL."
+        ));
+    }
+    Ok(urls)
 }
 
 fn names_registry(properties: &[(String, String)]) -> bool {

@@ -111,7 +111,7 @@ pub(super) struct Formatting {
     #[arg(long, value_name = "class")]
     value_deserializer: Option<String>,
     /// Print keys and values that have a schema id as JSON, with the schemas of this registry. Without a URL:
-    /// schema.registry.url of --command-config, or http://localhost:8081
+    /// schema.registry.url of --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...", num_args = 0..=1, default_missing_value = "")]
     registry: Option<String>,
 }

@@ -45,7 +45,7 @@ const LEVELS: [&str; 7] = [
     group = ArgGroup::new("action").required(true)
 )]
 pub struct Options {
-    /// The registry's URLs; by default schema.registry.url of --command-config, or http://localhost:8081
+    /// The registry's URLs; by default schema.registry.url of --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...")]
     registry: Option<String>,
     /// Client properties: basic.auth.user.info, bearer.auth.token, schema.registry.ssl.*, or else the Kafka account and ssl.*
@@ -128,13 +128,16 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         let topic = options.topic.as_deref().unwrap_or("_schemas");
         return audit::run(&connection, topic, console).await;
     }
-    let urls = options.registry.as_deref().unwrap_or_default();
     let properties = match &options.command_config {
         Some(file) => client::resolved_properties(file)?,
-        None if urls.is_empty() => connection::registry_properties()?,
+        None if options.registry.as_deref().is_none_or(str::is_empty) => {
+            connection::registry_properties()?
+        }
         None => Vec::new(),
     };
-    let registry = &mut Registry::new(urls, &properties, options.wait)?;
+    let is_change = options.register || options.delete || options.set_compatibility.is_some();
+    let urls = connection::registry_urls(options.registry.as_deref(), &properties, is_change)?;
+    let registry = &mut Registry::new(&urls, &properties, options.wait)?;
     let subject = options.subject.as_deref();
     if options.list {
         list(&options, registry, console).await

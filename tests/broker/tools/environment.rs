@@ -53,6 +53,15 @@ fn a_sandbox_does_not_pass_on_the_file_of_another_cluster() {
 }
 
 #[test]
+fn schemas_uses_the_registry_of_a_sandbox_and_guesses_none_for_a_change_there() {
+    let set = format!("-- {PROGRAM} schemas --set-compatibility FULL");
+    let (code, printed) = run(&format!("sandbox --schema-registry {set}"), &[]);
+    assert!(code == 0 && printed.contains("level to FULL"), "{printed}");
+    let (code, printed) = run(&format!("sandbox {set}"), &[]);
+    assert!(code == 2 && printed.contains("SCHEMA_REGISTRY_URL"), "{printed}");
+}
+
+#[test]
 fn only_commands_that_change_nothing_try_localhost() {
     const NETWORK: &str = "PATH=$PATH:/usr/sbin:/sbin; ip link set lo up";
     const SCRIPT: &str = r#"

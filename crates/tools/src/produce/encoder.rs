@@ -17,7 +17,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 #[derive(Debug, Args)]
 pub(super) struct Encoding {
     /// Read lines as JSON, and write them with schemas of this registry. Without a URL: schema.registry.url of
-    /// --command-config, or http://localhost:8081
+    /// --command-config, SCHEMA_REGISTRY_URL, or http://localhost:8081
     #[arg(long, value_name = "url,...", num_args = 0..=1, default_missing_value = "")]
     pub(super) registry: Option<String>,
     /// Write values with the latest schema of this subject; by default TOPIC-value
