@@ -176,6 +176,7 @@ fn controllers_limit_what_a_broker_creates_by_itself_except_internal_topics() {
     let find = FindCoordinatorRequest::default().with_key("g".into());
     until(|| client.call(3, &find).error_code == 0);
     // These controllers do not have the schema registry on.
+    assert_eq!(create(&mut client, "_schemas", 2), POLICY_VIOLATION);
     assert_eq!(create(&mut client, "_schemas", 1), 0);
 }
 

@@ -1,6 +1,6 @@
 //! Settings that the crate `config` reads and the crates `replication` and `controller` apply.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 #[doc(hidden)]
 pub const MAX_PARTITIONS: &str = "sordini.max.partitions";
@@ -31,8 +31,8 @@ pub struct Lifetimes {
 pub struct TopicLimits {
     pub max_partitions: usize,
     pub min_replication_factor: usize,
-    /// These topics can always be created, and their partitions do not count.
-    pub internal_topics: BTreeSet<String>,
+    /// These topics can always be created with up to that many partitions, which do not count.
+    pub internal_topics: BTreeMap<String, usize>,
 }
 
 impl Default for TopicLimits {
@@ -40,7 +40,7 @@ impl Default for TopicLimits {
         Self {
             max_partitions: usize::MAX,
             min_replication_factor: 1,
-            internal_topics: BTreeSet::new(),
+            internal_topics: BTreeMap::new(),
         }
     }
 }

@@ -627,7 +627,7 @@ impl ConfigRules for Rules {
 
     fn static_topic_limits(&self) -> TopicLimits {
         TopicLimits {
-            internal_topics: ["__consumer_offsets".to_owned()].into(),
+            internal_topics: [("__consumer_offsets".to_owned(), usize::MAX)].into(),
             ..TopicLimits::default()
         }
     }

@@ -29,8 +29,9 @@ impl TopicPolicy {
     /// A dynamic value overrides the node's `file`. It is read from the image, which is newer than the node's configuration.
     pub(super) fn new(image: &ClusterImage, file: TopicLimits) -> Self {
         let dynamic = |name| parse(image.configs_of(&Resource::all_brokers())?.get(name)?);
-        let internal = file.internal_topics.iter().filter_map(|name| image.topic(name));
-        let internal_count: usize = internal.map(|topic| topic.partitions.len()).sum();
+        let exempt =
+            |(name, max): (&String, &usize)| Some(image.topic(name)?.partitions.len().min(*max));
+        let internal_count: usize = file.internal_topics.iter().filter_map(exempt).sum();
         let limits = TopicLimits {
             max_partitions: dynamic(MAX_PARTITIONS).unwrap_or(file.max_partitions),
             min_replication_factor: dynamic(MIN_REPLICATION_FACTOR)
@@ -42,12 +43,12 @@ impl TopicPolicy {
 
     /// Checks the partitions that `records` give `topic`, and counts them if they are allowed.
     pub(super) fn admit(&mut self, topic: &str, records: &[MetadataRecord]) -> Result<(), Refusal> {
-        if self.limits.internal_topics.contains(topic) {
-            return Ok(());
-        }
+        let exempt = self.limits.internal_topics.get(topic).copied().unwrap_or(0);
         let TopicLimits { max_partitions: max, min_replication_factor: min, .. } = self.limits;
         let factors = records.iter().filter_map(|record| match record {
-            MetadataRecord::Partition(partition) => Some(partition.replicas.len()),
+            MetadataRecord::Partition(it) if exempt <= it.partition_id.unsigned_abs() as usize => {
+                Some(it.replicas.len())
+            }
             _ => None,
         });
         if let Some(factor) = factors.clone().find(|factor| *factor < min) {
@@ -56,7 +57,7 @@ impl TopicPolicy {
             )));
         }
         let (existing, added) = (self.partition_count, factors.count());
-        if max < existing + added {
+        if 0 < added && max < existing + added {
             return Err(violation(format!(
                 "Topic '{topic}' cannot get {added} new partition(s): the cluster has {existing}, and {MAX_PARTITIONS} is {max}."
             )));
