@@ -208,7 +208,7 @@ fn every_api_asks_for_a_right() {
             "access",
             "partition_for(",
             "call_group_for(",
-            "readable.check(",
+            "readable_topics.check(",
             "config_resource::",
             "share_fetch::",
             "share_state::",
