@@ -58,6 +58,8 @@ pub struct Host {
     producer_ids: ProducerIds,
     metrics: Arc<Metrics>,
     log_throttle: LogThrottle,
+    /// Limits the lines about topics that cannot be created on demand. Clients choose their names, and must not silence other faults.
+    creation_log_throttle: LogThrottle,
     audit_log: Arc<AuditLog>,
     stopping: watch::Sender<bool>,
     failure: watch::Sender<Option<Failure>>,
@@ -91,6 +93,7 @@ impl Host {
             producer_ids: ProducerIds::default(),
             metrics,
             log_throttle: LogThrottle::default(),
+            creation_log_throttle: LogThrottle::default(),
             stopping,
             failure: watch::Sender::new(None),
         }

@@ -85,15 +85,19 @@ pub(crate) async fn handle(
     response.with_responses(topics.collect())
 }
 
-async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<Status, Error> {
+/// Reads a call to the balancer from its tagged field.
+pub(crate) fn parse_call(field: &[u8]) -> Result<Call, Error> {
     /// The limit on the size of a call to the balancer. It holds the names of some 4,000 topics of the greatest length.
     const CALL_BYTES_MAX: usize = 1 << 20;
     if CALL_BYTES_MAX < field.len() {
         return Err(Error::InvalidRequest("The call to the balancer names too many topics."));
     }
-    let call: Call = serde_json::from_slice(field).map_err(|_| {
-        Error::InvalidRequest("This release of the balancer does not know the call.")
-    })?;
+    serde_json::from_slice(field)
+        .map_err(|_| Error::InvalidRequest("This release of the balancer does not know the call."))
+}
+
+async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<Status, Error> {
+    let call = parse_call(field)?;
     let is_change = call.is_change();
     ctx.access.cluster(if is_change { Operation::ALTER } else { Operation::DESCRIBE })?;
     let controller = broker.link().active();

@@ -36,7 +36,7 @@ pub(crate) async fn handle(
         let resource = &req.resources[index];
         let name = &resource.resource_name;
         let configs = &resource.configs;
-        loggers::alter(broker.node_id(), name, configs, req.validate_only)
+        loggers::alter(broker.node_id(), ctx, name, configs, req.validate_only)
     };
     let altered = config_resource::alter(broker, ctx, changes, alter_loggers, |it, accepted| {
         it.alter_configs(accepted, req.validate_only)

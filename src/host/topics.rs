@@ -45,7 +45,7 @@ impl Host {
             };
             // Clients retry many times a second.
             if outcome == Outcome::Succeeded
-                || self.should_log_fault(&format!("{}: {outcome:?}", topic.name))
+                || self.creation_log_throttle.should_log(&format!("{}: {outcome:?}", topic.name))
             {
                 let change = Change {
                     operation: "AutoCreateTopics",
@@ -171,7 +171,7 @@ impl Host {
 
     /// Logs why a topic cannot be created that a client waits for. A Metadata response only says that the topic is not there.
     pub(crate) fn warn_of_refusal(&self, name: &str, refusal: &Refusal) {
-        if !self.should_log_fault(&format!("{name}: {refusal}")) {
+        if !self.creation_log_throttle.should_log(&format!("{name}: {refusal}")) {
             return;
         }
         let why = warnings::of_factor(&self.config(), &self.image(), name)

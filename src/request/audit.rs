@@ -15,13 +15,12 @@ use cluster::ResourceKind;
 use config::Config;
 use console::reports::audit::Entry;
 pub(crate) use console::reports::audit::{Caller, Outcome};
-use network::clock;
+use network::{clock, mutex::lock};
 use protocol::error::ErrorCode;
 use tracing::info;
 
 use self::{recent::RecentEntries, refusal_limit::RefusalLimit};
 use super::Context;
-use crate::process::lock;
 
 const LOG: &str = "sordini::audit";
 

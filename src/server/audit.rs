@@ -8,6 +8,7 @@ mod changes;
 mod outcomes;
 
 use std::{
+    collections::HashSet,
     mem,
     sync::{Arc, Mutex},
 };
@@ -48,6 +49,7 @@ pub(super) struct Attempt {
     caller: Caller,
     access: Access,
     operation: String,
+    version: i16,
     /// The request needs the active controller, and this node has none.
     lacks_controller: bool,
     /// Empty once the attempt has ended.
@@ -68,6 +70,7 @@ impl Attempt {
             caller: audit::sender(ctx),
             access: ctx.access.detached(),
             operation,
+            version: header.version,
             lacks_controller: versions::PASSED_ON.contains(&header.api_key)
                 && broker.link().active().is_none(),
             changes: Mutex::new(changes),
@@ -120,13 +123,22 @@ impl Attempt {
 
     fn report(&self, response: Option<&dyn ErrorFields>, recorder: Recorder) {
         let mut changes = mem::take(&mut *lock(&self.changes));
-        let codes = response.map(|it| ResponseCodes::read(it, &mut changes)).unwrap_or_default();
-        for requested in changes {
-            let RequestedChange { resource_type, resource, .. } = &requested;
-            for (code, values) in codes.group(&requested) {
-                let change =
-                    Change { operation: &self.operation, resource_type, resource, values: &values };
-                recorder(&self.log, &self.caller, change, &self.outcome(change, code));
+        let codes = response.map(|it| ResponseCodes::read(it, self.version, &mut changes));
+        let mut codes = codes.unwrap_or_default();
+        // A small request can repeat one change many thousand times.
+        let mut reported = HashSet::new();
+        for requested in &changes {
+            let RequestedChange { resource_type, resource, .. } = requested;
+            for (code, values) in codes.group(requested) {
+                if reported.insert((resource_type, resource, code, values.clone())) {
+                    let change = Change {
+                        operation: &self.operation,
+                        resource_type,
+                        resource,
+                        values: &values,
+                    };
+                    recorder(&self.log, &self.caller, change, &self.outcome(change, code));
+                }
             }
         }
     }

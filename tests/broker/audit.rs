@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeSet, process::Command};
 
+use client::undelete::{Call, Decisions};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterUserScramCredentialsRequest,
-    CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
-    GroupId, MetadataRequest, OffsetCommitRequest, UpdateFeaturesRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+    ElectLeadersRequest, FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest,
+    UpdateFeaturesRequest,
     alter_client_quotas_request::{EntityData, EntryData, OpData},
     alter_configs_request::{AlterConfigsResource, AlterableConfig},
     alter_user_scram_credentials_request::ScramCredentialUpsertion,
@@ -14,7 +16,10 @@ use kafka_protocol::messages::{
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     update_features_request::FeatureUpdateKey,
 };
-use protocol::api::{ApiKey, versions};
+use protocol::{
+    api::{ApiKey, versions},
+    extensions::tag,
+};
 use serde_json::Value;
 
 use crate::{
@@ -50,10 +55,7 @@ fn every_api_that_changes_the_cluster_has_a_line_and_no_other_has() {
     }
     assert!(validating.iter().all(|it| changes(&nodes, 1, it).is_empty()), "{}", nodes.log(1));
 
-    let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
-    let limit = OpData::default().with_key("producer_byte_rate".into()).with_value(1e6);
-    let quota = EntryData::default().with_entity(vec![entity]).with_ops(vec![limit]);
-    client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![quota]));
+    client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![quota(1e6)]));
     client.call(2, &replace_configs(2, TOPIC, &[]));
     client.configure(2, TOPIC, &[("retention.ms", "1000")]);
     let more = CreatePartitionsTopic::default()
@@ -131,6 +133,7 @@ fn no_secret_is_logged() {
     let keys =
         ["ssl.key.password", "listener.name.plaintext.plain.sasl.jaas.config", "unknown.key"];
     client.call(2, &replace_configs(4, "1", &keys.map(|key| (key, "hunter2"))));
+    client.call(2, &replace_configs(8, "1", &[("ssl.key.password", "hunter2")]));
     let password = ScramCredentialUpsertion::default()
         .with_name("alice".into())
         .with_mechanism(1)
@@ -160,6 +163,66 @@ fn a_flood_of_refusals_is_cut_and_a_change_after_it_is_logged() {
     assert!((51..=101).contains(&logged.len()), "{}", logged.len());
     assert!(logged[0].starts_with("group 0\n\"forged\":  refused"), "{}", logged[0]);
     assert_eq!(logged[logged.len() - 1], "group billing:  succeeded");
+}
+
+#[test]
+fn a_repeat_has_no_line_unless_it_differs_and_then_has_its_own_outcome() {
+    let nodes = lone_node();
+    let mut client = nodes.client(1);
+    nodes.create("orders", 1);
+    commit(&mut client, 1);
+    let groups = vec![GroupId("billing".into()); 1000];
+    client.call(2, &DeleteGroupsRequest::default().with_groups_names(groups));
+    assert_eq!(changes(&nodes, 1, "DeleteGroups"), ["group billing:  succeeded"]);
+
+    client.call(
+        1,
+        &AlterClientQuotasRequest::default().with_entries(vec![quota(1000.0), quota(9.0)]),
+    );
+    assert_eq!(
+        changes(&nodes, 1, "AlterClientQuotas"),
+        [
+            "quota user=[default]: producer_byte_rate=1000 succeeded",
+            "quota user=[default]: producer_byte_rate=9 refused InvalidRequest"
+        ]
+    );
+}
+
+/// The limit on lines applies only to refusals, so a client without permissions must get no other outcome.
+#[test]
+fn a_refusal_without_an_error_code_is_still_a_refusal() {
+    let mut nodes = json_nodes();
+    nodes.environment.push((
+        "KAFKA_AUTHORIZER_CLASS_NAME",
+        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    ));
+    nodes.start_alone(1);
+    let mut client = nodes.client(1);
+    client.call(0, &ElectLeadersRequest::default().with_topic_partitions(None));
+    assert_eq!(
+        changes(&nodes, 1, "ElectLeaders"),
+        ["cluster kafka-cluster: preferred refused NoResponse"]
+    );
+}
+
+#[test]
+fn an_undelete_that_is_too_large_to_be_read_has_no_line() {
+    let nodes = lone_node();
+    let decisions = Decisions { commit: vec![0; 100_000], ..Decisions::default() };
+    let call = Call::Undelete { topic: "orders".to_owned(), topic_id: None, decisions };
+    let call = serde_json::to_vec(&call).unwrap().into();
+    let request = CreateTopicsRequest::default().with_unknown_tagged_field(tag::UNDELETE, call);
+    nodes.client(1).call(7, &request);
+    assert_eq!(changes(&nodes, 1, "UndeleteTopic").len(), 0);
+}
+
+#[test]
+fn the_log_names_the_client_that_turns_the_audit_log_off() {
+    let nodes = lone_node();
+    nodes.client(1).configure(8, "1", &[("sordini.audit", "WARN")]);
+    let log = nodes.log(1);
+    let line = log.lines().find(|line| line.contains("Updated the log level of sordini.audit"));
+    assert!(line.is_some_and(|line| line.contains("User:ANONYMOUS")), "{log}");
 }
 
 #[test]
@@ -276,6 +339,13 @@ fn text(field: &Value) -> String {
 fn metadata(topic: &str) -> MetadataRequest {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
     MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true)
+}
+
+/// The default `producer_byte_rate` of users.
+fn quota(rate: f64) -> EntryData {
+    let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
+    let limit = OpData::default().with_key("producer_byte_rate".into()).with_value(rate);
+    EntryData::default().with_entity(vec![entity]).with_ops(vec![limit])
 }
 
 fn replace_configs(

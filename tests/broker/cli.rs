@@ -440,7 +440,8 @@ fn a_node_that_is_the_whole_cluster_needs_no_replication_factors() {
     send(&broker, Signal::SIGTERM);
     let said: Vec<String> = said.map_while(Result::ok).collect();
     broker.wait().unwrap();
-    let of_topic = |line: &&String| line.contains("__consumer_offsets");
+    let of_topic =
+        |line: &&String| line.contains("__consumer_offsets") && !line.contains("sordini::audit");
     let of_topic: Vec<&String> = said.iter().filter(of_topic).collect();
     assert!(
         matches!(*of_topic, [one] if one.contains("offsets.topic.replication.factor is not set")),

@@ -22,6 +22,7 @@ use crate::{
         self,
         levels::{Level, ROOT},
     },
+    request::Context,
 };
 
 const LOG: &str = "sordini::api::loggers";
@@ -45,6 +46,7 @@ pub(crate) fn describe() -> Vec<DescribeConfigsResourceResult> {
 /// Changes the levels of the broker `name`, if that is this one. It changes all levels that the request names, or none.
 pub(crate) fn alter(
     node_id: i32,
+    ctx: &Context,
     name: &str,
     configs: &[AlterableConfig],
     validate_only: bool,
@@ -59,13 +61,17 @@ pub(crate) fn alter(
     if validate_only {
         return Ok(());
     }
-    // The change is logged first, because a new level may suppress this line.
+    // The change is logged first and with its caller, because a new level may suppress this line and that of the audit log.
+    let principal = ctx.principal.as_str();
+    let client_address = ctx.peer.to_string();
     for (logger, level) in &changes {
         match level {
             Some(level) => {
-                warn!(target: LOG, "Updated the log level of {logger} to {}", level.name())
+                warn!(target: LOG, principal, client_address, "Updated the log level of {logger} to {}", level.name())
             }
-            None => warn!(target: LOG, "Unset the log level of {logger}"),
+            None => {
+                warn!(target: LOG, principal, client_address, "Unset the log level of {logger}")
+            }
         }
     }
     logging::change_levels(|levels| {

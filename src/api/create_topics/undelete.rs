@@ -24,6 +24,12 @@ pub(crate) fn is_undelete_request(req: &CreateTopicsRequest) -> bool {
         .any(|tag| req.unknown_tagged_fields.contains_key(tag))
 }
 
+/// The call of a client, unless it is too large or malformed.
+pub(crate) fn client_call(req: &CreateTopicsRequest) -> Option<Call> {
+    let field = req.unknown_tagged_fields.get(&tag::UNDELETE);
+    serde_json::from_slice(field.filter(|it| it.len() <= CALL_SIZE_MAX)?).ok()
+}
+
 pub(super) async fn handle(
     broker: &Broker,
     ctx: &Context,
@@ -37,9 +43,7 @@ pub(super) async fn handle(
             Err(forbidden) => response::<()>(Err(refusal(forbidden))),
         };
     }
-    let call = fields.get(&tag::UNDELETE);
-    let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
-    match call.and_then(|it| serde_json::from_slice(it).ok()) {
+    match client_call(&req).filter(|_| ctx.role == Role::Broker) {
         Some(Call::List) => response(Ok(service.list(ctx).await)),
         Some(Call::Undelete { topic, topic_id, decisions }) => {
             response(match authorize(ctx, &topic) {

@@ -23,11 +23,13 @@ use uuid::Uuid;
 
 use crate::{
     api::{
+        alter_partition_reassignments,
         common::{config_resource, tokens},
         create_topics,
         incremental_alter_configs::{APPEND, DELETE, SUBTRACT},
     },
     broker::Broker,
+    process::logging::levels::Level,
     request::{
         Context, Role,
         audit::{self, pair, word},
@@ -37,9 +39,6 @@ use crate::{
 
 /// The client ids of tools that reset offsets. The first is the default of Java's `Admin`.
 const TOOL_IDS: [&str; 3] = ["adminclient-", "sordini-groups", "sordini-streams-groups"];
-
-/// The size limit in bytes of the JSON in a tagged field that calls undelete or the balancer. No handler accepts a larger one.
-const CALL_SIZE_MAX: usize = 1 << 20;
 
 /// The change of one resource.
 #[derive(Debug)]
@@ -58,6 +57,8 @@ pub(super) struct RequestedChange {
 pub(super) enum ResultKey {
     Name(StrBytes),
     TopicId(Uuid),
+    /// The type and the name of a resource with settings.
+    Config(i8, StrBytes),
     Position(usize),
 }
 
@@ -250,12 +251,12 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
         Req::DeleteShareGroupOffsets(req) => each(&req.topics, |it| topic(&it.topic_name).in_group(&req.group_id)),
 
         // Settings.
-        Req::AlterConfigs(req) => by_position(&req.resources, |it| {
+        Req::AlterConfigs(req) => each(&req.resources, |it| {
             let kind = it.resource_type;
             let settings = it.configs.iter().map(|it| setting(kind, &it.name, "=", it.value.as_deref()));
             config_change(kind, &it.resource_name).values(settings)
         }),
-        Req::IncrementalAlterConfigs(req) => by_position(&req.resources, |it| {
+        Req::IncrementalAlterConfigs(req) => each(&req.resources, |it| {
             let kind = it.resource_type;
             config_change(kind, &it.resource_name).values(it.configs.iter().map(|it| match it.config_operation {
                 DELETE => format!("delete {}", word(&it.name)),
@@ -307,8 +308,7 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
 
 fn undelete(req: &CreateTopicsRequest) -> Option<RequestedChange> {
     let UndeleteCall::Undelete { topic: name, topic_id, decisions } =
-        serde_json::from_slice(within_size_limit(req.unknown_tagged_fields.get(&tag::UNDELETE)?)?)
-            .ok()?
+        create_topics::undelete::client_call(req)?
     else {
         return None;
     };
@@ -323,32 +323,22 @@ fn undelete(req: &CreateTopicsRequest) -> Option<RequestedChange> {
 fn balancer_call(
     req: &AlterPartitionReassignmentsRequest,
 ) -> Option<(&'static str, Vec<RequestedChange>)> {
-    Some(
-        match serde_json::from_slice(within_size_limit(
-            req.unknown_tagged_fields.get(&tag::BALANCER)?,
-        )?)
-        .ok()?
-        {
-            BalancerCall::Describe | BalancerCall::Plan { .. } => return None,
-            BalancerCall::Execute => ("StartBalancing", vec![cluster()]),
-            BalancerCall::Cancel => ("CancelBalancing", vec![cluster()]),
-            BalancerCall::Decommission { id, ignores_racks } => {
-                let change = node("broker", id).values([format!("ignore.racks={ignores_racks}")]);
-                ("DecommissionBroker", vec![change])
-            }
-            BalancerCall::Recommission { id } => ("RecommissionBroker", vec![node("broker", id)]),
-            BalancerCall::SetFactor { topics, factor } => {
-                let change = |name: String| {
-                    topic(&name.into()).values([format!("replication.factor={factor}")])
-                };
-                ("SetReplicationFactor", topics.into_iter().map(change).collect())
-            }
-        },
-    )
-}
-
-fn within_size_limit(field: &[u8]) -> Option<&[u8]> {
-    (field.len() <= CALL_SIZE_MAX).then_some(field)
+    let field = req.unknown_tagged_fields.get(&tag::BALANCER)?;
+    Some(match alter_partition_reassignments::parse_call(field).ok()? {
+        BalancerCall::Describe | BalancerCall::Plan { .. } => return None,
+        BalancerCall::Execute => ("StartBalancing", vec![cluster()]),
+        BalancerCall::Cancel => ("CancelBalancing", vec![cluster()]),
+        BalancerCall::Decommission { id, ignores_racks } => {
+            let change = node("broker", id).values([format!("ignore.racks={ignores_racks}")]);
+            ("DecommissionBroker", vec![change])
+        }
+        BalancerCall::Recommission { id } => ("RecommissionBroker", vec![node("broker", id)]),
+        BalancerCall::SetFactor { topics, factor } => {
+            let change =
+                |name: String| topic(&name.into()).values([format!("replication.factor={factor}")]);
+            ("SetReplicationFactor", topics.into_iter().map(change).collect())
+        }
+    })
 }
 
 fn elections(req: &ElectLeadersRequest) -> Vec<RequestedChange> {
@@ -368,7 +358,7 @@ fn elections(req: &ElectLeadersRequest) -> Vec<RequestedChange> {
     }
 }
 
-fn config_change(kind: i8, name: &StrBytes) -> RequestedChange {
+pub(super) fn config_change(kind: i8, name: &StrBytes) -> RequestedChange {
     let resource_type = match kind {
         config_resource::TOPIC => "topic",
         config_resource::BROKER => "broker",
@@ -377,12 +367,21 @@ fn config_change(kind: i8, name: &StrBytes) -> RequestedChange {
         config_resource::GROUP => "group",
         _ => "unknown",
     };
-    RequestedChange::new(resource_type, name)
+    RequestedChange {
+        key: ResultKey::Config(kind, name.clone()),
+        ..RequestedChange::new(resource_type, name)
+    }
 }
 
 fn setting(kind: i8, name: &str, operator: &str, value: Option<&str>) -> String {
     let kind = match kind {
-        config_resource::BROKER_LOGGER => return pair(name, value.unwrap_or_default()),
+        config_resource::BROKER_LOGGER => {
+            return format!(
+                "{}={}",
+                word(name),
+                value.and_then(Level::parse).map_or("[hidden]", Level::name)
+            );
+        }
         config_resource::BROKER => ResourceKind::Broker,
         config_resource::CLIENT_METRICS => ResourceKind::ClientMetrics,
         config_resource::GROUP => ResourceKind::Group,

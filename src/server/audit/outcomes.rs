@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, VecDeque},
 };
 
 use kafka_protocol::{messages::*, protocol::StrBytes};
@@ -18,14 +18,14 @@ use crate::{
 pub(super) struct ResponseCodes {
     /// The code of every change that has no result of its own.
     whole: Option<i16>,
-    /// The codes of resources and of their partitions.
-    results: HashMap<(ResultKey, Option<i32>), i16>,
+    /// The codes of resources and of their partitions. A request that repeats one of them may get a code for each repeat.
+    results: HashMap<(ResultKey, Option<i32>), VecDeque<i16>>,
 }
 
 impl ResponseCodes {
     /// Reads the codes, and completes `changes` with the facts that only the response has.
     #[rustfmt::skip]
-    pub(super) fn read(response: &dyn ErrorFields, changes: &mut Vec<RequestedChange>) -> Self {
+    pub(super) fn read(response: &dyn ErrorFields, version: i16, changes: &mut Vec<RequestedChange>) -> Self {
         let mut codes = Self::default();
         let any: &dyn Any = response;
         macro_rules! by_type {
@@ -47,7 +47,8 @@ impl ResponseCodes {
         }
         by_type! {
             CreateTopicsResponse(it) => {
-                if it.unknown_tagged_fields.contains_key(&tag::UNDELETE) {
+                // The response to an undelete has no topics.
+                if it.topics.is_empty() {
                     let outcome = client::undelete::outcome::<serde_json::Value>(it, "");
                     codes.whole = Some(outcome.map_or_else(|refusal| refusal.code.code(), |_| 0));
                 }
@@ -60,7 +61,8 @@ impl ResponseCodes {
             },
             DeleteRecordsResponse(it) => partitions!(&it.topics, name, partitions, partition_index),
             ElectLeadersResponse(it) => {
-                codes.whole = Some(it.error_code);
+                // Version 0 has no code for the whole request, so an empty response may be a refusal.
+                codes.whole = (0 < version || !it.replica_election_results.is_empty()).then_some(it.error_code);
                 partitions!(&it.replica_election_results, topic, partition_result, partition_id);
                 add_elected(it, changes)
             },
@@ -91,7 +93,9 @@ impl ResponseCodes {
                 codes.whole = Some(it.error_code);
                 codes.add_all(it.responses.iter().map(|it| (name(&it.topic_name), it.error_code)))
             },
-            AlterConfigsResponse | IncrementalAlterConfigsResponse(it) => codes.add_in_order(it.responses.iter().map(|it| it.error_code)),
+            AlterConfigsResponse | IncrementalAlterConfigsResponse(it) => codes.add_all(it.responses.iter().map(|it| {
+                (ResultKey::Config(it.resource_type, it.resource_name.clone()), it.error_code)
+            })),
             AlterClientQuotasResponse(it) => codes.add_all(it.entries.iter().map(|entry| {
                 let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
                 (ResultKey::Name(changes::entity(parts)), entry.error_code)
@@ -117,28 +121,32 @@ impl ResponseCodes {
     }
 
     /// Groups the values of a change by their error codes. `None` means that the response has no code for them.
-    pub(super) fn group(&self, change: &RequestedChange) -> BTreeMap<Option<i16>, Vec<String>> {
-        let result = |partition| self.results.get(&(change.key.clone(), partition)).copied();
+    pub(super) fn group(&mut self, change: &RequestedChange) -> BTreeMap<Option<i16>, Vec<String>> {
         let common = change.values.iter().filter(|(partition, _)| partition.is_none());
         let common: Vec<String> = common.map(|(_, value)| value.to_string()).collect();
         let mut groups = BTreeMap::new();
         for (partition, value) in change.values.iter().filter(|(partition, _)| partition.is_some())
         {
-            let values = groups.entry(result(*partition).or(self.whole));
+            let values = groups.entry(self.take(&change.key, *partition));
             values.or_insert_with(|| common.clone()).push(value.to_string());
         }
         if groups.is_empty() && !change.needs_partitions {
-            groups.insert(result(None).or(self.whole), common);
+            groups.insert(self.take(&change.key, None), common);
         }
         groups
     }
 
-    /// Records one result. If a request repeats a resource, a success prevails, so that a client cannot hide a change behind a refusal.
-    fn add(&mut self, key: ResultKey, partition: Option<i32>, code: i16) {
-        let known = self.results.entry((key, partition)).or_insert(code);
-        if code == 0 {
-            *known = 0;
+    /// Returns the codes of a resource in the order of the response, and then its last one again.
+    fn take(&mut self, key: &ResultKey, partition: Option<i32>) -> Option<i16> {
+        match self.results.get_mut(&(key.clone(), partition)) {
+            Some(codes) if 1 < codes.len() => codes.pop_front(),
+            Some(codes) => codes.front().copied(),
+            None => self.whole,
         }
+    }
+
+    fn add(&mut self, key: ResultKey, partition: Option<i32>, code: i16) {
+        self.results.entry((key, partition)).or_default().push_back(code);
     }
 
     fn add_all(&mut self, results: impl Iterator<Item = (ResultKey, i16)>) {
@@ -185,14 +193,15 @@ fn replace_filters(response: &DeleteAclsResponse, changes: &mut Vec<RequestedCha
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::delete_records_response::{
-        DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+    use kafka_protocol::messages::{
+        alter_configs_response::AlterConfigsResourceResponse,
+        delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
     };
 
     use super::*;
 
     #[test]
-    fn each_partition_has_its_own_outcome_and_a_repeat_hides_no_success() {
+    fn each_partition_and_each_repeat_has_its_own_outcome() {
         let results = [(0, 0), (1, 1), (2, 0), (2, 1)].map(|(index, code)| {
             DeleteRecordsPartitionResult::default()
                 .with_partition_index(index)
@@ -202,10 +211,26 @@ mod tests {
             .with_name(TopicName("t".into()))
             .with_partitions(results.into());
         let response = DeleteRecordsResponse::default().with_topics(vec![topic]);
-        let change = changes::topic(&"t".into()).partitions((0..4).map(|index| (index, 9)));
-        let groups = ResponseCodes::read(&response, &mut Vec::new()).group(&change);
+        let change = changes::topic(&"t".into())
+            .partitions([(0, 9), (1, 9), (2, 9), (2, 99), (3, 9)].into_iter());
+        let groups = ResponseCodes::read(&response, 2, &mut Vec::new()).group(&change);
         let groups: Vec<_> =
             groups.iter().map(|(code, it)| format!("{code:?} {}", it.join(" "))).collect();
-        assert_eq!(groups, ["None 3=9", "Some(0) 0=9 2=9", "Some(1) 1=9"]);
+        assert_eq!(groups, ["None 3=9", "Some(0) 0=9 2=9", "Some(1) 1=9 2=99"]);
+    }
+
+    /// Apache Kafka's controller puts the refusals first.
+    #[test]
+    fn the_results_of_settings_may_come_in_any_order() {
+        let results = [("theirs", 29), ("mine", 0)].map(|(name, code)| {
+            let result = AlterConfigsResourceResponse::default().with_resource_type(2);
+            result.with_resource_name(name.into()).with_error_code(code)
+        });
+        let response = AlterConfigsResponse::default().with_responses(results.into());
+        let mut codes = ResponseCodes::read(&response, 2, &mut Vec::new());
+        let outcomes = ["mine", "theirs"].map(|name| {
+            Vec::from_iter(codes.group(&changes::config_change(2, &name.into())).into_keys())
+        });
+        assert_eq!(outcomes, [[Some(0)], [Some(29)]]);
     }
 }
