@@ -870,7 +870,7 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Where /metrics is served for Prometheus; empty turns it off.";
     "sordini.metrics.security.protocol": String = "PLAINTEXT", OneOf(&["PLAINTEXT", "SSL"]), ReadOnly;
         "Whether metrics are served with TLS: with the stores of listener.name.metrics.ssl.*, else with those of ssl.*.";
-    "sordini.min.replication.factor": Int = "1", AtLeast(1), ClusterWide;
+    "sordini.min.replication.factor": Int = "1", Between(1, 32_767), ClusterWide;
         "The least replication factor of new partitions, and the least to which a factor can be lowered. New internal topics are exempt.";
     "sordini.registry.compatibility.level": String = "BACKWARD", OneOfAnyCase(&[
         "NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE",
