@@ -35,6 +35,7 @@ impl<'a> Attempt<'a> {
         let (operation, subject, mut values) = call.request.change(state)?;
         let body: Value = serde_json::from_slice(call.http.body()).unwrap_or_default();
         let fields = body.as_object().into_iter().flatten();
+        let fields = fields.filter(|(_, value)| !value.as_array().is_some_and(Vec::is_empty));
         values.extend(fields.filter(|(name, _)| *name != "schema").map(
             |(name, value)| match value {
                 _ if !SHOWN.contains(&name.as_str()) => format!("{}=[hidden]", word(name)),
