@@ -76,7 +76,7 @@ tags! {
     BALANCER = 20_104 in AlterPartitionReassignments;
     /// A call that checks a topic's replicas, and its progress.
     SCRUB = 20_105 in AlterReplicaLogDirs;
-    /// Empty in a client's request. In the response: the report on the cluster's health.
+    /// In a client's request: empty, or 1 to leave out the clients. In the response: the report on the cluster's health.
     HEALTH = 20_106 in DescribeCluster;
 }
 

@@ -5,7 +5,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use client::health::Report;
+use client::health::{Report, Scope};
 use config::HttpListener;
 use console::node::User;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -29,16 +29,19 @@ pub(super) async fn describe_cluster(
     ctx: &Context,
     req: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let is_wanted = req.unknown_tagged_fields.contains_key(&tag::HEALTH);
+    let scope = req.unknown_tagged_fields.get(&tag::HEALTH).map(|field| Scope::decode(field));
     let mut response = describe_cluster::handle(broker, ctx, req).await;
-    if is_wanted && ctx.role == Role::Broker && response.error_code == 0 {
-        let report = Box::pin(report(broker, ctx)).await;
+    if let Some(scope) = scope
+        && ctx.role == Role::Broker
+        && response.error_code == 0
+    {
+        let report = Box::pin(report(broker, ctx, scope)).await;
         response.unknown_tagged_fields.insert(tag::HEALTH, report.encode());
     }
     response
 }
 
-async fn report(broker: &Arc<Broker>, ctx: &Context) -> Report {
+async fn report(broker: &Arc<Broker>, ctx: &Context, scope: Scope) -> Report {
     // The report itself says that the permission is missing. An error code would count as a refused client, and the cluster would be
     // unhealthy for the next caller.
     if !ctx.access.has_cluster(Operation::DESCRIBE) {
@@ -62,5 +65,5 @@ async fn report(broker: &Arc<Broker>, ctx: &Context) -> Report {
         address: SocketAddr::new(ctx.peer, ctx.port),
         by_token: ctx.by_token,
     };
-    console::health::report(Arc::new(node), user).await
+    console::health::report(Arc::new(node), user, scope).await
 }

@@ -40,6 +40,18 @@ fn the_command_says_what_the_overview_says() {
 }
 
 #[test]
+fn a_refused_client_makes_the_cluster_unhealthy_unless_clients_are_ignored() {
+    let broker = TestBroker::start();
+    broker.client().create_topic("orders", 1);
+    let address = broker.address;
+    let typo = format!("configs -b {address} --topic orders --alter --add-config retention.ms=abc");
+    assert_eq!(run(&Vec::from_iter(typo.split(' ')), "").2, 1);
+    assert_eq!(health(address, "").0, 3);
+    let (code, report) = health(address, "--wait --ignore-clients");
+    assert!(code == 0 && report.to_string().contains("no node or topic has a warning"), "{report}");
+}
+
+#[test]
 fn a_cluster_that_is_not_there_is_unknown_and_is_waited_for() {
     let address = free_address(Ipv4Addr::LOCALHOST);
     for options in ["", "--wait --timeout 100"] {

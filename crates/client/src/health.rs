@@ -1,7 +1,7 @@
 //! The call that has a broker judge the cluster's health by the rules of the console's overview.
 //!
-//! The call is an empty tagged field of a DescribeCluster request, and the report is JSON in that field of the response. Apache Kafka and
-//! earlier releases ignore the field.
+//! The call is a [`Scope`] in a tagged field of a DescribeCluster request, and the report is JSON in that field of the response. Apache
+//! Kafka and earlier releases ignore the field.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -9,6 +9,24 @@ use protocol::extensions::tag;
 use serde::{Deserialize, Serialize};
 
 use crate::{Client, Error, refused};
+
+/// The subjects that a report covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Everything,
+    /// Nodes and topics, without groups, transactions and refused clients.
+    WithoutClients,
+}
+
+impl Scope {
+    pub fn decode(field: &[u8]) -> Self {
+        if field.is_empty() { Self::Everything } else { Self::WithoutClients }
+    }
+
+    fn encode(self) -> Bytes {
+        Bytes::from_static(if self == Self::Everything { &[] } else { &[1] })
+    }
+}
 
 /// It travels between releases, so a new field needs a default.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -69,9 +87,9 @@ impl Report {
 
 impl Client {
     /// Returns the report of the first broker that makes one. During a migration or an upgrade only some brokers do.
-    pub async fn health(&mut self) -> Result<Report, Error> {
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(tag::HEALTH, Bytes::new());
+    pub async fn health(&mut self, scope: Scope) -> Result<Report, Error> {
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(tag::HEALTH, scope.encode());
         let first = self.any(2, &request).await?;
         if let Some(report) = Report::of(&first)? {
             return Ok(report);

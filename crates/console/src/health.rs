@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use client::health::{self, Report, Status};
+use client::health::{self, Report, Scope, Status};
 
 use crate::{
     Console,
@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// Examines the cluster in the name of `user`, as the overview does. The node need not serve a console.
-pub async fn report(node: Arc<dyn Node>, user: User) -> Report {
+pub async fn report(node: Arc<dyn Node>, user: User, scope: Scope) -> Report {
     let cx = Cx::without_page(Console::new(node), user);
-    let overview = Overview::gather(&cx).await;
+    let overview = Overview::gather(&cx, scope).await;
     let counts = Some(overview.counts(&cx));
     let is_stopping = overview.survey.brokers.values().any(|it| it.is_stopping);
     let mut findings = overview.findings;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use axum::{Router, routing::get};
-use client::health::Counts;
+use client::health::{Counts, Scope};
 use maud::{Markup, html};
 use security::acl::ResourceType;
 
@@ -43,7 +43,7 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    pub(crate) async fn gather(cx: &Cx) -> Self {
+    pub(crate) async fn gather(cx: &Cx, scope: Scope) -> Self {
         let (survey, listing, checks, (of_transactions, silent), clients) = tokio::join!(
             Survey::take(cx),
             Listing::examined(cx, None),
@@ -51,15 +51,17 @@ impl Overview {
             transactions::headlines(cx),
             clients::findings(cx)
         );
-        let missing_permissions = missing_permissions(cx, &survey);
+        let missing_permissions = missing_permissions(cx, &survey, scope);
         let mut findings = findings::of_cluster(&survey);
         findings.extend(checks.headlines(cx));
-        findings.extend(of_transactions);
-        findings.extend(listing.headlines_without_refusals());
-        findings.extend(clients);
+        if scope == Scope::Everything {
+            findings.extend(of_transactions);
+            findings.extend(listing.headlines_without_refusals());
+            findings.extend(clients);
+        }
         findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
         if findings.is_empty() {
-            findings.push(all_is_well(&survey, &missing_permissions));
+            findings.push(all_is_well(&survey, &missing_permissions, scope));
         }
         let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
         findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
@@ -86,7 +88,8 @@ pub(super) fn routes() -> Router {
 
 async fn page(cx: Cx) -> Result<Page, Failure> {
     let latest = Events { group: None, topic: None, limit: EVENTS_MAX };
-    let (overview, events) = tokio::join!(Overview::gather(&cx), events::card(&cx, &latest));
+    let (overview, events) =
+        tokio::join!(Overview::gather(&cx, Scope::Everything), events::card(&cx, &latest));
     let Counts { brokers, running_brokers, topics: topic_count, partitions } = overview.counts(&cx);
     let Overview { findings, survey, listing, .. } = overview;
     let internal = survey.health.partitions.saturating_sub(partitions);
@@ -137,12 +140,13 @@ fn unreported(missing: &[&MissingReports]) -> Option<Finding> {
 
 /// Brokers leave hidden groups and transactions out of their reports. Only the names in ACLs can have other permissions than all the rest,
 /// so those names and the wildcard show whether any can be hidden.
-fn missing_permissions(cx: &Cx, survey: &Survey) -> Vec<&'static str> {
+fn missing_permissions(cx: &Cx, survey: &Survey, scope: Scope) -> Vec<&'static str> {
     let image = cx.image();
     let access = cx.access();
     let sees_all = |kind: ResourceType, sees: &dyn Fn(&str) -> bool| {
         let named = image.acls.iter().filter(|it| it.resource_type == kind).map(|it| &*it.name);
-        BTreeSet::from_iter(named.chain(["*"])).into_iter().all(sees)
+        scope == Scope::WithoutClients
+            || BTreeSet::from_iter(named.chain(["*"])).into_iter().all(sees)
     };
     let permissions = [
         ("the cluster", !matches!(survey.quorum, Quorum::Forbidden)),
@@ -157,16 +161,20 @@ fn missing_permissions(cx: &Cx, survey: &Survey) -> Vec<&'static str> {
 }
 
 /// Says only what was checked, which depends on the user's permissions.
-fn all_is_well(survey: &Survey, missing_permissions: &[&str]) -> Finding {
+fn all_is_well(survey: &Survey, missing_permissions: &[&str], scope: Scope) -> Finding {
+    let subjects =
+        if scope == Scope::Everything { ", topic, group or transaction" } else { " or topic" };
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
     let sentence = match missing_permissions {
         [] => html! {
             "The cluster is healthy: " (brokers)
             @if 0 < survey.health.partitions { ", every partition is in sync," }
-            " and no node, topic, group or transaction has a warning."
+            " and no node" (subjects) " has a warning."
         },
         _ => html! {
-            (brokers) ", and every partition that you may see is in sync. No topic, group or transaction that you may see has a warning."
+            (brokers) ", and every partition that you may see is in sync. No topic"
+            @if scope == Scope::Everything { ", group or transaction" }
+            " that you may see has a warning."
         },
     };
     finding(Level::Good, sentence)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use client::{
     Client, Error, Settings,
-    health::{Report, Status},
+    health::{Report, Scope, Status},
 };
 use tokio::time::{sleep, timeout};
 
@@ -33,6 +33,9 @@ pub(super) struct Options {
     /// Give up after this time; by default after default.api.timeout.ms, which is a minute
     #[arg(long, value_name = "ms", value_parser = value_parser!(u32).range(1..))]
     timeout: Option<u32>,
+    /// Check only nodes and topics, and leave out groups, transactions and refused clients
+    #[arg(long)]
+    ignore_clients: bool,
     #[command(flatten)]
     json: JsonFlag,
 }
@@ -45,10 +48,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let limit = options.timeout.map_or(settings.api_timeout, |ms| Duration::from_millis(ms.into()));
     let servers = connection.announce_servers(console)?;
 
+    let scope = if options.ignore_clients { Scope::WithoutClients } else { Scope::Everything };
     let mut last = None;
     let checks = async {
         loop {
-            let report = check(&servers, &settings).await?;
+            let report = check(&servers, &settings, scope).await?;
             let is_done = report.status == Status::Healthy || !waits;
             if !is_done && last.is_none() {
                 let why = report.findings.first().map_or("", |it| &it.message);
@@ -76,8 +80,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 /// Fails only for a mistake in the options. A cluster that is starting may lack its address, its listener or the caller's account.
-async fn check(servers: &str, settings: &Settings) -> Result<Report, Error> {
-    let report = async { Client::connect(servers, settings.clone(), |_| ()).await?.health().await };
+async fn check(servers: &str, settings: &Settings, scope: Scope) -> Result<Report, Error> {
+    let report =
+        async { Client::connect(servers, settings.clone(), |_| ()).await?.health(scope).await };
     match report.await {
         Err(err @ (Error::Address(_) | Error::Setting(_))) => Err(err),
         Err(err) => Ok(Report::unknown(err.to_string())),
