@@ -122,6 +122,7 @@ impl<'a> SegmentRepair<'a> {
         for damage in &findings.damages {
             patches.push((damage.positions.clone(), self.find_patch(damage)?));
         }
+        let base_offset = self.base_offset_of_copy(patches.first().map(|(_, patch)| patch))?;
         let mut patches = patches.into_iter();
         let _no_compaction = log.compaction.lock();
         roll_past(log, segment.base_offset, now)?;
@@ -136,10 +137,7 @@ impl<'a> SegmentRepair<'a> {
         };
         let (first_offset, aborts) = match &start_state {
             Some(producers) => (start, AbortedTxnCollector::new(producers.clone())),
-            None => (
-                segment.base_offset,
-                RemovalGuard::lock(log).aborted_txn_collector_at(segment, now)?,
-            ),
+            None => (base_offset, RemovalGuard::lock(log).aborted_txn_collector_at(segment, now)?),
         };
         let offsets = first_offset..constraints.end_offset;
         let mut copy = SegmentCopy::begin(self.sources(), offsets, aborts, now, pace)?;
@@ -169,7 +167,9 @@ impl<'a> SegmentRepair<'a> {
             patches.find(|(positions, _)| positions.is_empty())
             && let Some(hole) = findings.damages.last()
         {
-            self.fetch_patch(hole, replica, |batch| copy.push(batch.header(), batch))?;
+            let start = if size == 0 { base_offset } else { hole.offsets.start };
+            let hole = DamagedRange { offsets: start..hole.offsets.end, ..hole.clone() };
+            self.fetch_patch(&hole, replica, |batch| copy.push(batch.header(), batch))?;
         }
         if let Some(producers) = &start_state {
             self.replace_snapshot(producers)?;
@@ -189,6 +189,32 @@ impl<'a> SegmentRepair<'a> {
             self.reload_producers()?;
         }
         Ok(())
+    }
+
+    /// Returns the base offset of the segment, unless the copy must begin earlier.
+    ///
+    /// The empty segment that stands in for lost oldest ones begins at the log start offset, which DeleteRecords may have put inside a
+    /// batch. The copy then begins with that batch, and the checkpoint must have the start offset, since no segment implies it any more.
+    fn base_offset_of_copy(&self, first_patch: Option<&Patch<'_>>) -> Result<i64, RepairError> {
+        let Self { log, findings, .. } = *self;
+        let start = findings.base_offset();
+        let is_stand_in = findings.segment.size() == 0 && start == log.start_offset();
+        let Some(Patch::Fetch(replica)) = first_patch.filter(|_| is_stand_in) else {
+            return Ok(start);
+        };
+        let batches = replica.fetch_range(start..start + 1)?;
+        let first = batches.first().map_or(start, |batch| batch.header().base_offset.min(start));
+        let _writer = log.writer()?;
+        if first < start && start == log.view().first_base_offset() {
+            log.folder.volume.set_start_offset(
+                &log.name(),
+                log.start_offset(),
+                first,
+                log.flushed_offset(),
+            );
+            return Ok(first);
+        }
+        Ok(start)
     }
 
     /// Replaces the whole log by that of an ISR member. A replica outside the ISR may itself have missed tombstones.

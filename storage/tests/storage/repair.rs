@@ -413,6 +413,31 @@ fn no_crash_makes_deleted_segments_look_lost() {
 }
 
 #[test]
+fn a_lost_first_segment_is_repaired_if_the_start_offset_lies_inside_a_batch() {
+    let good = Node::filled(small()).restarted(|_| ());
+    good.log.delete_records(1).unwrap();
+    let good = good.compact(0);
+    let first = &good.files("log")[0];
+    assert_eq!(headers(&good.bytes(first))[0].1.last_offset(), 1);
+    let lost = good.restarted(|disk| disk.disk().remove_file(first).unwrap());
+    lost.log.restore_lost_start(NOW).unwrap();
+    for step in 0.. {
+        let node = lost.restarted(|_| ());
+        node.disk.fail_in(step, Fault::Die);
+        let has_ended = scrub(&node.log, &[&good]).is_ok();
+        node.disk.kill();
+        let node = node.restarted(|_| ());
+        let repair_count = scrub(&node.log, &[&good]).unwrap();
+        assert_eq!(node.log.start_offset(), 1, "step {step}");
+        assert_eq!(read(&node.log), read(&good.log), "step {step}");
+        if has_ended {
+            assert_eq!(repair_count, 0);
+            break;
+        }
+    }
+}
+
+#[test]
 fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
     let good = Node::filled(LogSettings { retention_ms: 1000, ..small() });
     let node = good.restarted(|disk| {
@@ -659,7 +684,7 @@ fn scrub(log: &Log, replicas: &[&dyn RepairSource]) -> Result<usize, RepairError
 
 /// The batches that `sendfile` would give a consumer which skips damage as the log advises, and whether each is aborted.
 fn batches(log: &Log) -> Vec<(Batch, bool)> {
-    let (mut all, mut offset) = (Vec::new(), 0);
+    let (mut all, mut offset) = (Vec::new(), log.start_offset());
     while offset < log.end_offset() {
         match log
             .read_committed(offset, 700, true, i64::MAX, NOW)

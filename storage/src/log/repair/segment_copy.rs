@@ -56,14 +56,14 @@ impl<'a, 'b> SegmentCopy<'a, 'b> {
             sources.segments.split_first().ok_or(RepairError::Stale)?;
         check_room(log, sources.segments.iter().map(|source| source.size()).sum())?;
         swap::prepare(log, offsets.end)?;
-        let active =
-            ActiveSegment::create_cleaned(&log.folder, first.base_offset, &log.settings(), now)?;
+        let base_offset = first.base_offset.min(offsets.start);
+        let active = ActiveSegment::create_cleaned(&log.folder, base_offset, &log.settings(), now)?;
         Ok(Self {
             sources,
             remaining_sources,
             segments: vec![Arc::clone(&active.segment)],
             active,
-            next_offset: first.base_offset,
+            next_offset: base_offset,
             offsets,
             headers: Vec::new(),
             bytes: Vec::new(),
