@@ -14,8 +14,9 @@ pub(crate) async fn is_own_address(host: &str, port: u16, bound: &[SocketAddr]) 
 }
 
 fn reaches(target: SocketAddr, bound_address: SocketAddr) -> bool {
-    // The two addresses must be equal only if they are of one kind: IPv4 or IPv6, and loopback or not. Apache Kafka's sample files say
-    // `localhost`, and operators keep that when they bind another address of the machine.
+    // The IP addresses are compared only if they are of one kind: the same IP version, and both loopback or both not. Otherwise any local
+    // address with the bound port counts as a match. Apache Kafka's sample files say `localhost`, and operators keep that when they bind
+    // another address of the machine.
     let is_same_address_kind = (target.is_ipv4(), target.ip().is_loopback())
         == (bound_address.is_ipv4(), bound_address.ip().is_loopback());
     let is_other_socket = is_same_address_kind

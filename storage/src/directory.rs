@@ -411,6 +411,7 @@ impl Directory {
 
     /// Writes the topic id like [`Self::set_topic_id`], but leaves it to [`Self::sync`] to make the ids of many logs durable at once.
     pub fn set_topic_id_unsynced(&self, name: &str, topic_id: Uuid) -> Result<(), Error> {
+        // Where a sync of the whole file system is not reliable, each file needs a sync of its own.
         if !self.lock.reports_failed_writes() {
             return self.set_topic_id(name, topic_id);
         }

@@ -105,6 +105,7 @@ impl Connection {
     }
 
     async fn linger(&mut self) -> io::Result<()> {
+        // This clears the low-water mark (`SO_RCVLOWAT`) of a TLS socket, so that the reads below wake up for any data.
         self.stream.anticipate(0)?;
         self.stream.shutdown().await?;
         let mut discarded = vec![0; 4096];

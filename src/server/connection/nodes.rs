@@ -2,7 +2,7 @@
 //!
 //! - Its connections do not count against the limits, and their send buffers are left to the kernel.
 //! - Its requests are not charged to quotas, and the console does not list it among the clients.
-//! - It needs no permission besides CLUSTER_ACTION for the requests that clients send too.
+//! - It must have CLUSTER_ACTION. Its requests to the client APIs in [`APIS_USED_BY_NODES`] then skip all other ACL checks.
 
 use protocol::api::ApiKey;
 use security::acl::{Operation, access::Access};
@@ -11,8 +11,8 @@ use socket2::SockRef;
 use super::{CloseReason, Connection};
 use crate::request::{Context, NodeClient, Role};
 
-/// The client APIs that nodes also use, to read and write partitions. A node also creates topics and passes on a member's leave, on behalf
-/// of clients that it has authorized.
+/// The client APIs that nodes also use. A node reads and writes partitions. On behalf of clients that it has authorized, it also creates
+/// topics, and forwards a request to leave a group (LeaveGroup, or a leaving heartbeat) to the group's coordinator.
 const APIS_USED_BY_NODES: [ApiKey; 8] = [
     ApiKey::CreateTopics,
     ApiKey::Produce,

@@ -98,7 +98,8 @@ impl BatchWalk<'_> {
                 (Ok(()) | Err(Error::Corrupt { .. }), _) => self.last = before,
                 (Err(err), _) => return Err(err),
             }
-            // A search could mistake a record's value for a batch, so the batch's length is trusted if a header follows it.
+            // If the damaged batch's length leads to another batch header, the walk continues there. Only otherwise does it search the
+            // bytes for an intact batch, because such a search could mistake a record's value for a batch.
             if self.position == at || self.header_at(self.position)?.is_none() {
                 self.skip_to_intact_batch(at + 1)?;
             }

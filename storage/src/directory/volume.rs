@@ -221,7 +221,8 @@ impl Volume {
     /// logged.
     pub(crate) fn go_offline(&self, op: &'static str, path: &Path, source: io::Error) -> Error {
         let was_offline = self.is_offline.swap(true, Ordering::AcqRel);
-        // A sync that was running can fail after a harmless failure has taken the directory offline.
+        // This is checked even if the directory is offline already. The first failure may have lost no writes (a missing file, for
+        // example), and a sync that was still running may fail afterwards.
         if may_have_lost_writes(op, &source) && !self.has_lost_writes.swap(true, Ordering::AcqRel) {
             self.erase_page_cache_id();
         }

@@ -1,4 +1,5 @@
-//! The local part of a tiered log: the files that go into remote storage, and the beginning of a replica above it.
+//! The local part of a tiered log. It supplies the files that are copied to remote storage, and lets a replica begin its local log at the
+//! end of a remote segment.
 //!
 //! ```text
 //! start_offset <= local_start_offset <= end_offset
@@ -206,8 +207,9 @@ impl<'a> TieredLog<'a> {
         writer.write_epochs()
     }
 
-    /// Lowers the start offset to the offset at which the first leader epoch begins. The two differ if this log was tiered, and was opened
-    /// with older metadata in which it is not. The remote records between them have not been deleted.
+    /// Lowers the start offset to the offset at which the first leader epoch begins. A tiered log that was opened with stale cluster
+    /// metadata, from before tiering was enabled, has taken its first local segment as its start. Its leader epochs still begin at the true
+    /// start offset, and the remote records from there on have not been deleted.
     pub(super) fn restore_start_offset(&self) {
         if let Ok(_writer) = self.log.writer() {
             self.log.view_mut().lower_start_offset_to_first_epoch();

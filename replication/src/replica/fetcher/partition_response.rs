@@ -117,6 +117,7 @@ impl Fetcher {
             // The producer state is loaded on a blocking thread, because that reads the log from its last producer snapshot on.
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
+        // Old batches may bring back producer ids that have expired on the leader. The leader's producer state says which are active.
         if let PartitionResponse::Records(batches, leader) = &response
             && partition.location().log.needs_backlog(batches, leader.high_watermark, now)
         {

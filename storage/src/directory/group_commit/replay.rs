@@ -150,6 +150,7 @@ fn replay(
         segments.insert(path, (outcome.max(before), end_offset));
         Ok(())
     })?;
+    // Where a sync of the whole file system is not reliable, each file needs a sync of its own.
     for path in segments.keys().filter(|_| !lock.reports_failed_writes()) {
         let file = volume.check_io("open", path, volume.open(path, OpenMode::Open))?;
         volume.check_io("fsync", path, file.sync())?;
@@ -209,8 +210,8 @@ fn restore(
     if !is_in_segment && !continues_segment(file, entry, end_offset)? {
         return Ok(ReplayOutcome::Unrestored);
     }
-    // Bytes that the segment already has are written again after `PowerLost`. That also stands for a failed sync, after which they may be
-    // in the page cache alone.
+    // After `PowerLost`, the bytes are written even if the segment already has them. A failed sync is also reported as `PowerLost`, and
+    // the bytes that were just read may then be only in the page cache, not on the disk.
     if !is_in_segment || shutdown == ShutdownKind::PowerLost {
         let write = || write_all(file, &mut [IoSlice::new(entry.bytes)], entry.position);
         match &volume.file_system {
