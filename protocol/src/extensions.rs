@@ -78,6 +78,12 @@ tags! {
     SCRUB = 20_105 in AlterReplicaLogDirs;
     /// In a client's request: empty, or 1 to leave out the clients. In the response: the report on the cluster's health.
     HEALTH = 20_106 in DescribeCluster;
+    /// A client's call about mirrors, and its outcome.
+    MIRRORS = 20_107 in CreateTopics;
+    /// In a broker's request to the controller: a change of a mirror. In the response: the metadata offset that includes it.
+    MIRROR_CHANGE = 20_108 in CreateTopics;
+    /// A call between brokers about a mirror, and its outcome.
+    MIRRORS_BETWEEN_NODES = 20_109 in CreateTopics;
 }
 
 #[cfg(test)]
