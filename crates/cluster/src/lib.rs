@@ -17,6 +17,8 @@ pub mod acls;
 mod broker;
 mod deletions;
 mod map;
+#[doc(hidden)]
+pub mod mirrors;
 mod replay;
 mod resource;
 pub mod settings;
@@ -49,7 +51,7 @@ pub use self::{
         is_assigned, may_be_online,
     },
 };
-use self::{deletions::Removals, replay::Transaction, tables::Tables};
+use self::{deletions::Removals, mirrors::MirrorTables, replay::Transaction, tables::Tables};
 #[doc(hidden)]
 pub use self::{
     deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
@@ -89,6 +91,7 @@ pub struct ClusterImage {
     /// By topic id, oldest first.
     tiering_ends: Arc<VecDeque<(Uuid, TieringEnd)>>,
     removals: Removals,
+    mirror_tables: Arc<MirrorTables>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
     #[doc(hidden)]
     pub quorum: Option<Arc<Quorum>>,
@@ -132,6 +135,7 @@ impl ClusterImage {
             transaction: None,
             tiering_ends: Arc::default(),
             removals: Removals::default(),
+            mirror_tables: Arc::default(),
             quorum: None,
             snapshot_end: 0,
         }

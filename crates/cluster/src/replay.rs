@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::{
     Broker, ClusterImage, METADATA_VERSION, PartitionInfo, QuotaEntity, Resource, ResourceKind,
-    TieringEnd, Topic, TopicRemoval, acls, metric_name, tiering,
+    TieringEnd, Topic, TopicRemoval, acls, metric_name, mirrors::MirrorTables, tiering,
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.
@@ -112,6 +112,7 @@ impl ClusterImage {
                 }));
             }
         }
+        records.extend(self.mirror_tables.records());
         for (entity, limits) in self.quotas().iter() {
             for (key, value) in limits {
                 let entity = entity.iter().map(|(entity_type, entity_name)| EntityData {
@@ -179,6 +180,10 @@ impl ClusterImage {
                 }
             }),
             R::ClearElr(r) => self.clear_eligible_leaders(&r.topic_name),
+            R::Config(r) if MirrorTables::is_for(r) => {
+                let replayed = Arc::make_mut(&mut self.mirror_tables).replay(r);
+                replayed.is_none().then(|| format!("an unreadable entry of a mirror: {}", r.name))
+            }
             R::Config(r) => self.set_config(r),
             R::FeatureLevel(r) => {
                 match r.feature_level {

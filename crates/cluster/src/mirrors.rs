@@ -1,0 +1,150 @@
+//! The mirrors of this cluster, and the topics that they copy or have copied.
+//!
+//! - Apache Kafka has no record for these. They are written as the configs of a topic that cannot exist, but the image keeps them apart
+//!   from its configs. No code that shows configs can therefore come upon a source's password.
+//! - A topic's entry outlives the topic and its mirror. An undelete brings back the id, and its leaders must still seal their logs.
+//! - A topic's state changes only together with the leader epochs of all its partitions.
+
+mod entries;
+mod pattern;
+
+use std::{collections::BTreeMap, fmt, ops::Deref, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+pub use self::{
+    entries::{Entry, is_secret},
+    pattern::{Pattern, Rule},
+};
+use crate::{ClusterImage, Map};
+
+/// Nodes that know mirrors register with this feature. Any other node would let clients write to a copy.
+pub const FEATURE: &str = "sordini.mirror";
+
+/// A source cluster, and the choice of its topics.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Mirror {
+    pub name: String,
+    pub connection: Connection,
+    /// The operator's starts and stops, oldest first.
+    pub rules: Vec<Rule>,
+    /// The last stored recovery point, in ms since the epoch.
+    pub recovery_point_ms: Option<i64>,
+}
+
+/// The settings by which a mirror reaches its source. `Debug` shows only the keys.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Connection(pub BTreeMap<String, String>);
+
+/// A topic that is or was a copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MirroredTopic {
+    pub topic_id: Uuid,
+    pub name: String,
+    pub mirror: String,
+    pub source_topic_id: Uuid,
+    /// When the mirror created the topic or took it over, in ms since the epoch.
+    pub started_at_ms: i64,
+    pub state: MirrorState,
+    /// By partition index.
+    pub marks: BTreeMap<i32, Mark>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MirrorState {
+    /// Only the mirror may take an offset.
+    Mirroring,
+    /// The stop gave all partitions this leader epoch. Partitions from `partition_count` on were added later, and need no seal.
+    Stopped { leader_epoch: i32, partition_count: i32, at_ms: i64 },
+}
+
+/// A lasting defect of a partition's copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mark {
+    /// The copy cannot go on, for this reason.
+    Failed(String),
+    /// The copy goes on, but may lack tombstones and markers that the source has compacted away.
+    Incomplete,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MirrorTables {
+    mirrors: Map<String, Arc<Mirror>>,
+    topics: Map<Uuid, Arc<MirroredTopic>>,
+}
+
+#[doc(hidden)]
+impl ClusterImage {
+    pub fn has_mirrors(&self) -> bool {
+        !self.mirror_tables.mirrors.is_empty()
+    }
+
+    /// All mirrors, by name.
+    pub fn mirrors(&self) -> impl Iterator<Item = &Arc<Mirror>> {
+        self.mirror_tables.mirrors.values()
+    }
+
+    pub fn mirror(&self, name: &str) -> Option<&Arc<Mirror>> {
+        self.mirror_tables.mirrors.get(name)
+    }
+
+    /// The entry of a topic, even if the topic or its mirror has been deleted.
+    pub fn mirrored_topic(&self, topic_id: Uuid) -> Option<&Arc<MirroredTopic>> {
+        self.mirror_tables.topics.get(&topic_id)
+    }
+
+    /// The existing topics that a mirror copies or has copied, by id.
+    pub fn mirrored_topics<'a>(
+        &'a self,
+        mirror: &str,
+    ) -> impl Iterator<Item = &'a Arc<MirroredTopic>> {
+        let entries = self.mirror_tables.topics.values();
+        entries.filter(move |it| it.mirror == mirror && self.topics.contains_key(&it.topic_id))
+    }
+
+    /// The entry of the topic with this name, while a mirror copies it.
+    pub fn mirroring_topic(&self, name: &str) -> Option<&Arc<MirroredTopic>> {
+        self.mirrored_topic(self.topic(name)?.id).filter(|it| it.is_mirroring())
+    }
+
+    /// Whether a mirror or the entry of a topic may differ from that in an earlier image.
+    pub fn has_changed_mirrors(&self, before: &Self) -> bool {
+        !Arc::ptr_eq(&self.mirror_tables, &before.mirror_tables)
+    }
+}
+
+impl Mirror {
+    /// Whether the mirror is to copy the source's topic of this name. The last rule that matches decides, so a stopped topic does not
+    /// return after its deletion, until the operator starts it again.
+    pub fn selects(&self, topic: &str) -> bool {
+        matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(Rule::Start(_)))
+    }
+}
+
+impl MirroredTopic {
+    pub fn is_mirroring(&self) -> bool {
+        self.state == MirrorState::Mirroring
+    }
+}
+
+impl Deref for Connection {
+    type Target = BTreeMap<String, String>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl From<BTreeMap<String, String>> for Connection {
+    fn from(settings: BTreeMap<String, String>) -> Self {
+        Self(settings)
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.keys()).finish()
+    }
+}
