@@ -15,6 +15,8 @@ pub mod handovers;
 pub mod isr;
 pub mod leader_epochs;
 pub mod leaders;
+#[doc(hidden)]
+pub mod mirrors;
 mod partition_change;
 pub mod placement;
 pub mod preferred_leaders;

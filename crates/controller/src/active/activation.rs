@@ -152,8 +152,10 @@ pub(super) fn registration(config: &ControllerConfig) -> RegisterControllerRecor
         features: config
             .supported_features
             .iter()
+            .map(|(name, range)| (name.as_str(), range))
+            .chain([(cluster::mirrors::FEATURE, &(0, 1))])
             .map(|(name, (min, max))| ControllerFeature {
-                name: name.clone(),
+                name: name.to_owned(),
                 min_supported_version: *min,
                 max_supported_version: *max,
             })

@@ -24,6 +24,7 @@ use crate::{
         isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
         leaders::{self, Election, Targets, TopicElectionResult},
+        mirrors::{self, MirrorChange},
         preferred_leaders,
         producer_ids::{self, Block},
         quotas,
@@ -65,6 +66,21 @@ impl Controller {
             undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
         })
         .await
+    }
+
+    #[doc(hidden)]
+    pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), Refusal>, Error> {
+        let image = self.image();
+        let growing = match &change {
+            MirrorChange::AddTopic { name, .. } => Some(name.as_str()),
+            MirrorChange::Grow { topic_id, .. } => image.topic_by_id(*topic_id).map(|it| &*it.name),
+            _ => None,
+        };
+        if let Some(refusal) = self.refuse_if_full(growing.into_iter()) {
+            return Ok(Err(refusal));
+        }
+        let defaults = self.shared.defaults;
+        self.propose(move |ctx| mirrors::decide(ctx, defaults, change, clock::now())).await
     }
 
     /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed

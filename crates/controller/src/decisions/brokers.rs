@@ -119,6 +119,14 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
     if registration.feature(METADATA_VERSION).is_none() {
         return Err(invalid("Request features do not contain 'metadata.version'".to_owned()));
     }
+    if registration.feature(cluster::mirrors::FEATURE).is_none()
+        && let Some(mirror) = super::mirrors::any_copying(image)
+    {
+        let why = format!(
+            "Unable to register because the broker would let clients write to the copies of mirror '{mirror}'. Stop its topics first."
+        );
+        return Err(Refusal::new(Reason::UnsupportedVersion, why));
+    }
     for (name, finalized) in &image.features {
         // A broker that does not list a feature supports only level 0.
         let (min, max) =

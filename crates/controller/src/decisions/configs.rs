@@ -18,7 +18,7 @@ use crate::error::{Reason, Refusal};
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The longest value that fits a record, in bytes.
-const VALUE_MAX: usize = 32_767;
+pub(super) const VALUE_MAX: usize = 32_767;
 
 /// The broker's knowledge of configs: names, types, ranges, defaults.
 pub trait ConfigRules: Send + Sync {

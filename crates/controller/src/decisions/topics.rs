@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{
     Context, Decision,
     configs::{self, Operation},
-    directories, placement,
+    directories, mirrors, placement,
     rng::Rng,
     topic_policy::TopicPolicy,
 };
@@ -382,6 +382,7 @@ pub fn delete(
             let topic = found
                 .filter(|topic| removed.insert(topic.id))
                 .ok_or_else(|| Refusal::bare(reason))?;
+            mirrors::check_not_mirroring(image, &topic.name, "be deleted")?;
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
             Ok(DeletedTopic { name: topic.name.to_string(), id: topic.id })
         })
@@ -411,7 +412,8 @@ pub fn create_partitions(
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(topics.len());
     for more in topics {
-        response.push(grow(ctx, more).and_then(|written| {
+        let allowed = mirrors::check_not_mirroring(ctx.image, &more.topic, "get partitions");
+        response.push(allowed.and_then(|()| grow(ctx, more)).and_then(|written| {
             policy.admit(&more.topic, &written)?;
             records.extend(written);
             Ok(())
@@ -420,7 +422,10 @@ pub fn create_partitions(
     Decision::new(records, response).without_records_if(validate_only)
 }
 
-fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataRecord>, Refusal> {
+pub(super) fn grow(
+    ctx: &mut Context<'_>,
+    more: &MorePartitions,
+) -> Result<Vec<MetadataRecord>, Refusal> {
     let image = ctx.image;
     let topic: &Topic =
         image.topic(&more.topic).ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;

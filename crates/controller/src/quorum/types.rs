@@ -4,7 +4,7 @@
 //!   which follow from the entry's position and term.
 //! - A term has at most one leader (openraft's `single-term-leader`), because the term is the leader epoch.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use openraft::{BasicNode, CommittedLeaderId};
@@ -31,7 +31,7 @@ pub(crate) type Membership = openraft::Membership<NodeId, BasicNode>;
 pub(crate) type StoredMembership = openraft::StoredMembership<NodeId, BasicNode>;
 
 /// Concatenated record batches, with offsets counted from 0.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Batches(pub(crate) Bytes);
 
 /// The end of a metadata log, as Apache Kafka's voters compare it: the later epoch wins, and then the longer log.
@@ -60,6 +60,13 @@ impl Batches {
             0 <= epoch && u64::try_from(epoch) != Ok(term)
         };
         Ok((!batches.iter().any(is_of_other_term)).then_some(batches))
+    }
+}
+
+/// openraft can log entries, and their records hold passwords.
+impl fmt::Debug for Batches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Batches({} bytes)", self.0.len())
     }
 }
 

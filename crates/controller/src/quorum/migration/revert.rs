@@ -178,6 +178,13 @@ fn check(
             "this controller has stopped during a change of the voters. {catch_up}"
         ));
     }
+    if let Some(mirror) = image.mirrors().next() {
+        return refuse(&format!(
+            "the cluster has the mirror '{}'. Apache Kafka would let clients write to its copies, and could lose their records. Start \
+             sordini again, and run `sordini cluster-mirrors` with --stop and then with --delete",
+            mirror.name
+        ));
+    }
     let level = image.feature(METADATA_VERSION);
     if newest_metadata_version < level {
         return refuse(&format!(
