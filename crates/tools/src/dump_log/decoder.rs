@@ -116,7 +116,14 @@ fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult 
 
 fn metadata(record: &Record) -> String {
     let value = record.value.clone().unwrap_or_default();
-    match MetadataRecord::decode_with_version(value) {
+    let mut decoded = MetadataRecord::decode_with_version(value);
+    if let Ok((MetadataRecord::Config(config), _)) = &mut decoded
+        && cluster::mirrors::is_secret(config)
+        && let Some(value) = &mut config.value
+    {
+        "[hidden]".clone_into(value);
+    }
+    match decoded {
         Ok((decoded, version)) => Json::object([
             ("type", Json::Text(constant(decoded.name()))),
             ("version", Json::from(version)),
