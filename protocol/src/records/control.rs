@@ -2,11 +2,15 @@
 //!
 //! Each is the only kind of record in a control batch. Its key is a version (i16, 0) and a type
 //! (i16). Transaction markers may be in any log; the others are in `__cluster_metadata` and its
-//! snapshots, and carry their own version as their first field.
+//! snapshots, and carry their own version as their first field. A mirrored log also has resets of its producers: see `reset.rs`.
+
+mod reset;
 
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::reset::ProducerReset;
 use crate::{
     error::DecodeError,
     json::Json,
