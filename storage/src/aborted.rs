@@ -17,7 +17,7 @@ pub use crate::released::aborted::*;
 use crate::{
     disk::File,
     error::Error,
-    producers::{CompletedTxn, ProducerTable, TransactionMarker},
+    producers::{CompletedTxn, ProducerControl, ProducerTable},
 };
 
 /// One aborted transaction.
@@ -53,22 +53,24 @@ impl AbortedTxnCollector {
         Self { producers, found: Vec::new() }
     }
 
-    /// Applies the next batch. Calls `bytes` for the whole batch only if it is a marker.
+    /// Applies the next batch. Calls `bytes` for the whole batch only if it is a control batch.
     pub(crate) fn add<'a>(
         &mut self,
         header: &BatchHeader,
         bytes: impl FnOnce() -> Result<&'a [u8], Error>,
     ) -> Result<(), Error> {
-        if !header.is_transactional() || !header.has_producer() {
+        let is_relevant =
+            if header.has_producer() { header.is_transactional() } else { header.is_control() };
+        if !is_relevant {
             return Ok(());
         }
-        let marker = if header.is_control() {
+        let control = if header.is_control() {
             Batch::parse(bytes()?.to_vec().into())
-                .map_or(Ok(None), |batch| TransactionMarker::of(&batch))?
+                .map_or(Ok(None), |batch| ProducerControl::of(&batch))?
         } else {
             None
         };
-        let completed = self.producers.apply(header, header.base_offset, marker.as_ref(), 0);
+        let completed = self.producers.apply_batch(header, control, 0);
         self.found.extend(completed.filter(|txn| !txn.commit).map(AbortedTxn::from));
         Ok(())
     }

@@ -42,6 +42,8 @@ pub struct LogSettings {
     pub producer_id_expiration_ms: i64,
     /// `Some` if the older part of the log may be in remote storage.
     pub tiering: Option<Tiering>,
+    /// The log only copies one of another cluster. No producer can retry here, so only those with an open transaction are remembered.
+    pub is_mirrored: bool,
 }
 
 /// The settings of a tiered log. Values that stand for another setting (-2, and -1 for a lag) are resolved.
@@ -111,6 +113,7 @@ impl Default for LogSettings {
             min_cleanable_dirty_ratio: 0.5,
             producer_id_expiration_ms: DAY_MS,
             tiering: None,
+            is_mirrored: false,
         }
     }
 }

@@ -14,6 +14,9 @@ pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksu
 /// The reason of an [`Error::Corrupt`] for a gap between two segments. The scrub may yet find that a compaction has caused the gap.
 pub(crate) const HOLE: &str = "the records between here and the next segment are missing";
 
+/// The reason of the [`Error::InvalidRecord`] that is an [`ErrorClass::Mirrored`].
+const MIRRORED: &str = "the topic is a read-only copy of a topic in another cluster";
+
 /// Why a log operation failed.
 ///
 /// There is one variant for each thing that a caller can *do* about it, not one for each place that can fail: respond to the client,
@@ -104,6 +107,9 @@ pub enum ErrorClass {
     /// The error is an [`Error::Corrupt`].
     Corrupt,
     Other,
+    /// A client's change was refused, because the log copies one of another cluster.
+    #[doc(hidden)]
+    Mirrored,
 }
 
 /// The source of an [`Error::Io`] that no system call has returned.
@@ -120,6 +126,7 @@ impl Error {
                 cause.map_or(ErrorClass::Other, |cause| cause.0)
             }
             Self::Corrupt { .. } => ErrorClass::Corrupt,
+            Self::InvalidRecord { reason: MIRRORED } => ErrorClass::Mirrored,
             _ => ErrorClass::Other,
         }
     }
@@ -139,6 +146,10 @@ impl Error {
             path: dir.to_owned(),
             source: io::Error::new(io::ErrorKind::StorageFull, cause),
         }
+    }
+
+    pub fn mirrored() -> Self {
+        Self::InvalidRecord { reason: MIRRORED }
     }
 
     #[cold]

@@ -17,6 +17,7 @@
 //! [`ProducerTable::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`ProducerTable::apply`] records a batch,
 //! for leaders, followers and recovery alike.
 
+mod control;
 mod snapshot;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -26,6 +27,7 @@ use protocol::{
     records::control::ControlRecord,
 };
 
+pub(crate) use self::control::ProducerControl;
 pub use self::snapshot::decode_snapshot;
 use crate::error::Error;
 pub use crate::released::producers::*;
@@ -261,7 +263,7 @@ pub struct ProducerTable {
     /// The producer id of each open transaction, by its first offset.
     ongoing: BTreeMap<i64, i64>,
     pub(crate) in_flight: InFlightState,
-    /// The leader epoch of the last batch, and the offset of the first batch that was applied in it.
+    /// The leader epoch of the last data batch or reset, and the offset of the first of them that was applied in it.
     leader_epoch: i32,
     leader_epoch_start: i64,
 }
@@ -432,13 +434,10 @@ impl ProducerTable {
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
         }
+        self.note_leader_epoch(header.leader_epoch, base_offset);
         let producer =
             self.by_id.entry(header.producer_id).or_insert_with(ProducerStateEntry::unknown);
         producer.set_epoch(header.producer_epoch);
-        if self.leader_epoch != header.leader_epoch {
-            self.leader_epoch = header.leader_epoch;
-            self.leader_epoch_start = base_offset;
-        }
         let batch = BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset,
@@ -453,6 +452,13 @@ impl ProducerTable {
             self.ongoing.insert(base_offset, header.producer_id);
         }
         None
+    }
+
+    fn note_leader_epoch(&mut self, leader_epoch: i32, offset: i64) {
+        if self.leader_epoch != leader_epoch {
+            self.leader_epoch = leader_epoch;
+            self.leader_epoch_start = offset;
+        }
     }
 
     fn end_transaction(
@@ -563,6 +569,10 @@ impl ProducerTable {
                 || producer.current_txn_first_offset.is_some()
         });
         self.ongoing.split_off(&offset);
+        // A seal that is still to be copied must not count. With producers the epoch stays, because a second seal would remove them.
+        if self.by_id.is_empty() && offset <= self.leader_epoch_start {
+            self.note_leader_epoch(0, 0);
+        }
         self
     }
 }

@@ -74,6 +74,8 @@ impl Config {
                 min_cleanable_dirty_ratio: topic.double(topic_key!("min.cleanable.dirty.ratio")),
                 producer_id_expiration_ms: self.producer_id_expiration_ms,
                 tiering: tiering.filter(|_| self.tiering.is_some()),
+                // No key sets this. A partition takes it from its topic's state.
+                is_mirrored: false,
             },
             compression_type: topic.compression(),
             max_message_bytes: topic.size(topic_key!("max.message.bytes")),

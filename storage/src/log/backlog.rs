@@ -30,7 +30,8 @@ impl Backlog {
         let headers = batches.iter().map(Batch::header);
         let mut below = headers.take_while(|header| header.base_offset < end_offset).peekable();
         // A follower in the ISR has all committed batches, so it takes no lock here.
-        if below.peek().is_none() {
+        // A mirrored log forgets its producers at once.
+        if below.peek().is_none() || log.settings().is_mirrored {
             return false;
         }
         let expired_until = now.saturating_sub(log.settings().producer_id_expiration_ms);

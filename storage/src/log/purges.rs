@@ -20,7 +20,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use protocol::batch::Batch;
+use protocol::batch::{Batch, BatchHeader};
 
 use super::{Log, folder_name, next_serial};
 use crate::{
@@ -82,12 +82,17 @@ pub(super) struct MarksFile {
 #[doc(hidden)]
 pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
     for header in batches.iter().map(Batch::header) {
-        if start < header.base_offset || header.record_count <= header.last_offset_delta {
+        if start < header.base_offset || has_lost_records(header) {
             return Some(start);
         }
         start = header.next_offset();
     }
     None
+}
+
+/// Whether compaction has removed records from the batch. A control batch has only one, even if it spans a gap in a mirrored log.
+pub(super) fn has_lost_records(header: &BatchHeader) -> bool {
+    header.record_count <= if header.is_control() { 0 } else { header.last_offset_delta }
 }
 
 impl MarksFile {

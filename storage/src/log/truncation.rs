@@ -167,7 +167,7 @@ impl<'a> Truncation<'a> {
         folder.volume.lower_checkpoints(&log.name(), new_start)?;
         writer.count_truncation();
         let mut stale_snapshots = writer.snapshots_mut().forget_all();
-        if !producers.is_empty() {
+        if !producers.is_blank() {
             // The snapshot is written first, so that no crash leaves the new log without producer state. If the old log survives a crash,
             // recovery removes a snapshot beyond its end.
             writer.snapshots_mut().replace(folder, new_start, &producers.encode())?;

@@ -21,7 +21,7 @@ use crate::{
     config::LogSettings,
     error::Error,
     lock_order::RankedGuard,
-    producers::{ProducerTable, TransactionMarker},
+    producers::{ProducerControl, ProducerTable},
     segment::{ActiveSegment, Segment},
     tail_cache::CachedWrite,
 };
@@ -144,7 +144,7 @@ impl<'a> LogWriter<'a> {
     pub(super) fn write(
         &mut self,
         parts: &mut [IoSlice<'_>],
-        batches: &[(BatchHeader, Option<TransactionMarker>)],
+        batches: &[(BatchHeader, Option<ProducerControl>)],
         settings: &LogSettings,
         now: i64,
     ) -> Result<(), Error> {
@@ -165,8 +165,19 @@ impl<'a> LogWriter<'a> {
         }
 
         // The producer state is updated before readers can see the records, because a new transaction holds back the last stable offset.
-        for (header, marker) in batches.iter().filter(|(header, _)| header.has_producer()) {
-            self.apply_to_producers(header, marker.as_ref(), now)?;
+        let mut has_reset = false;
+        for (header, control) in batches {
+            if header.has_producer() {
+                self.apply_to_producers(header, *control, now)?;
+            } else if control.is_some() {
+                let producers = self.producers(now)?;
+                producers.apply_batch(header, *control, now);
+                log.producer_summary.note_loaded(producers);
+                has_reset = true;
+            }
+        }
+        if settings.is_mirrored {
+            self.expire_producers(now);
         }
 
         let mut begins_epoch = mem::take(&mut self.state.has_unwritten_epoch);
@@ -187,7 +198,8 @@ impl<'a> LogWriter<'a> {
         self.state.active.segment.note_written(start..end, settings);
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
-        if self.state.snapshots.is_due() {
+        // Apache Kafka and sordini 0.4.0 ignore a reset, so they must never have to replay one.
+        if has_reset || self.state.snapshots.is_due() {
             // The producer state is loaded for the snapshot. Even a log without producers needs one, or the next load would scan the log.
             self.producers(now)?;
             self.write_snapshot()?;
@@ -197,7 +209,7 @@ impl<'a> LogWriter<'a> {
 
     fn check_ascending(
         &self,
-        batches: &[(BatchHeader, Option<TransactionMarker>)],
+        batches: &[(BatchHeader, Option<ProducerControl>)],
     ) -> Result<(), Error> {
         let mut end = self.state.next_offset;
         for (header, _) in batches {
@@ -229,15 +241,15 @@ impl<'a> LogWriter<'a> {
     fn apply_to_producers(
         &mut self,
         header: &BatchHeader,
-        marker: Option<&TransactionMarker>,
+        control: Option<ProducerControl>,
         now: i64,
     ) -> Result<(), Error> {
         let summary = &self.log.producer_summary;
         let backlog = self.state.producers.backlog();
         let last_seen = backlog.and_then(|backlog| backlog.last_seen(header)).unwrap_or(now);
         let producers = self.producers(now)?;
-        let completed = producers.apply(header, header.base_offset, marker, last_seen);
-        producer_state::assert_applied(producers, header, marker.is_some());
+        let completed = producers.apply_batch(header, control, last_seen);
+        producer_state::assert_applied(producers, header, control.is_some());
         let oldest_open = producers.oldest_ongoing();
         summary.note_producer_count(producers);
         if let Some(completed) = completed
@@ -418,7 +430,10 @@ impl<'a> LogWriter<'a> {
 
     /// Removes the expired producers, and returns whether there were any.
     pub(super) fn expire_producers(&mut self, now: i64) -> bool {
-        let expiration_ms = self.log.settings().producer_id_expiration_ms;
+        let settings = self.log.settings();
+        // Zero would keep the producers whose timestamps lie in the future.
+        let expiration_ms =
+            if settings.is_mirrored { i64::MIN } else { settings.producer_id_expiration_ms };
         self.state.producers.expire(&self.log.producer_summary, expiration_ms, now)
     }
 

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Apache Kafka's part has only each producer's last batch, and not the time of its append. The trailer completes the state. Apache Kafka
-//! and earlier releases include it in the CRC, and read no further than their own part.
+//! and earlier releases include it in the CRC, and read no further than their own part. A state without producers has the
+//! trailer too, because its leader epoch tells whether a mirrored log is sealed.
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerTable};
 
@@ -40,7 +41,7 @@ impl ProducerTable {
             let first = producer.current_txn_first_offset.unwrap_or(-1);
             bytes.extend(first.to_be_bytes());
         }
-        if !self.by_id.is_empty() {
+        if !self.is_blank() {
             self.encode_trailer(&mut bytes);
         }
         let crc = crc32c::crc32c(&bytes[CRC_END..]);

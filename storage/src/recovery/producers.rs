@@ -15,7 +15,7 @@ use crate::{
     config::LogSettings,
     error::Error,
     files::{LogFolder, file_name, read_small},
-    producers::{ProducerTable, TransactionMarker},
+    producers::{ProducerControl, ProducerTable},
     segment::Segment,
 };
 
@@ -105,13 +105,13 @@ fn replay(
                 }
                 Err(err) => return Err(err),
             };
-            if !header.has_producer() || offsets.end <= header.last_offset() {
+            if offsets.end <= header.last_offset() {
                 continue;
             }
-            let marker = if header.is_control() {
+            let control = if header.is_control() {
                 let bytes = bytes::Bytes::copy_from_slice(walk.batch(at, header.size)?);
                 match Batch::parse(bytes) {
-                    Ok(batch) => TransactionMarker::of(&batch)?,
+                    Ok(batch) => ProducerControl::of(&batch)?,
                     Err(_) => {
                         skip_damage(walk)?;
                         continue;
@@ -120,7 +120,7 @@ fn replay(
             } else {
                 None
             };
-            let completed = producers.apply(&header, header.base_offset, marker.as_ref(), now);
+            let completed = producers.apply_batch(&header, control, now);
             if let Some(completed) = completed
                 && !completed.commit
             {

@@ -16,6 +16,7 @@ mod group_commit;
 mod idle;
 mod kafka;
 mod log;
+mod mirrors;
 mod model;
 mod readers;
 mod removal;

@@ -77,6 +77,11 @@ impl Log {
 
 #[doc(hidden)]
 impl Log {
+    /// Whether the log has the seal of the mirror's stop that began `leader_epoch`. It loads the producer state.
+    pub fn is_sealed_since(&self, leader_epoch: i32, now: i64) -> Result<bool, Error> {
+        Ok(self.writer()?.producers(now)?.is_sealed_since(leader_epoch))
+    }
+
     /// Whether [`Self::begin_backlog`] should precede these batches, because a batch below `end_offset` may bring back a producer that has
     /// expired on the leader.
     pub fn needs_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {

@@ -61,6 +61,18 @@ impl Log {
 
 #[doc(hidden)]
 impl Log {
+    /// Appends batches at their own offsets as the leader of a mirror: those of the source, and those of a seal. They get this leader
+    /// epoch, and no producer's sequence is checked.
+    pub fn append_mirrored(
+        &self,
+        batches: &[Batch],
+        leader_epoch: i32,
+        now: i64,
+    ) -> Result<LogAppendInfo, Error> {
+        let append = || Appender::new(self, now).append_as_mirror(batches, leader_epoch);
+        self.folder.volume.time_append(append)
+    }
+
     /// Whether the file system has room for these batches. `purpose` sets the limit for clients' records. Transaction markers and internal
     /// topics may fill the file system further.
     pub fn has_room_for(&self, batches: &[Batch], purpose: WritePurpose) -> bool {

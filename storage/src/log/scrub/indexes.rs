@@ -12,7 +12,7 @@ use crate::{
     error::Error,
     files::FileHandle,
     index::{IndexEntry, OffsetEntry, TimeEntry},
-    log::holes::SegmentEnd,
+    log::{holes::SegmentEnd, purges::has_lost_records},
     segment::{NO_TIMESTAMP, Segment},
 };
 
@@ -53,7 +53,7 @@ impl IndexCheck {
     pub(super) fn add(&mut self, position: u64, header: &BatchHeader) {
         let [first, last] =
             [header.base_offset, header.last_offset()].map(|offset| offset - self.base_offset);
-        if header.record_count <= header.last_offset_delta {
+        if has_lost_records(header) {
             self.last_gap_end = Some(header.next_offset());
         } else if self.next_offset < header.base_offset {
             self.last_gap_end = Some(header.base_offset);
