@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use protocol::batch::Batch;
+use protocol::{batch::Batch, records::control::ProducerReset};
 use storage::{
     aborted::AbortedTxn,
     index::{IndexEntry, OffsetEntry, TimeEntry},
@@ -47,8 +47,13 @@ impl Indexer {
 
     pub fn push(&mut self, batch: &Batch) {
         let header = batch.header();
-        if header.is_transactional() && self.known_end <= header.base_offset {
-            self.follow_transaction(batch);
+        if self.known_end <= header.base_offset {
+            if ProducerReset::of(batch).is_some() {
+                self.open.clear();
+                self.first_offsets.clear();
+            } else if header.is_transactional() {
+                self.follow_transaction(batch);
+            }
         }
         let relative_offset = i32::try_from(header.last_offset() - self.start_offset);
         if let (Ok(relative_offset), Ok(position)) = (relative_offset, i32::try_from(self.position))

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::{
     batch::{Batch, BatchError, BatchHeader, sequence_after},
     record::Record,
-    records::control::ControlRecord,
+    records::control::{ControlRecord, ProducerReset},
 };
 use security::escape::Escaped;
 
@@ -249,6 +249,11 @@ fn metadata(header: &BatchHeader, record: &Record) -> Result<String, Failure> {
 fn control(record: &Record) -> Result<String, Failure> {
     let key = record.key.clone().unwrap_or_default();
     let value = record.value.clone().unwrap_or_default();
+    match ProducerReset::decode(&key, &value) {
+        Some(ProducerReset::Seal) => return Ok(" producerReset: SEAL".to_owned()),
+        Some(ProducerReset::Gap) => return Ok(" producerReset: GAP".to_owned()),
+        None => (),
+    }
     let control = ControlRecord::decode(key, value);
     let control =
         control.map_err(|err| Failure::Refused(format!("At offset {}: {err}", record.offset)))?;
