@@ -16,6 +16,7 @@
 //! | `read.rs` | reads, and the offsets that bound them |
 //! | `leading.rs` | the followers and the ISR, DeleteRecords, handovers, a tiered log that has lost records |
 //! | `following.rs` | fetched batches, truncation |
+//! | `mirroring.rs` | the batches of another cluster, and the seal when their mirror stops |
 
 mod append;
 mod durable_start;
@@ -32,10 +33,13 @@ mod leader_purge;
 mod leadership;
 pub mod leading;
 pub mod marker;
+mod mirror_status;
+mod mirroring;
 mod read;
 pub mod readers;
 mod repair_state;
 mod role;
+mod seal;
 mod suspension;
 mod tiered_end;
 mod watermarks;
@@ -47,6 +51,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use cluster::NO_LEADER;
+use network::clock;
 use storage::{
     config::LogSettings,
     directory::Directory,
@@ -56,6 +61,7 @@ use storage::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::mirror_status::MirrorPhase;
 pub use self::{
     append::AppendedBatch,
     durable_start::checkpoint_start_offsets,
@@ -69,6 +75,7 @@ use self::{
     ended_transactions::EndedTransactions,
     flush_policy::FlushPolicy,
     leadership::LeadershipView,
+    mirror_status::MirrorStatus,
     readers::Event,
     repair_state::RepairState,
     role::{Role, RoleGuard, RoleLock},
@@ -77,7 +84,7 @@ use self::{
     watermarks::Watermarks,
 };
 #[doc(hidden)]
-pub use self::{leader_purge::LeaderPurge, tiered_end::LeaderEnd};
+pub use self::{leader_purge::LeaderPurge, mirroring::MirrorPosition, tiered_end::LeaderEnd};
 use crate::{admission::AdmissionRules, refused_batches::RefusedBatches};
 
 pub use crate::released::partition::*;
@@ -128,6 +135,7 @@ pub struct Partition {
     tiered_end: TieredEnd,
     repairs: RepairState,
     ended_transactions: EndedTransactions,
+    mirror: MirrorStatus,
     suspension: Suspension,
     /// The node stops, so no follower will fetch any more.
     is_replication_over: AtomicBool,
@@ -155,6 +163,7 @@ impl Partition {
             tiered_end: TieredEnd::default(),
             repairs: RepairState::default(),
             ended_transactions: EndedTransactions::default(),
+            mirror: MirrorStatus::new(),
             suspension: Suspension::default(),
             is_replication_over: AtomicBool::new(false),
             refused_batches: RankedMutex::default(),
@@ -297,8 +306,18 @@ impl Partition {
 impl Partition {
     /// Applies the partition's state from the cluster image, as the leader or as a follower. An outdated state is ignored.
     pub fn set_leadership(&self, leadership: Leadership, now: i64) {
+        self.set_leadership_in_phase(leadership, self.mirror.phase(), now);
+    }
+
+    /// Works like [`Self::set_leadership`]. A new leader epoch begins in the mirror's `phase`, which must be from the same image.
+    pub(crate) fn set_leadership_in_phase(
+        &self,
+        leadership: Leadership,
+        phase: MirrorPhase,
+        now: i64,
+    ) {
         let Ok(mut role) = self.lock() else { return };
-        if self.apply_leadership(&mut role, leadership, now) {
+        if self.apply_leadership(&mut role, leadership, phase, now) {
             drop(role);
             self.flush_if_required();
             // Requests that wait in an epoch that has ended must fail now.
@@ -310,8 +329,8 @@ impl Partition {
     #[doc(hidden)]
     pub fn set_settings(&self, settings: &PartitionSettings) {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
-        let Ok(role) = self.lock() else { return };
-        self.apply_settings(&role, settings);
+        let Ok(mut role) = self.lock() else { return };
+        self.apply_settings(&mut role, settings);
         drop(role);
         self.flush_if_required();
     }
@@ -327,7 +346,13 @@ impl Partition {
     }
 
     /// Applies `leadership` unless it is outdated or repeats the current one. Returns whether anything has changed.
-    fn apply_leadership(&self, role: &mut RoleGuard<'_>, leadership: Leadership, now: i64) -> bool {
+    fn apply_leadership(
+        &self,
+        role: &mut RoleGuard<'_>,
+        leadership: Leadership,
+        phase: MirrorPhase,
+        now: i64,
+    ) -> bool {
         let current = self.leadership();
         // A repeated decision must not end a proposed ISR change, which the controller may still accept.
         if leadership.is_older_than(&current) || leadership.is_same_decision(&current) {
@@ -335,11 +360,15 @@ impl Partition {
         }
         let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
         self.update_tiered_end(&current, &leadership);
+        if is_new_epoch {
+            self.apply_mirror_phase(role, phase);
+        }
         // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
         self.apply_role(role, &leadership, is_new_epoch, now);
         self.leadership.set(leadership);
         self.advance_watermarks(role);
         if is_new_epoch {
+            self.seal_as_leader(role, now);
             self.write_missing_markers(role, now);
         }
         true
@@ -374,15 +403,18 @@ impl Partition {
         }
     }
 
-    fn apply_settings(&self, role: &RoleGuard<'_>, settings: &PartitionSettings) {
+    fn apply_settings(&self, role: &mut RoleGuard<'_>, settings: &PartitionSettings) {
         self.rules.store(Arc::new(settings.rules.clone()));
-        self.log().set_settings(settings.log.clone());
+        let is_mirrored = self.is_mirroring();
+        self.log().set_settings(LogSettings { is_mirrored, ..settings.log.clone() });
         if settings.log.tiering.is_none() {
             self.tiered_end.confirm();
         }
         self.flush_policy.set(settings.log.flush_messages);
         self.leadership.set_min_isr(settings.min_insync_replicas);
         self.advance_watermarks(role);
+        // The end of tiering releases a log that was held.
+        self.seal_as_leader(role, clock::now());
     }
 }
 
@@ -411,13 +443,14 @@ impl Partition {
     pub(crate) fn unsuspend(
         &self,
         leadership: Leadership,
+        phase: MirrorPhase,
         settings: &PartitionSettings,
         is_hung: impl Fn() -> bool,
         now: i64,
     ) {
         let Some(mut role) = self.role.lock_unless(&is_hung) else { return };
-        self.apply_leadership(&mut role, leadership, now);
-        self.apply_settings(&role, settings);
+        self.apply_leadership(&mut role, leadership, phase, now);
+        self.apply_settings(&mut role, settings);
         self.suspension.end_unless(is_hung);
         drop(role);
         self.flush_if_required();
@@ -442,6 +475,8 @@ impl Partition {
 
     /// Applies retention as [`Self::apply_retention`] does, to a partition whose records below `copied_end` are in remote storage.
     pub fn apply_tiered_retention(&self, copied_end: i64, now: i64) -> Result<usize, StorageError> {
+        // A seal that has failed on a full disk may wait for a write that never comes.
+        self.seal_unless_sealed(now);
         let deleted_count = self.log().retain_copied(self.high_watermark(), copied_end, now)?;
         if 0 < deleted_count {
             self.watermarks.notify_readers(Event::Other);

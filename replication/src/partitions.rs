@@ -478,6 +478,7 @@ impl Partitions {
 
 #[cfg(test)]
 mod tests {
+    use cluster::mirrors::{Entry, MirrorState, MirroredTopic};
     use std::{sync::atomic::AtomicI64, time::Duration};
 
     use cluster::{METADATA_VERSION, ResourceKind};
@@ -563,6 +564,41 @@ mod tests {
         partition.append_marker(&MARKER, 0).unwrap();
         partitions.write_high_watermarks();
         assert_eq!(directory.checkpointed_high_watermark("t-1"), Some(1));
+    }
+
+    #[tokio::test]
+    async fn a_partition_gets_the_state_of_its_mirror_when_it_opens_and_with_each_epoch() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = followed_topic();
+        let mut apply = |state, partition_id, leader_epoch| {
+            let entry = MirroredTopic {
+                topic_id: TOPIC_ID,
+                name: "t".to_owned(),
+                mirror: "m".to_owned(),
+                source_topic_id: Uuid::from_u128(8),
+                started_at_ms: 0,
+                state,
+                marks: BTreeMap::new(),
+            };
+            let led = MetadataRecord::Partition(PartitionRecord {
+                leader: NODE,
+                leader_epoch,
+                partition_epoch: leader_epoch,
+                ..followed_partition(partition_id)
+            });
+            for record in [Entry::Topic(&entry).into(), led] {
+                image.replay(image.offset + 1, &record).expect("it fits");
+            }
+            partitions.apply(&Arc::new(image.clone()), 0);
+            let partition = partitions.partition("t", partition_id).expect("it is here");
+            (partition.is_mirroring(), partition.is_sealed(), partition.log().end_offset())
+        };
+        let stopped = MirrorState::Stopped { leader_epoch: 2, partition_count: 2, at_ms: 0 };
+        assert_eq!(apply(MirrorState::Mirroring, 0, 1), (true, false, 0));
+        assert_eq!(apply(stopped, 0, 2), (false, true, 1));
+        assert_eq!(apply(stopped, 1, 2), (false, true, 1), "a log that opens after the stop");
+        assert_eq!(apply(stopped, 2, 0), (false, true, 0), "a partition that is added after it");
     }
 
     #[tokio::test]

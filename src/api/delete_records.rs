@@ -6,6 +6,7 @@
 //!   before that has the deleted records again.
 //! - A topic that is only compacted keeps the newest record of each key for good: POLICY_VIOLATION. The
 //!   coordinators' topics are not for clients to cut, nor is `__remote_log_metadata` while it is [in use](super::common::guards).
+//! - A topic that a mirror copies gets INVALID_REQUEST. Its records are deleted when the source has deleted them.
 //! - The response is sent when all replicas on live brokers have the new log start offset on disk, or else with REQUEST_TIMED_OUT.
 //! - The files go when whole segments are below the new start, at the next round of retention.
 

@@ -10,6 +10,7 @@
 //! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
 //! - No batch of an idempotent producer overtakes one that was refused: see [`producer_order`].
 //! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
+//! - A topic that a mirror copies gets INVALID_REQUEST with a message.
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //!
 //! The response depends on `acks`:

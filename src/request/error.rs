@@ -26,6 +26,9 @@ const FETCH_STORAGE_ERRORS: i16 = 6;
 const NO_ROOM: &str =
     "The broker's disk for this partition is full. Writes resume when space is freed.";
 
+const MIRRORED: &str = "The topic is a read-only copy of a topic in another cluster. It takes writes after \
+                        `sordini cluster-mirrors --stop`.";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// `acks` is neither 0, 1 nor -1.
@@ -255,6 +258,7 @@ impl Error {
                 C::Setup(_) | C::Corrupt(_) => ErrorCode::UnknownServerError,
                 C::Storage(_) | C::Io { .. } => ErrorCode::KafkaStorageError,
             },
+            Self::Partition(err) if err.kind() == ErrorClass::Mirrored => ErrorCode::InvalidRequest,
             Self::Partition(err) => match err {
                 P::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
                 P::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
@@ -410,6 +414,7 @@ impl Error {
                 | BatchRefusal::TooLarge { .. } => None,
             },
             _ if self.kind() == ErrorClass::NoRoom => Some(NO_ROOM.into()),
+            _ if self.kind() == ErrorClass::Mirrored => Some(MIRRORED.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
             Self::SchemaViolations(_)

@@ -70,10 +70,14 @@ impl Partition {
         )
     }
 
-    /// Appends a transaction marker as the leader.
+    /// Appends a transaction marker as the leader. A partition that mirrors acknowledges the marker, and appends nothing.
     pub fn append_marker(&self, marker: &TxnMarker, now: i64) -> Result<AppendedBatch, Error> {
         let (batch, origin) = marker.batch(now);
-        self.append_batch(&mut self.lock()?, &batch, origin, true, None, now)
+        let mut role = self.lock()?;
+        if self.is_mirroring() {
+            return self.skipped_marker();
+        }
+        self.append_batch(&mut role, &batch, origin, true, None, now)
     }
 
     /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
@@ -100,8 +104,9 @@ impl Partition {
         now: i64,
     ) -> Result<VerificationGuard, Error> {
         // The lock keeps a move between directories from replacing the log meanwhile.
-        let _role = self.lock()?;
+        let mut role = self.lock()?;
         self.check_leader()?;
+        self.prepare_for_producer(&mut role, now)?;
         Ok(self.log().verification_guard(producer_id, epoch, supports_epoch_bump, now)?)
     }
 
@@ -113,8 +118,9 @@ impl Partition {
         supports_epoch_bump: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
-        let _role = self.lock()?;
+        let mut role = self.lock()?;
         self.check_leader()?;
+        self.prepare_for_producer(&mut role, now)?;
         Ok(self.log().start_verification(header, supports_epoch_bump, now)?)
     }
 
@@ -133,11 +139,9 @@ impl Partition {
         now: i64,
     ) -> Result<AppendedBatch, Error> {
         let leadership = self.check_leader()?;
-        if acks_all && leadership.is_under_min_isr() {
-            return Err(Error::NotEnoughReplicas {
-                in_sync: leadership.isr.len(),
-                required: leadership.effective_min_isr(),
-            });
+        self.prepare_for_producer(role, now)?;
+        if acks_all {
+            leadership.check_min_isr()?;
         }
         let location = self.location.load();
         let log = &location.log;

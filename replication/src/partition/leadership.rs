@@ -35,6 +35,15 @@ impl Leadership {
         self.isr.len() < self.effective_min_isr()
     }
 
+    /// Fails if the ISR is too small for a write with `acks=all`.
+    pub(super) fn check_min_isr(&self) -> Result<(), Error> {
+        if self.is_under_min_isr() {
+            let required = self.effective_min_isr();
+            return Err(Error::NotEnoughReplicas { in_sync: self.isr.len(), required });
+        }
+        Ok(())
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.leader_epoch == CLOSED
     }

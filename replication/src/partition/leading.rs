@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Instant};
 
 use cluster::EndedTransaction;
 use controller::decisions::isr::Member;
+use network::clock;
 use storage::{error::Error as StorageError, log::LogState};
 use tracing::error;
 
@@ -181,6 +182,9 @@ impl Partition {
     pub fn delete_records(&self, before: i64) -> Result<i64, Error> {
         let _role = self.lock()?;
         self.check_leader()?;
+        if self.is_mirroring() {
+            return Err(StorageError::mirrored().into());
+        }
         let high_watermark = self.watermarks.high();
         let before = if before == -1 { high_watermark } else { before };
         let location = self.location.load();
@@ -301,16 +305,18 @@ impl Partition {
     /// Lets the leader serve requests, although the log's end may be unconfirmed.
     pub fn release_hold(&self) {
         self.tiered_end.release();
+        self.seal_unless_sealed(clock::now());
     }
 
     /// Records that remote storage reaches no further than the log, and lets the leader serve requests.
     pub fn confirm_tiered_end(&self) {
         self.tiered_end.confirm();
+        self.seal_unless_sealed(clock::now());
     }
 
     /// Empties the log, so that it continues after the remote records, at `state.offset`. Its start offset becomes `start`, and its
     /// segments are kept as `.cut` files. Transactions that are open at `state.offset` are aborted, because their markers are lost. Returns
-    /// the number of those transactions. Waits for the disk.
+    /// the number of those transactions. A mirror aborts none, because it copies the markers again. Waits for the disk.
     ///
     /// # Errors
     /// Returns [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still returns `expected`.
@@ -334,7 +340,10 @@ impl Partition {
         self.apply_role(&mut role, &self.leadership(), true, now);
         self.advance_watermarks(&role);
         let aborted_count = self.end_open_transactions(&mut role, |_, _| Some(false), now)?;
-        self.confirm_tiered_end();
+        self.tiered_end.confirm();
+        // The seal may have been among the lost records.
+        self.mirror.begin_epoch(self.mirror.phase());
+        self.seal_as_leader(&mut role, now);
         drop(role);
         self.flush_if_required();
         self.wake();
@@ -376,26 +385,22 @@ impl Partition {
     }
 
     /// Writes a marker for each open transaction, and returns the number of markers. `is_committed` gets the producer id and the
-    /// transaction's first offset, and returns `None` to leave the transaction open.
+    /// transaction's first offset, and returns `None` to leave the transaction open. A mirror's transactions are its source's to end.
     fn end_open_transactions(
         &self,
         role: &mut RoleGuard<'_>,
         is_committed: impl Fn(i64, i64) -> Option<bool>,
         now: i64,
     ) -> Result<usize, Error> {
+        if self.is_mirroring() {
+            return Ok(0);
+        }
         let log = self.log();
         let mut marker_count = 0;
         for (producer_id, producer) in log.producers(now)? {
             let Some(first_offset) = producer.current_txn_first_offset else { continue };
             let Some(commit) = is_committed(producer_id, first_offset) else { continue };
-            let marker = TxnMarker {
-                producer_id,
-                producer_epoch: producer.epoch,
-                commit,
-                coordinator_epoch: producer.coordinator_epoch.max(0),
-                transaction_version: 0,
-            };
-            let (batch, origin) = marker.batch(now);
+            let (batch, origin) = TxnMarker::ending(producer_id, &producer, commit).batch(now);
             log.append_from(&batch, self.leadership().leader_epoch, origin, now)?;
             self.publish_append(role, now);
             marker_count += 1;

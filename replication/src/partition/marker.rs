@@ -4,7 +4,7 @@ use protocol::{
     batch::{Batch, BatchBuilder},
     records::control::{ControlRecord, EndTxnMarker},
 };
-use storage::producers::AppendOrigin;
+use storage::producers::{AppendOrigin, ProducerStateEntry};
 
 pub use crate::released::partition_marker::*;
 
@@ -23,19 +23,35 @@ pub struct TxnMarker {
 impl TxnMarker {
     /// Returns the control batch, and the origin with which it is appended.
     pub fn batch(&self, now: i64) -> (Batch, AppendOrigin) {
+        let origin = AppendOrigin::Coordinator { transaction_version: self.transaction_version };
+        (self.batch_at(0, now), origin)
+    }
+
+    /// Returns the marker with which a leader ends a producer's open transaction by itself.
+    pub(super) fn ending(producer_id: i64, producer: &ProducerStateEntry, commit: bool) -> Self {
+        Self {
+            producer_id,
+            producer_epoch: producer.epoch,
+            commit,
+            coordinator_epoch: producer.coordinator_epoch.max(0),
+            transaction_version: 0,
+        }
+    }
+
+    pub(super) fn batch_at(&self, offset: i64, timestamp: i64) -> Batch {
         let marker = EndTxnMarker { coordinator_epoch: self.coordinator_epoch };
         let record =
             if self.commit { ControlRecord::Commit(marker) } else { ControlRecord::Abort(marker) };
         let (key, value) = record.encode();
         let mut batch = BatchBuilder::new()
+            .base_offset(offset)
             .producer(self.producer_id, self.producer_epoch, -1)
             .transactional()
             .control();
-        batch.push(now, Some(&key), Some(&value), &[]);
+        batch.push(timestamp, Some(&key), Some(&value), &[]);
         let Some(batch) = batch.build() else {
             unreachable!("a marker is a few dozen bytes");
         };
-        let origin = AppendOrigin::Coordinator { transaction_version: self.transaction_version };
-        (batch, origin)
+        batch
     }
 }

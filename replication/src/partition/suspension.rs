@@ -87,7 +87,8 @@ mod tests {
         });
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
 
-        partition.unsuspend(leadership(NODE + 1, 4), &settings(&partition), || false, 0);
+        let phase = crate::partition::MirrorPhase::Unmirrored;
+        partition.unsuspend(leadership(NODE + 1, 4), phase, &settings(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();
         assert!(matches!(refused, Error::NotLeader { epoch: 4, .. }));
     }

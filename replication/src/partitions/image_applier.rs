@@ -30,7 +30,7 @@ use super::{
     tiered,
     unclaimed_logs::UnclaimedLogs,
 };
-use crate::partition::{Partition, PartitionName};
+use crate::partition::{MirrorPhase, Partition, PartitionName};
 
 const LOG: &str = "sordini_replication::partitions::applying";
 
@@ -427,6 +427,7 @@ impl<'a> ImageApplication<'a> {
                     new_directory,
                     settings: settings.clone(),
                     leadership: leadership(info, &settings),
+                    mirror_phase: MirrorPhase::of(image, topic.id, index),
                     ended_transactions: image.ended_transactions(topic.id, index),
                     has_remote_storage: *has_remote_storage,
                 });

@@ -12,7 +12,9 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{deleted_logs::PendingRemoval, replica_table::ReplicaState};
-use crate::partition::{Leadership, LogLocation, Partition, PartitionName, PartitionSettings};
+use crate::partition::{
+    Leadership, LogLocation, MirrorPhase, Partition, PartitionName, PartitionSettings,
+};
 
 const LOG: &str = "sordini_replication::partitions::opening";
 
@@ -25,6 +27,7 @@ pub(super) struct LogOpening {
     pub(super) new_directory: Option<Arc<Directory>>,
     pub(super) settings: PartitionSettings,
     pub(super) leadership: Leadership,
+    pub(super) mirror_phase: MirrorPhase,
     /// This broker has seen the partition's creation, so the partition has no earlier records.
     pub(super) is_new: bool,
     pub(super) ended_transactions: Vec<EndedTransaction>,
@@ -83,6 +86,7 @@ impl LogOpening {
                 if !is_new {
                     partition.hold_if_tiered(found_in.is_empty());
                 }
+                partition.open_in_mirror_phase(self.mirror_phase, now);
                 partition.end_transactions_after_undelete(ended_transactions, now);
                 ReplicaState::Online(Arc::new(partition))
             }

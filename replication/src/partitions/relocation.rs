@@ -361,6 +361,10 @@ fn copy_chunk(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         Err(err) => Err(err),
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {
+            // A mirror may have stopped before these batches were written. The copy must then remember their producers.
+            if copy.settings().is_mirrored != original.settings().is_mirrored {
+                copy.set_settings((*original.settings()).clone());
+            }
             if copy.needs_backlog(&batches, end, now) {
                 copy.begin_backlog(Some(&original.clone_producer_table(now)?), end)?;
             }

@@ -13,7 +13,7 @@ use super::{
     replica_table::{ReplicaState, ReplicaTable},
 };
 use crate::{
-    partition::{Leadership, Partition, PartitionSettings},
+    partition::{Leadership, MirrorPhase, Partition, PartitionSettings},
     replica::fetchers::Fetchers,
 };
 
@@ -93,6 +93,7 @@ impl ReplicaRoles {
                     self.note.prepare_for(name.topic_id, &settings);
                     partition.unsuspend(
                         leadership(info, &settings),
+                        MirrorPhase::of(&image, name.topic_id, name.index),
                         &settings,
                         || is_hung(partition),
                         now,
@@ -152,7 +153,8 @@ impl ReplicaRoles {
                 let Some(partition) = local.state(index).and_then(ReplicaState::partition) else {
                     continue;
                 };
-                partition.set_leadership(leadership(info, &settings), now);
+                let phase = MirrorPhase::of(image, topic.id, index);
+                partition.set_leadership_in_phase(leadership(info, &settings), phase, now);
                 if !info.last_known_eligible_leader_replicas.is_empty() {
                     partition.record_power_loss(&info.last_known_eligible_leader_replicas);
                 }
