@@ -1,6 +1,6 @@
 //! The registry's state: the result of replaying `_schemas` (pure).
 //!
-//! Only [`State::replay`] changes it. Its maps are persistent, so a node publishes a snapshot by cloning it.
+//! Only [`State::replay`] and `skip_ids` change it. Its maps are persistent, so a node publishes a snapshot by cloning it.
 
 mod cache;
 mod map;
@@ -31,6 +31,9 @@ use crate::{
     source::Invalid,
 };
 
+/// More ids than a source hands out during the lag of its mirror.
+const SKIPPED_ID_COUNT: i32 = 10_000;
+
 /// A clone takes constant time.
 #[derive(Clone, Default)]
 pub struct State {
@@ -42,6 +45,8 @@ pub struct State {
     referrers: Map<Arc<str>, Map<i32, Set<Id>>>,
     /// Retired ids that have no record of their own yet, so that compaction would forget them.
     unrecorded: Map<Id, Uuid>,
+    /// No context hands out an id up to this one. See [`State::skip_ids`].
+    highest_skipped_id: i32,
     counts: Counts,
     cache: Arc<Cache>,
 }
@@ -147,6 +152,15 @@ struct Registration {
 impl State {
     pub fn counts(&self) -> Counts {
         self.counts
+    }
+
+    /// Replays the end of a mirror's copy. Records of other topics may have arrived without their schemas, and no other schema may get
+    /// their ids. That includes the ids of a context that has not arrived.
+    #[doc(hidden)]
+    pub fn skip_ids(&mut self) {
+        let highest_ids = self.contexts.values().map(|it| it.highest_id);
+        let highest = highest_ids.fold(self.highest_skipped_id, i32::max);
+        self.highest_skipped_id = highest.saturating_add(SKIPPED_ID_COUNT);
     }
 
     /// The schema of an id in the context of `subject`. Soft-deleted versions count.
@@ -259,9 +273,9 @@ impl State {
         self.contexts.get(context).is_some_and(|it| it.has_record)
     }
 
-    /// 0 if the context never had an id.
+    /// New ids are above this one. It is 0 if the context never had an id, and none were skipped.
     pub(crate) fn highest_id(&self, context: &str) -> i32 {
-        self.contexts.get(context).map_or(0, |it| it.highest_id)
+        self.contexts.get(context).map_or(0, |it| it.highest_id).max(self.highest_skipped_id)
     }
 
     pub(crate) fn schema(&self, context: &str, id: i32) -> Option<&Arc<StoredSchema>> {

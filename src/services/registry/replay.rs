@@ -7,7 +7,7 @@ use std::{
 
 use coordinator::batches::DECOMPRESSED_MAX;
 use network::task;
-use protocol::{batch::Batch, error::ErrorCode};
+use protocol::{batch::Batch, error::ErrorCode, records::control::ProducerReset};
 use registry::state::ReplayOutcome;
 use replication::partition::ReadSource;
 use tokio::time::{sleep, timeout_at};
@@ -218,6 +218,9 @@ impl Snapshot {
         let next = self.next_offset;
         self.next_offset = next.max(header.last_offset() + 1);
         if header.is_control() {
+            if next <= header.base_offset && ProducerReset::of(batch) == Some(ProducerReset::Seal) {
+                self.state.skip_ids();
+            }
             return;
         }
         // Clients can write to this topic, so a batch may decompress to more than this process has.

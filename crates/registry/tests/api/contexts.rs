@@ -12,6 +12,17 @@ fn with_three_contexts() -> Registry {
 }
 
 #[test]
+fn after_a_failover_no_context_hands_out_an_id_that_the_source_may_have_used() {
+    let mut registry = with_three_contexts();
+    registry.state.skip_ids();
+    assert_eq!(registry.register("same", &avro("\"int\"")), Ok((1, 1)));
+    assert_eq!(registry.register("new", &avro("\"float\"")), Ok((10_002, 1)));
+    assert_eq!(registry.register(":.unseen:a", &avro("\"int\"")), Ok((10_002, 1)));
+    registry.state.skip_ids();
+    assert_eq!(registry.register(":.c:new", &avro("\"int\"")), Ok((20_003, 1)));
+}
+
+#[test]
 fn lists_are_of_one_context_or_of_all() {
     let mut registry = with_three_contexts();
     registry.check(
