@@ -3,6 +3,7 @@
 //! The controller's decisions come back by the metadata log alone, so both cases end in the same images. A request is sent again, to
 //! whichever controller is active then, until its timeout.
 
+mod mirrors;
 mod request;
 
 use std::{

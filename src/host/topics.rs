@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster::{ClusterImage, ResourceKind};
 use controller::{
-    decisions::topics::NewTopic,
+    decisions::{mirrors, topics::NewTopic},
     error::{Error, Reason, Refusal},
 };
 use futures_util::FutureExt;
@@ -33,7 +33,7 @@ impl Host {
         topics: Vec<NewTopic>,
         caller: &Caller,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        let created = self.link.create_topics(topics.clone()).await;
+        let created = Box::pin(self.create_unless_mirrored(&topics)).await;
         for (at, topic) in topics.iter().enumerate() {
             let outcome = match created.as_ref().map(|outcomes| outcomes.get(at)) {
                 Ok(Some(Ok(()))) => Outcome::Succeeded,
@@ -57,6 +57,27 @@ impl Host {
             }
         }
         created
+    }
+
+    /// Refuses the names that a mirror is about to copy, and creates the other topics.
+    async fn create_unless_mirrored(
+        &self,
+        topics: &[NewTopic],
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        let image = self.image();
+        let check = |it: &NewTopic| mirrors::check_not_selected(&image, &it.name);
+        let checks = Vec::from_iter(topics.iter().map(check));
+        let allowed = topics.iter().zip(&checks).filter(|(_, check)| check.is_ok());
+        let allowed = Vec::from_iter(allowed.map(|(topic, _)| topic.clone()));
+        if allowed.is_empty() {
+            return Ok(checks);
+        }
+        let mut created = self.link.create_topics(allowed).await?.into_iter();
+        let outcome = |check| match check {
+            Ok(()) => created.next(),
+            refused => Some(refused),
+        };
+        Ok(checks.into_iter().map_while(outcome).collect())
     }
 
     /// Creates a topic that a service needs. The caller finds out from the image whether it exists.

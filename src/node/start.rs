@@ -337,6 +337,7 @@ fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
     features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
     features.insert(handovers::FEATURE.to_owned(), (0, 1));
+    features.insert(cluster::mirrors::FEATURE.to_owned(), (0, 1));
     if directories.iter().any(|it| it.ignores_case()) {
         features.insert(topics::IGNORES_CASE.to_owned(), (0, 1));
     }

@@ -65,6 +65,7 @@ fn is_controller_request(request: &DecodedRequest) -> bool {
         }
         RequestBody::Codec(Req::CreateTopics(req)) => {
             !api::create_topics::undelete::is_undelete_request(req)
+                && !api::create_topics::is_mirror_request(req)
         }
         _ => versions::PASSED_ON.contains(&request.header.api_key),
     }

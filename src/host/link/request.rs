@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
     EnvelopeRequest, TopicName, create_topics_response::CreatableTopicResult,
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 
 use crate::{
     api::{
@@ -58,6 +58,9 @@ impl HandOver for AlterPartitionRequest {
 
 impl HandOver for CreateTopicsRequest {
     async fn hand_over(self, controller: &ActiveController) -> Self::Response {
+        if let Some(change) = self.unknown_tagged_fields.get(&tag::MIRROR_CHANGE) {
+            return create_topics::mirror_change::serve(controller.decisions(), change).await;
+        }
         let new = self.topics.iter().map(create_topics::new_topic).collect();
         let topics = self.topics.iter().map(|topic| &topic.name);
         let results = match controller.decisions().create_topics(new, false).await {
