@@ -47,8 +47,10 @@ pub struct Settings {
     /// `security.protocol=SSL` or `SASL_SSL`
     is_encrypted: bool,
     /// `ssl.*`, as they were written.
-    tls: BTreeMap<String, String>,
+    tls: BTreeMap<String, Secret>,
     sasl: SaslSettings,
+    /// The settings come from a request, so nothing of this process may complete them.
+    is_isolated: bool,
     pub api_timeout: Duration,
     pub request_timeout: Duration,
     pub connect_timeout: Duration,
@@ -70,6 +72,7 @@ impl Settings {
             is_encrypted: false,
             tls: BTreeMap::new(),
             sasl: SaslSettings::default(),
+            is_isolated: false,
             api_timeout: API_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
             connect_timeout: CONNECT_TIMEOUT,
@@ -78,6 +81,11 @@ impl Settings {
             receive_buffer_size: None,
             doubtful: BTreeSet::new(),
         }
+    }
+
+    /// Settings that use neither the JAAS file, nor the Kerberos tickets, nor the system properties of this process.
+    pub(crate) fn isolated(client_id: &str) -> Settings {
+        Settings { is_isolated: true, ..Settings::new(client_id) }
     }
 
     /// Reads a file of client configuration. Keys that have no effect here are ignored, except those that demand a protection
@@ -106,7 +114,7 @@ impl Settings {
 
     /// The SASL account, if the protocol has one.
     pub(crate) fn account(&self) -> Result<Option<SaslCredentials>, Error> {
-        self.sasl.credentials(&|_| ())
+        self.sasl.credentials(self.is_isolated, &|_| ())
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
@@ -117,7 +125,7 @@ impl Settings {
     fn security_noting(&self, used: &dyn Fn(&str)) -> Result<ConnectionSecurity, Error> {
         Ok(ConnectionSecurity {
             tls: self.tls(used)?.map(Arc::new),
-            login: self.sasl.credentials(used)?.map(Arc::new), // A released name.
+            login: self.sasl.credentials(self.is_isolated, used)?.map(Arc::new), // A released name.
         })
     }
 
@@ -155,7 +163,7 @@ impl Settings {
                 };
             }
             _ if key.starts_with("ssl.") || key.starts_with("sordini.ssl.") => {
-                self.tls.insert(key.to_owned(), value.trim().to_owned());
+                self.tls.insert(key.to_owned(), Secret::new(value.trim()));
             }
             "sasl.mechanism" | "sasl.mechanisms" => {
                 self.sasl.mechanism = Some(value.trim().to_owned());
@@ -179,12 +187,16 @@ impl Settings {
         }
         let value = |key| {
             used(key);
-            let value = self.tls.get(key)?.clone();
+            let value = self.tls.get(key)?.reveal().to_owned();
             // Nothing at all turns the check of host names off.
             let means_something = key == "ssl.endpoint.identification.algorithm";
             (means_something || !value.is_empty()).then_some(value)
         };
-        let default = tls::DefaultTrust::read(config::java_property);
+        let default = if self.is_isolated {
+            tls::DefaultTrust::default()
+        } else {
+            tls::DefaultTrust::read(config::java_property)
+        };
         tls::Settings::read(value)
             .and_then(|own| tls::Client::open(own.or_trusting(&default)))
             .map(Some)
@@ -194,9 +206,13 @@ impl Settings {
 
 impl SaslSettings {
     /// The login module in `sasl.jaas.config`. If the settings have no credentials at all, that of the JAAS file.
-    fn entry(&self, mechanism: Mechanism) -> Result<Option<jaas::Entry>, String> {
+    fn entry(
+        &self,
+        mechanism: Mechanism,
+        is_isolated: bool,
+    ) -> Result<Option<jaas::Entry>, String> {
         let Some(text) = &self.jaas else {
-            let file = JaasFile::of_process().filter(|_| self.user.is_none());
+            let file = (!is_isolated && self.user.is_none()).then(JaasFile::of_process).flatten();
             return file.map(|file| file.of_client(mechanism)).transpose();
         };
         match jaas::parse(text.reveal()) {
@@ -209,7 +225,11 @@ impl SaslSettings {
     }
 
     /// The tool's credentials, configured as for Java clients or as for librdkafka.
-    fn credentials(&self, used: &dyn Fn(&str)) -> Result<Option<SaslCredentials>, Error> {
+    fn credentials(
+        &self,
+        is_isolated: bool,
+        used: &dyn Fn(&str),
+    ) -> Result<Option<SaslCredentials>, Error> {
         let wrong = |why: String| Err(Error::Setting(why));
         if !self.uses_sasl {
             return Ok(None);
@@ -218,14 +238,22 @@ impl SaslSettings {
         used("sasl.mechanisms");
         // Kafka's default.
         let name = self.mechanism.as_deref().unwrap_or("GSSAPI");
-        let Some(mechanism) = Mechanism::parse(name) else {
+        let mechanism = Mechanism::parse(name);
+        if is_isolated
+            && matches!(mechanism, None | Some(Mechanism::Gssapi | Mechanism::OAuthBearer))
+        {
+            return wrong(format!(
+                "sasl.mechanism is {name}, and must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
+            ));
+        }
+        let Some(mechanism) = mechanism else {
             let all = Mechanism::ALL.map(Mechanism::name).join(", ");
             return wrong(format!("sasl.mechanism is {name}, and these tools know {all}"));
         };
         if mechanism == Mechanism::Gssapi {
             used("sasl.kerberos.service.name");
         }
-        if let Some(entry) = self.entry(mechanism).map_err(Error::Setting)? {
+        if let Some(entry) = self.entry(mechanism, is_isolated).map_err(Error::Setting)? {
             used("sasl.jaas.config");
             let credentials = match mechanism {
                 Mechanism::Gssapi => {

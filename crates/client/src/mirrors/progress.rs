@@ -1,0 +1,39 @@
+//! The progress of one partition of a copy, as its leader reports it.
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Everything that concerns the source counts from the start of `leader_epoch`, because a leader keeps it only in memory.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionProgress {
+    /// The id of the copy, which is not that of the source's topic.
+    pub topic_id: Uuid,
+    pub index: i32,
+    pub leader_epoch: i32,
+    pub start_offset: i64,
+    pub high_watermark: i64,
+    pub last_stable_offset: i64,
+    pub end_offset: i64,
+    /// From the source's last response. It is unknown while the source does not respond.
+    pub source_high_watermark: Option<i64>,
+    /// The source's leader epoch in which the last batch was last compared and found equal.
+    pub compared_epoch: Option<i32>,
+    /// How often records were missing from what the source sent, because it had deleted or compacted them. It includes all gaps below
+    /// `end_offset`.
+    pub gap_count: u64,
+    /// The offsets that the source had deleted before they were copied. Those before the first record of a copy do not count.
+    pub missed_offsets: u64,
+    /// The topic is stopped, and the seal is in the log.
+    pub is_sealed: bool,
+    /// In a stopped topic, the offset at which the copied records end and the seal begins.
+    pub copied_end_offset: Option<i64>,
+    /// Why the partition is not being copied.
+    pub error: Option<String>,
+}
+
+impl PartitionProgress {
+    /// The offsets that the source has committed and the copy has not.
+    pub fn lag(&self) -> Option<i64> {
+        self.source_high_watermark.map(|it| it.saturating_sub(self.high_watermark).max(0))
+    }
+}
