@@ -6,6 +6,7 @@
 pub(crate) mod activity;
 pub(crate) mod coordinators;
 pub(crate) mod disks;
+pub(crate) mod mirrors;
 pub(crate) mod registry;
 mod scrub;
 pub(crate) mod share;
@@ -22,6 +23,7 @@ use self::{
     activity::{events::Events, history::History, last_states::LastStates},
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     disks::Disks,
+    mirrors::Mirrors,
     registry::Registry,
     scrub::Scrub,
     share::Shares,
@@ -46,6 +48,7 @@ pub(crate) struct Services {
     pub(crate) shares: Arc<Shares>,
     pub(crate) tiering: Option<Tiering>,
     pub(crate) undelete: Undelete,
+    pub(crate) mirrors: Mirrors,
     pub(crate) disks: Disks,
     pub(crate) scrub: Scrub,
     pub(crate) registry: Registry,
@@ -70,6 +73,7 @@ impl Services {
         Self {
             host: Arc::clone(host),
             transactions: Transactions::new(host, &groups),
+            mirrors: Mirrors::new(host, &groups, &shares),
             groups,
             group_stats,
             regex_resolver,

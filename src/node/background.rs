@@ -65,6 +65,8 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
             last_states::share_regularly(&broker.services).await
         }),
         broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),
+        broker.spawn_until_stop(|broker| async move { broker.services.mirrors.copy().await }),
+        broker.spawn_until_stop(|broker| async move { broker.services.mirrors.run_rounds().await }),
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(scrub(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
