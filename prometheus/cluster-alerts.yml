@@ -195,3 +195,15 @@ groups:
           description: >-
             `sordini balance --describe` names each obstacle with its partitions.
           runbook: docs/alerts.md#balancerisblocked
+
+      # Only one broker reports a mirror's age. The range spans the move to another.
+      - alert: MirrorFallsBehind
+        expr: max by (namespace, job, service, mirror) (max_over_time(sordini_mirror_recovery_point_age_seconds{}[2m])) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The recovery point of mirror {{ $labels.mirror }} in {{ $labels.job }} is {{ $value | humanizeDuration }} old."
+          description: >-
+            A failover now would lose or repeat the work of that time. `sordini cluster-mirrors --describe` says what holds the point back.
+          runbook: docs/alerts.md#mirrorfallsbehind

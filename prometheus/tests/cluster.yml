@@ -414,3 +414,19 @@ tests:
         exp_samples:
           - labels: '{alertname="BalancerIsBlocked", severity="warning", job="a"}'
             value: 1
+
+  - name: an old recovery point fires across a move to another broker, and a short delay does not
+    interval: 1m
+    input_series:
+      - series: sordini_mirror_recovery_point_age_seconds{job="a", mirror="east", instance="n1"}
+        values: '0+60x8 stale'
+      - series: sordini_mirror_recovery_point_age_seconds{job="a", mirror="east", instance="n2"}
+        values: '_x10 600+60x5'
+      - series: sordini_mirror_recovery_point_age_seconds{job="a", mirror="west", instance="n1"}
+        values: '0+60x6 2x8'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - labels: '{alertname="MirrorFallsBehind", severity="warning", job="a", mirror="east"}'
+            value: 1

@@ -478,6 +478,15 @@ metrics! {
     SCRUB_LAST_PASS = "sordini_scrub_last_pass_timestamp_seconds", Gauge, Seconds;
         "When the scrub last finished a pass over a log directory; 0 if it never has.";
 
+    MIRROR_LAG = "sordini_mirror_lag", Gauge, Count;
+        "The offsets that the source has committed and the copy has not. It is absent while the source's end is unknown.";
+    MIRROR_MISSED_OFFSETS = "sordini_mirror_missed_offsets_total", Counter, Count;
+        "The offsets that the source had deleted before they were copied. Each leader epoch counts from 0.";
+    MIRROR_TROUBLED_PARTITIONS = "sordini_mirror_troubled_partitions", Gauge, Count;
+        "The copies that this broker leads and that are marked as failed or incomplete, or else are retrying after an error.";
+    MIRROR_RECOVERY_POINT_AGE = "sordini_mirror_recovery_point_age_seconds", Gauge, Seconds;
+        "The time since the recovery point, or since the start of a mirror that has none yet. One broker reports it.";
+
     LOG_DIRECTORY_HUNG = "sordini_log_directory_hung", Gauge, Count;
         "1 while writes to a log directory or to the metadata directory do not return, 0 otherwise.";
     LONGEST_APPEND = "sordini_log_append_max_seconds", Gauge, Seconds;

@@ -6,6 +6,7 @@ mod exporter;
 mod fetchers;
 mod groups;
 mod label;
+mod mirrors;
 mod quorum;
 mod quotas;
 mod registry;
@@ -85,6 +86,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     scrape_partitions(broker, to);
     scrape_cleaner(broker, to);
     scrub::scrape(broker, to);
+    mirrors::scrape(broker, to);
     cluster::scrape(broker, to);
     exporter::scrape(broker, to);
     if let Some(authorization) = broker.authorization() {
