@@ -41,6 +41,9 @@ use crate::stream::{Caller, ConnectError, Stream};
 /// The size, in bytes, of the largest response that is accepted. Memory for a response is allocated only as its bytes arrive.
 const RESPONSE_SIZE_MAX: usize = 256 << 20;
 
+/// How many requests are written before their responses are read. They must fit the sockets' buffers, or both sides could block in a write.
+const WINDOW_REQUEST_COUNT: usize = 64;
+
 /// The version of the first ApiVersions request. From version 4 on, the response lists all of the peer's features. Up to version 3 it omits
 /// those that may be at level 0.
 const API_VERSIONS_VERSION: i16 = 4;
@@ -211,6 +214,40 @@ impl Peer {
         let header_version = R::key().response_header_version(version);
         let body = self.exchange(frame, R::key(), header_version, timeout).await?;
         self.decode::<R>(body, version)
+    }
+
+    /// Like [`Self::call`] for each request, with one round trip for many of them. Together the responses may be as large as one may be.
+    /// A relay does not support it.
+    #[doc(hidden)]
+    pub async fn call_each<R: Message>(
+        &mut self,
+        version: i16,
+        requests: &[R],
+        timeout: Duration,
+    ) -> Result<Vec<R::Response>, Error> {
+        let header_version = R::key().response_header_version(version);
+        let mut responses = Vec::with_capacity(requests.len());
+        let mut size = 0;
+        for window in requests.chunks(WINDOW_REQUEST_COUNT) {
+            let mut correlation_id = self.correlation_id;
+            let mut frames = BytesMut::new();
+            for request in window {
+                self.put_request(&mut frames, version, request)?;
+            }
+            self.write(frames, timeout).await?;
+            while correlation_id != self.correlation_id {
+                correlation_id = correlation_id.wrapping_add(1);
+                let frame = tokio::time::timeout(timeout, self.read_frame(R::key())).await;
+                let frame = frame.map_err(|_| timed_out(&self.address, timeout))??;
+                size += frame.len();
+                if RESPONSE_SIZE_MAX < size {
+                    return Err(self.not_kafka("its responses are too large".to_owned()));
+                }
+                let body = self.response_body(frame, header_version, correlation_id)?;
+                responses.push(self.decode::<R>(body, version)?);
+            }
+        }
+        Ok(responses)
     }
 
     /// Like [`Self::call`], with a body that is already encoded. Returns the response's body without decoding it.
@@ -550,6 +587,28 @@ mod tests {
             let peer = peer.expect("it is connected");
             assert_eq!(served(peer.versions(), ApiVersionsRequest::KEY), Some((0, 3)));
         }
+    }
+
+    #[tokio::test]
+    async fn more_requests_than_a_window_get_their_responses_in_order() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("its address").to_string();
+        let marks = Vec::from_iter((0..).take(WINDOW_REQUEST_COUNT + 1));
+        let server = async {
+            let (mut socket, _) = listener.accept().await.expect("a client");
+            respond(&mut socket, API_VERSIONS_VERSION, 0, None).await;
+            for mark in &marks {
+                respond(&mut socket, 0, 0, Some(*mark)).await;
+            }
+        };
+        let client = async {
+            let mut peer = Peer::connect(&address, &CALLER, REQUEST_TIMEOUT).await?;
+            let requests = vec![ApiVersionsRequest::default(); marks.len()];
+            peer.call_each(0, &requests, REQUEST_TIMEOUT).await
+        };
+        let (responses, ()) = tokio::join!(client, server);
+        let responses = responses.expect("all responses");
+        assert_eq!(Vec::from_iter(responses.iter().map(|it| it.api_keys[0].max_version)), marks);
     }
 
     /// Responds to one request in this version, and returns the version that the request had.
