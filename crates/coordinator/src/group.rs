@@ -32,6 +32,8 @@ use protocol::{
 use uuid::Uuid;
 
 pub use self::consumer::ResolveExpressions;
+#[doc(hidden)]
+pub use self::offsets::MirroredOffset;
 use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,

@@ -203,9 +203,19 @@ impl<M: Machine> Runtime<M> {
         request: M::Request,
         guard: VerificationGuard,
     ) -> Outcome<M> {
+        self.decide(index, guard, |machine, ticket, env| machine.handle(ticket, request, env)).await
+    }
+
+    /// Like [`Self::call_in_transaction`], with `decision` in the place of [`Machine::handle`].
+    pub(crate) async fn decide(
+        self: &Arc<Self>,
+        index: i32,
+        guard: VerificationGuard,
+        decision: impl FnOnce(&mut M, Ticket, &mut Env<'_>) -> Effects<M>,
+    ) -> Outcome<M> {
         let shard = self.shards.load().get(&index).cloned();
         let shard = shard.ok_or(ErrorCode::NotCoordinator)?;
-        let response = self.submit(&shard, request, guard)?;
+        let response = self.submit(&shard, decision, guard)?;
         let reply = tokio::select! {
             biased;
             // An unloaded shard drops the sender.
@@ -414,7 +424,7 @@ impl<M: Machine> Runtime<M> {
     fn submit(
         self: &Arc<Self>,
         shard: &Arc<Shard<M>>,
-        request: M::Request,
+        decision: impl FnOnce(&mut M, Ticket, &mut Env<'_>) -> Effects<M>,
         guard: VerificationGuard,
     ) -> Result<oneshot::Receiver<Reply<M>>, ErrorCode> {
         self.with_active(shard, |active| {
@@ -423,7 +433,7 @@ impl<M: Machine> Runtime<M> {
             active.next_ticket += 1;
             active.waiting.insert(number, sender);
             let ticket = Ticket::new(number);
-            let effects = self.with_env(shard, |env| active.machine.handle(ticket, request, env));
+            let effects = self.with_env(shard, |env| decision(&mut active.machine, ticket, env));
             self.apply_effects_in_transaction(shard, active, effects, guard);
             receiver
         })

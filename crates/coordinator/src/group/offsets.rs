@@ -1,6 +1,7 @@
 //! Committed offsets: how far each group has read each partition.
 //!
-//! - [`table`] holds the offsets; [`commit`], [`fetch`], [`delete`] and [`expiry`] are the operations on them.
+//! - [`table`] holds the offsets; [`commit`], [`fetch`], [`delete`] and [`expiry`] are the operations on them. [`mirrored`] commits
+//!   the offsets that a mirror has read from another cluster.
 //! - An offset committed in a transaction is *pending* until the transaction's marker arrives. It is kept by producer,
 //!   beside the committed offset, and fetches that require stable offsets are refused meanwhile.
 //! - Of two commits for a partition the later one in the log wins, even if the earlier one's transaction ends last:
@@ -12,6 +13,7 @@ mod commit;
 mod delete;
 mod expiry;
 mod fetch;
+mod mirrored;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -24,6 +26,7 @@ use std::{
 use cluster::ClusterImage;
 use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue};
 
+pub use self::mirrored::MirroredOffset;
 pub(crate) use self::table::Topics;
 use self::table::{CommittedOffset, Names, Table};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};

@@ -2,12 +2,13 @@
 //!
 //! - An offset expires `offsets.retention.minutes` after its group became empty, or after its commit if the group has
 //!   no membership. Offsets stay if live members subscribe to their topic, or if a transaction is about to change them.
+//! - The offsets of a mirror's topic stay while it is copied, however long the source is away. Their retention counts from its stop.
 //! - A group that is left without members and offsets is deleted too.
 //! - Each round deletes at most one batch; the rest follows shortly.
 
 use std::{collections::BTreeSet, mem, sync::Arc};
 
-use cluster::ClusterImage;
+use cluster::{ClusterImage, mirrors::MirrorState};
 use protocol::records::group::GroupRecord;
 
 use super::{
@@ -40,7 +41,14 @@ impl GroupCoordinator {
                 rest.pop();
                 continue;
             };
-            let expired = Expiry { coordinator: self, group_id, group, now: env.now, retention_ms };
+            let expired = Expiry {
+                coordinator: self,
+                image: env.image,
+                group_id,
+                group,
+                now: env.now,
+                retention_ms,
+            };
             let is_left_without = expired.collect(&mut gone);
             if gone.is_full() {
                 break;
@@ -133,6 +141,7 @@ impl GroupCoordinator {
 /// The search for expired offsets in one group.
 struct Expiry<'a> {
     coordinator: &'a GroupCoordinator,
+    image: &'a ClusterImage,
     group_id: &'a str,
     group: &'a Group,
     now: i64,
@@ -155,7 +164,7 @@ impl Expiry<'_> {
             if gone.is_full() {
                 return false;
             }
-            if self.group.is_subscribed_to(topic) {
+            if self.group.is_subscribed_to(topic) || self.is_kept_for_mirror(topic) {
                 left += partitions.len();
                 continue;
             }
@@ -172,6 +181,16 @@ impl Expiry<'_> {
             }
         }
         left == 0 && !has_open_transactions
+    }
+
+    fn is_kept_for_mirror(&self, topic: &str) -> bool {
+        let mirrored = self.image.topic(topic).and_then(|it| self.image.mirrored_topic(it.id));
+        mirrored.is_some_and(|it| match it.state {
+            MirrorState::Mirroring => true,
+            MirrorState::Stopped { at_ms, .. } => {
+                self.now.saturating_sub(at_ms) < self.retention_ms
+            }
+        })
     }
 
     fn has_expired(&self, committed: &CommittedOffset, base: RetentionBase) -> bool {

@@ -5,6 +5,7 @@
 //! otherwise. Every record is encoded and decoded, and after each script a machine loaded from the records must hold
 //! the same offsets.
 
+mod mirrored;
 mod recorded;
 mod rules;
 
@@ -240,6 +241,8 @@ impl World {
                 self.wait(ms.parse().expect("milliseconds"));
                 String::new()
             }
+            ("mirror", [name, state]) => self.set_mirror_state(name, state),
+            ("copy", [group_id, offsets @ ..]) => self.copy(group_id, offsets),
             ("reload", []) => {
                 self.reload();
                 String::new()

@@ -9,7 +9,7 @@ use crate::{
     group::{GroupCoordinator, request::Request},
 };
 
-const MINUTE: [(&str, &str); 2] =
+pub(super) const MINUTE: [(&str, &str); 2] =
     [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
 
 #[test]

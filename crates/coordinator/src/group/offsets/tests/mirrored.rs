@@ -1,0 +1,97 @@
+//! The rules for the offsets that a mirror commits. Apache Kafka has none of them.
+
+use std::sync::Arc;
+
+use cluster::mirrors::{Entry, MirrorState, MirroredTopic};
+use uuid::Uuid;
+
+use super::{World, check, check_with, rules::MINUTE, shown};
+use crate::{Ticket, group::MirroredOffset};
+
+#[test]
+fn an_offset_is_lowered_only_by_a_fresh_one_and_written_only_if_it_differs() {
+    check(
+        "mirror t copying   =
+         copy g t-0=0       = ok | g:t-0=0
+         copy g t-0=0:time  = ok | g:t-0=0
+         copy g t-0=0       = ok
+         copy g t-0=5       = ok | g:t-0=5
+         copy g t-0=5 fresh = ok
+         commit g t-0=9     = ok | g:t-0=9
+         copy g t-0=5       = ok
+         copy g t-0=4 fresh = ok | g:t-0=4",
+    );
+}
+
+#[test]
+fn a_group_that_runs_here_and_a_topic_that_is_not_copied_keep_their_offsets() {
+    check(
+        "mirror t copying         =
+         join g t                 = ok
+         copy g t-0=5 fresh       = ok
+         txn 7 h t-0=1            = ok | h:t-0=1
+         copy h t-0=5 t-1=5 u-0=5 = ok | h:t-1=5
+         mirror t stopped         =
+         copy h t-1=6 fresh       = ok",
+    );
+}
+
+#[test]
+fn the_retention_of_copied_offsets_counts_from_the_stop() {
+    check_with(
+        &MINUTE,
+        "mirror t copying =
+         copy g t-0=5     = ok | g:t-0=5
+         wait 600000      =
+         mirror t stopped =
+         wait 59000       =
+         wait 1000        = | g:t-0=gone g=gone",
+    );
+}
+
+#[test]
+fn offsets_that_exceed_a_batch_are_left_for_the_next() {
+    let mut world = World::new(&[]);
+    world.set_mirror_state("t", "copying");
+    world.records_bytes_max = 200;
+    assert_eq!(world.copy("g", &["t-0=1", "t-1=1", "t-2=1"]), "ok ok");
+    assert_eq!(world.written, "g:t-0=1 g:t-1=1 g:t-2=1 ");
+}
+
+impl World {
+    pub(super) fn set_mirror_state(&mut self, name: &str, state: &str) -> String {
+        let stopped = MirrorState::Stopped { leader_epoch: 1, partition_count: 1, at_ms: self.now };
+        let entry = MirroredTopic {
+            topic_id: self.image.topic(name).expect("a topic").id,
+            name: name.to_owned(),
+            mirror: "m".to_owned(),
+            source_topic_id: Uuid::from_u128(1),
+            started_at_ms: 0,
+            state: if state == "stopped" { stopped } else { MirrorState::Mirroring },
+            marks: [].into(),
+        };
+        let image = Arc::make_mut(&mut self.image);
+        image.replay(image.offset + 1, &Entry::Topic(&entry).into()).expect("a record that fits");
+        String::new()
+    }
+
+    /// Returns the response to each batch.
+    pub(super) fn copy(&mut self, group_id: &str, words: &[&str]) -> String {
+        let topics = self.commits(words);
+        let offsets = Vec::from_iter(topics.iter().map(|topic| MirroredOffset {
+            group_id,
+            topic_id: topic.topic_id,
+            partition: topic.partitions[0].partition_index,
+            offset: topic.partitions[0].committed_offset,
+            metadata: topic.partitions[0].committed_metadata.as_deref().unwrap_or_default(),
+            is_fresh: words.contains(&"fresh"),
+        }));
+        let (mut rest, mut responses) = (&offsets[..], Vec::new());
+        while !rest.is_empty() {
+            let effects = self
+                .with_env(|machine, env| machine.commit_mirrored(Ticket::new(0), &mut rest, env));
+            responses.extend(self.carry_out(effects).map(shown));
+        }
+        responses.join(" ")
+    }
+}
