@@ -1,0 +1,349 @@
+//! The topics and leaders of a source, and how they relate to the topics here (pure).
+
+use std::collections::BTreeMap;
+
+use cluster::{
+    ClusterImage,
+    mirrors::{Mark, Mirror},
+};
+use controller::decisions::mirrors::{MirrorChange, PARTITIONS_MAX};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::topic_name;
+use uuid::Uuid;
+
+use super::round::PartitionKey;
+
+/// The partitions that are kept in memory. It exceeds a mirror's limit, so that the controller is the one to explain that.
+const KNOWN_PARTITIONS_MAX: usize = 5 * PARTITIONS_MAX;
+
+/// What the brokers of a source know together, of the topics that a mirror wants.
+#[derive(Debug, Default)]
+pub(super) struct Topology {
+    topics: BTreeMap<String, SourceTopic>,
+    partition_count: usize,
+}
+
+#[derive(Debug)]
+struct SourceTopic {
+    id: Uuid,
+    /// By partition index.
+    leaders: Vec<SourceLeader>,
+}
+
+/// The greater of two is the newer one. The id is negative without a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SourceLeader {
+    pub(super) epoch: i32,
+    pub(super) id: i32,
+}
+
+/// The topics that a mirror copies now, by name.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    pub(super) topics: BTreeMap<String, TopicCopy>,
+    /// The source has deleted these. They take no part in a round, or one deletion would freeze the offsets of all groups.
+    pub(super) deleted: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct TopicCopy {
+    /// The id here.
+    pub(super) id: Uuid,
+    /// The source's leaders of the partitions that exist on both sides.
+    pub(super) leaders: Vec<SourceLeader>,
+}
+
+/// The differences between a source and this cluster.
+#[derive(Debug, Default)]
+pub(super) struct Differences {
+    pub(super) copies: Copies,
+    pub(super) missing: Vec<MissingTopic>,
+    /// The changes that add partitions, each with the name of its topic.
+    pub(super) growths: Vec<(String, MirrorChange)>,
+    /// A difference that the mirror cannot remove.
+    pub(super) obstacle: Option<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct MissingTopic {
+    pub(super) name: String,
+    pub(super) source_topic_id: Uuid,
+    pub(super) partition_count: i32,
+}
+
+impl Topology {
+    /// Adds what one broker has told. The highest leader epoch counts, because a replaced leader would report an old high watermark.
+    pub(super) fn merge(
+        &mut self,
+        topics: &[MetadataResponseTopic],
+        mirror: &Mirror,
+        image: &ClusterImage,
+    ) -> Result<(), String> {
+        let too_many =
+            || format!("The source has more than {KNOWN_PARTITIONS_MAX} partitions that match.");
+        for topic in topics {
+            let name = topic.name.as_ref().map_or("", |it| it.as_str());
+            if topic.partitions.is_empty() || !is_wanted(name, mirror, image) {
+                continue;
+            }
+            let new = || SourceTopic { id: topic.topic_id, leaders: Vec::new() };
+            let known = self.topics.entry(name.to_owned()).or_insert_with(new);
+            if known.id != topic.topic_id {
+                return Err(format!("The brokers of the source disagree about the id of {name}."));
+            }
+            for partition in &topic.partitions {
+                let index = usize::try_from(partition.partition_index).map_err(|_| too_many())?;
+                if known.leaders.len() <= index {
+                    self.partition_count += index + 1 - known.leaders.len();
+                    if KNOWN_PARTITIONS_MAX < self.partition_count {
+                        return Err(too_many());
+                    }
+                    known.leaders.resize(index + 1, SourceLeader { epoch: -1, id: -1 });
+                }
+                let leader =
+                    SourceLeader { epoch: partition.leader_epoch, id: partition.leader_id.0 };
+                known.leaders[index] = known.leaders[index].max(leader);
+            }
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// If the source has none of the topics that are being copied. It may then be another cluster.
+    pub(super) fn compare(
+        &self,
+        mirror: &Mirror,
+        image: &ClusterImage,
+    ) -> Result<Differences, String> {
+        let mut differences = Differences::default();
+        for (name, theirs) in self.topics.iter().filter(|(name, _)| is_wanted(name, mirror, image))
+        {
+            if let Err(why) = differences.add(name, theirs, mirror, image) {
+                differences.obstacle.get_or_insert(why);
+            }
+        }
+        let mut copied =
+            image.mirrored_topics(&mirror.name).filter(|it| it.is_mirroring()).peekable();
+        if let Some(entry) = copied.peek().filter(|_| differences.copies.topics.is_empty()) {
+            return Err(format!(
+                "The source has none of the topics that are being copied, such as {}. They were deleted or created again, or this is \
+                 another cluster.",
+                entry.name
+            ));
+        }
+        let absent = copied.filter(|it| !self.topics.contains_key(&it.name));
+        differences.copies.deleted = absent.map(|it| it.name.clone()).collect();
+        Ok(differences)
+    }
+}
+
+/// A stopped topic stays out even if a later start selects its name. Only a start by its exact name takes it over.
+fn is_wanted(name: &str, mirror: &Mirror, image: &ClusterImage) -> bool {
+    let entry = image.topic(name).and_then(|it| image.mirrored_topic(it.id));
+    match entry.filter(|it| it.mirror == mirror.name) {
+        Some(entry) => entry.is_mirroring(),
+        None => topic_name::check(name).is_ok() && mirror.selects(name),
+    }
+}
+
+impl Differences {
+    fn add(
+        &mut self,
+        name: &str,
+        theirs: &SourceTopic,
+        mirror: &Mirror,
+        image: &ClusterImage,
+    ) -> Result<(), String> {
+        if theirs.id.is_nil() {
+            return Err(format!(
+                "{name} has no topic id at the source, which needs inter.broker.protocol.version 2.8 or later."
+            ));
+        }
+        let partition_count = i32::try_from(theirs.leaders.len()).unwrap_or(i32::MAX);
+        let Some(ours) = image.topic(name) else {
+            self.missing.push(MissingTopic {
+                name: name.to_owned(),
+                source_topic_id: theirs.id,
+                partition_count,
+            });
+            return Ok(());
+        };
+        let Some(entry) = image.mirrored_topic(ours.id).filter(|it| it.mirror == mirror.name)
+        else {
+            return Err(format!(
+                "The name {name} is taken here. Delete that topic, exclude it, or start it by its exact name."
+            ));
+        };
+        if entry.source_topic_id != theirs.id {
+            return Err(format!(
+                "The source has created {name} again. Stop, delete and start the copy."
+            ));
+        }
+        if ours.partitions.len() < theirs.leaders.len() {
+            self.growths
+                .push((name.to_owned(), MirrorChange::Grow { topic_id: ours.id, partition_count }));
+        }
+        let leaders = theirs.leaders.iter().take(ours.partitions.len()).copied().collect();
+        self.copies.topics.insert(name.to_owned(), TopicCopy { id: ours.id, leaders });
+        if theirs.leaders.len() < ours.partitions.len() {
+            return Err(format!("{name} has fewer partitions at the source than here."));
+        }
+        Ok(())
+    }
+
+    /// Whether this cluster has all topics and partitions of the source.
+    pub(super) fn lacks_nothing(&self) -> bool {
+        self.missing.is_empty() && self.growths.is_empty()
+    }
+}
+
+impl Copies {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&str, PartitionKey, SourceLeader)> {
+        self.topics.iter().flat_map(|(name, topic)| {
+            let leaders = topic.leaders.iter().zip(0..);
+            leaders.map(move |(leader, index)| (name.as_str(), (topic.id, index), *leader))
+        })
+    }
+
+    /// The key of a partition that the source has named, if it is being copied.
+    pub(super) fn key(&self, topic: &str, index: i32) -> Option<PartitionKey> {
+        let topic = self.topics.get(topic)?;
+        (usize::try_from(index).ok()? < topic.leaders.len()).then_some((topic.id, index))
+    }
+
+    pub(super) fn has_same_partitions(&self, other: &Self) -> bool {
+        self.partitions().map(|it| it.1).eq(other.partitions().map(|it| it.1))
+    }
+
+    /// Fails if a topic has been stopped or deleted here, or if a partition has failed.
+    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), String> {
+        for (name, topic) in &self.topics {
+            let entry = image.mirroring_topic(name).filter(|it| it.topic_id == topic.id);
+            for (index, mark) in &entry.ok_or_else(|| format!("{name} has been stopped."))?.marks {
+                if let Mark::Failed(why) = mark {
+                    return Err(format!("{name}-{index} has failed: {why}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::mirrors::{Entry, MirrorState, MirroredTopic, Pattern, Rule};
+    use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+    use protocol::records::metadata::{MetadataRecord, PartitionRecord, TopicRecord};
+
+    use super::*;
+
+    const MIRRORING: Option<MirrorState> = Some(MirrorState::Mirroring);
+    const STOPPED: Option<MirrorState> =
+        Some(MirrorState::Stopped { leader_epoch: 1, partition_count: 1, at_ms: 0 });
+
+    fn mirror() -> Mirror {
+        let rules = vec![Rule::Start(Pattern::new(".*", Some("private")).unwrap())];
+        Mirror { name: "m".to_owned(), rules, ..Mirror::default() }
+    }
+
+    /// Topics with one partition. The first is a copy of the source's topic 1, the second of its topic 2, and so on.
+    fn image(topics: &[(&str, Option<MirrorState>)]) -> ClusterImage {
+        let mut records = Vec::new();
+        for ((name, state), number) in topics.iter().zip(1..) {
+            let topic_id = Uuid::from_u128(100 + number);
+            records.push(MetadataRecord::Topic(TopicRecord { name: (*name).to_owned(), topic_id }));
+            records.push(MetadataRecord::Partition(PartitionRecord {
+                topic_id,
+                ..PartitionRecord::default()
+            }));
+            let entry = state.map(|state| MirroredTopic {
+                topic_id,
+                name: (*name).to_owned(),
+                mirror: "m".to_owned(),
+                source_topic_id: Uuid::from_u128(number),
+                started_at_ms: 0,
+                state,
+                marks: BTreeMap::new(),
+            });
+            records.extend(entry.map(|it| MetadataRecord::from(Entry::Topic(&it))));
+        }
+        let mut image = ClusterImage::empty("tests");
+        for (record, offset) in records.iter().zip(0..) {
+            image.replay(offset, record).unwrap();
+        }
+        image
+    }
+
+    /// A partition is its index, its leader epoch and its leader.
+    fn topic(name: &str, id: u128, partitions: &[(i32, i32, i32)]) -> MetadataResponseTopic {
+        let partitions = partitions.iter().map(|&(index, epoch, leader)| {
+            let partition = MetadataResponsePartition::default().with_partition_index(index);
+            partition.with_leader_epoch(epoch).with_leader_id(leader.into())
+        });
+        MetadataResponseTopic::default()
+            .with_name(Some(client::topic_name(name)))
+            .with_topic_id(Uuid::from_u128(id))
+            .with_partitions(partitions.collect())
+    }
+
+    fn compared(
+        image: &ClusterImage,
+        topics: &[MetadataResponseTopic],
+    ) -> Result<Differences, String> {
+        let mut topology = Topology::default();
+        topology.merge(topics, &mirror(), image)?;
+        topology.compare(&mirror(), image)
+    }
+
+    #[test]
+    fn the_highest_epoch_counts_and_so_does_a_partition_that_one_broker_knows() {
+        let told = [
+            topic("a", 1, &[(0, 4, 3)]),
+            topic("a", 1, &[(0, 5, 1), (1, 0, 2)]),
+            topic("a", 1, &[(0, 4, 3)]),
+        ];
+        let differences = compared(&image(&[("a", MIRRORING)]), &told).unwrap();
+        assert_eq!(differences.copies.topics["a"].leaders, [SourceLeader { epoch: 5, id: 1 }]);
+        assert!(matches!(
+            differences.growths[..],
+            [(_, MirrorChange::Grow { partition_count: 2, .. })]
+        ));
+    }
+
+    #[test]
+    fn only_a_selected_topic_that_was_never_stopped_is_missing() {
+        let told = ["stopped", "private", "__consumer_offsets", "no/name", "new"]
+            .map(|it| topic(it, 1, &[(0, 0, 1)]));
+        let differences = compared(&image(&[("stopped", STOPPED)]), &told).unwrap();
+        assert_eq!(Vec::from_iter(differences.missing.iter().map(|it| &it.name)), ["new"]);
+        assert_eq!(differences.obstacle, None);
+    }
+
+    #[test]
+    fn a_taken_or_reused_name_is_an_obstacle_and_a_deletion_is_none() {
+        let image = image(&[("a", MIRRORING), ("b", MIRRORING), ("own", None)]);
+        let beside_a = |name, id| {
+            compared(&image, &[topic("a", 1, &[(0, 0, 1)]), topic(name, id, &[(0, 0, 1)])]).unwrap()
+        };
+        assert!(beside_a("own", 3).obstacle.unwrap().contains("is taken here"));
+        assert!(beside_a("b", 9).obstacle.unwrap().contains("created b again"));
+        assert!(beside_a("b", 0).obstacle.unwrap().contains("no topic id"));
+        let without_b = beside_a("a", 1);
+        assert_eq!((without_b.obstacle, without_b.copies.deleted), (None, vec!["b".to_owned()]));
+    }
+
+    #[test]
+    fn nothing_is_copied_from_a_cluster_that_has_none_of_the_topics() {
+        let told = [topic("a", 7, &[(0, 0, 1)]), topic("new", 8, &[(0, 0, 1)])];
+        assert!(
+            compared(&image(&[("a", MIRRORING)]), &told).unwrap_err().contains("another cluster")
+        );
+    }
+
+    #[test]
+    fn an_absurd_partition_index_allocates_nothing() {
+        for index in [-1, i32::MAX] {
+            assert!(compared(&image(&[]), &[topic("a", 1, &[(index, 0, 1)])]).is_err());
+        }
+    }
+}
