@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Error, by_topic, mirrors::source_settings, refused, topic_name};
+use client::{Error, by_topic, refused, topic_name};
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
 use futures_util::future::join_all;
 use kafka_protocol::{
@@ -60,15 +60,12 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) async fn connect(mirror: &Mirror) -> Result<Self, String> {
-        let (_, settings) =
-            source_settings(mirror.connection.iter()).map_err(|err| unreadable(&err))?;
-        let security = settings.security().map_err(|err| unreadable(&err))?;
         let mut client = connect(mirror).await.map_err(|err| unreadable(&err))?;
         let addresses = client.brokers().await.map_err(|err| unreadable(&err))?;
         Ok(Self {
-            caller: security.caller(&settings.client_id),
-            connect_timeout: settings.connect_timeout,
-            request_timeout: settings.request_timeout,
+            caller: client.caller().clone(),
+            connect_timeout: client.settings().connect_timeout,
+            request_timeout: client.settings().request_timeout,
             addresses,
             peers: BTreeMap::new(),
         })
