@@ -6,6 +6,7 @@
 mod certificate;
 mod der;
 mod endpoint;
+mod export;
 mod mapping;
 mod name_constraints;
 mod path;

@@ -384,7 +384,7 @@ const KEYSTORE: Keywords = Keywords {
     password: "ssl.keystore.password",
     inline: "ssl.keystore.certificate.chain",
 };
-const TRUSTSTORE: Keywords = Keywords {
+pub(super) const TRUSTSTORE: Keywords = Keywords {
     location: "ssl.truststore.location",
     password: "ssl.truststore.password",
     inline: "ssl.truststore.certificates",
@@ -398,13 +398,13 @@ const CRL: Keywords =
     Keywords { location: CRL_LOCATION, password: CRL_LOCATION, inline: CRL_LOCATION };
 
 #[derive(Clone, Copy)]
-struct Keywords {
+pub(super) struct Keywords {
     location: &'static str,
     password: &'static str,
     inline: &'static str,
 }
 
-fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
+pub(super) fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
     let key_password = settings.key_password.as_ref().map(Secret::reveal);
     let flaw = |flaw| flawed(&settings.keystore, KEYSTORE, flaw);
     match &settings.keystore {
@@ -472,7 +472,10 @@ fn default_trusted(settings: &Settings) -> Result<Option<Vec<TrustedCertificate>
     trusted(&settings.default_trust.source, DEFAULT_TRUST)
 }
 
-fn trusted(source: &Source, keywords: Keywords) -> Result<Option<Vec<TrustedCertificate>>, Error> {
+pub(super) fn trusted(
+    source: &Source,
+    keywords: Keywords,
+) -> Result<Option<Vec<TrustedCertificate>>, Error> {
     let trusted = match source {
         Source::None => return Ok(None),
         Source::File { path, password } => {

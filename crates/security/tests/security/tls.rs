@@ -90,6 +90,25 @@ fn a_key_may_stand_in_the_settings() {
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok());
 }
 
+#[test]
+fn stores_work_without_their_files_once_they_are_pem() {
+    let as_pem = |files: &[(&'static str, String)]| {
+        settings(&settings(files).unwrap().stores_as_pem().unwrap()).unwrap()
+    };
+    for (file, password) in [("keytool.jks", "changeit"), ("pkcs1-all.pem", "")] {
+        let server = as_pem(&[
+            ("ssl.keystore.location", path(file)),
+            ("ssl.keystore.password", password.to_owned()),
+        ]);
+        let client = as_pem(&[
+            ("ssl.truststore.location", path("trust.p12")),
+            ("ssl.truststore.password", "changeit".to_owned()),
+        ]);
+        let client = (Client::open(client).unwrap(), "localhost");
+        assert!(shake(&Server::open(server).unwrap(), &client).is_ok(), "{file}");
+    }
+}
+
 /// A properties file joins lines that end with a backslash.
 #[test]
 fn pem_may_be_on_one_line() {
