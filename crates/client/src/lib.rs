@@ -19,6 +19,8 @@ pub mod consumer;
 pub mod health;
 #[doc(hidden)]
 pub mod kubernetes;
+#[doc(hidden)]
+pub mod mirrors;
 pub mod producer;
 pub mod registry;
 #[doc(hidden)]
@@ -236,7 +238,16 @@ impl Client {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let timeout = self.settings.request_timeout;
+        self.any_for(newest, request, self.settings.request_timeout).await
+    }
+
+    /// Like [`Self::any`], with its own timeout, for a request that the broker may hold for long.
+    async fn any_for<R: Request>(
+        &mut self,
+        newest: i16,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, Error> {
         let first = self.first().await?;
         let version = first.version::<R>(newest)?;
         let response = first.call(version, request, timeout).await;
