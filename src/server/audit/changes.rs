@@ -6,7 +6,10 @@
 use std::{fmt::Display, sync::Arc};
 
 use balancer::status::Call as BalancerCall;
-use client::undelete::Call as UndeleteCall;
+use client::{
+    mirrors::{BOOTSTRAP_SERVERS, Call as MirrorCall, GROUPS_EXCLUDE, GROUPS_INCLUDE, SOURCE_KEYS},
+    undelete::Call as UndeleteCall,
+};
 use cluster::ResourceKind;
 use controller::decisions::recovery::description::{DRY_RUN, NAMED_REPLICA};
 use kafka_protocol::{
@@ -89,6 +92,12 @@ pub(super) fn of(
             if create_topics::undelete::is_undelete_request(req) =>
         {
             return Some(("UndeleteTopic".to_owned(), vec![undelete(req)?]));
+        }
+        RequestBody::Codec(Req::CreateTopics(req))
+            if req.unknown_tagged_fields.contains_key(&tag::MIRRORS) =>
+        {
+            let (operation, change) = mirror_call(create_topics::mirrors::client_call(req)?)?;
+            return Some((operation.to_owned(), vec![change]));
         }
         RequestBody::Codec(Req::AlterPartitionReassignments(req))
             if req.unknown_tagged_fields.contains_key(&tag::BALANCER) =>
@@ -318,6 +327,37 @@ fn undelete(req: &CreateTopicsRequest) -> Option<RequestedChange> {
         .values(decisions.commit.iter().map(|id| format!("commit producer {id}")))
         .values(decisions.abort.iter().map(|id| format!("abort producer {id}")));
     Some(change)
+}
+
+fn mirror_call(call: MirrorCall) -> Option<(&'static str, RequestedChange)> {
+    let change = |name: String| RequestedChange::new("mirror", &name.into());
+    Some(match call {
+        MirrorCall::Create { mirror, connection } => {
+            let settings = connection.iter().filter_map(|(key, value)| source_setting(key, value));
+            ("CreateMirror", change(mirror).values(settings))
+        }
+        MirrorCall::Start { mirror, topics, exclude } => {
+            let change = change(mirror).values([pair("topics", &topics)]);
+            ("StartMirror", change.values(exclude.map(|it| pair("exclude", &it))))
+        }
+        MirrorCall::Stop { mirror, topics } => {
+            ("StopMirror", change(mirror).values([pair("topics", &topics)]))
+        }
+        MirrorCall::Delete { mirror } => ("DeleteMirror", change(mirror)),
+        MirrorCall::Drain { .. }
+        | MirrorCall::Describe { .. }
+        | MirrorCall::List
+        | MirrorCall::Origins { .. } => return None,
+    })
+}
+
+/// An unknown key is left out, because it may be a line of a private key that a properties file has broken up.
+fn source_setting(key: &str, value: &str) -> Option<String> {
+    match key {
+        BOOTSTRAP_SERVERS | GROUPS_INCLUDE | GROUPS_EXCLUDE | "security.protocol"
+        | "sasl.mechanism" => Some(pair(key, value)),
+        _ => SOURCE_KEYS.contains(&key).then(|| format!("{key}=[hidden]")),
+    }
 }
 
 fn balancer_call(

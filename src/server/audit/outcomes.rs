@@ -7,6 +7,7 @@ use std::{
 
 use kafka_protocol::{messages::*, protocol::StrBytes};
 use protocol::{error::ErrorCode, extensions::tag};
+use serde::de::IgnoredAny;
 
 use super::changes::{self, RequestedChange, ResultKey};
 use crate::{
@@ -47,9 +48,12 @@ impl ResponseCodes {
         }
         by_type! {
             CreateTopicsResponse(it) => {
-                // The response to an undelete has no topics.
+                // The response to an undelete, or to a call about mirrors, has no topics.
                 if it.topics.is_empty() {
-                    let outcome = client::undelete::outcome::<serde_json::Value>(it, "");
+                    let outcome = match it.unknown_tagged_fields.contains_key(&tag::MIRRORS) {
+                        true => client::mirrors::outcome::<IgnoredAny>(it, ""),
+                        false => client::undelete::outcome(it, ""),
+                    };
                     codes.whole = Some(outcome.map_or_else(|refusal| refusal.code.code(), |_| 0));
                 }
                 codes.add_all(it.topics.iter().map(|it| (name(&it.name), it.error_code)))
