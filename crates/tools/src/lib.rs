@@ -15,6 +15,7 @@ mod api_versions;
 mod balance;
 mod client_metrics;
 mod cluster;
+mod cluster_mirrors;
 mod configs;
 mod connection;
 mod console;
@@ -129,6 +130,8 @@ pub enum Command {
     Balance(balance::Options),
     /// Check all replicas of a topic now, and repair the damaged ones
     Scrub(scrub::Options),
+    /// Copy the topics of another cluster with their offsets, and fail over to the copies
+    ClusterMirrors(Box<cluster_mirrors::Options>),
     /// Recover a quorum of controllers that has lost its majority
     Metadata(metadata::Options),
     /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
@@ -282,6 +285,7 @@ async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
         Command::Accounts(options) => accounts::run(options, console).await,
         Command::Sandbox(options) => sandbox::run(options, console).await,
         Command::Scrub(options) => scrub::run(options, console).await,
+        Command::ClusterMirrors(options) => cluster_mirrors::run(*options, console).await,
         Command::Balance(options) => balance::run(options, console).await,
         Command::Metadata(options) => metadata::run(options, console),
         Command::Kubernetes(options) => kubernetes::run(options, console).await,

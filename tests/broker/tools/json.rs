@@ -99,7 +99,13 @@ fn a_change_with_json_is_refused() {
     }
     tools.check("topics --list", &json!(["t"]));
     tools.check("configs --describe --topic t", &json!([{"configs": {}}]));
-    for command in ["groups --list", "acls --list", "client-metrics --list"] {
+    for command in [
+        "groups --list",
+        "acls --list",
+        "client-metrics --list",
+        "cluster-mirrors --list",
+        "cluster-mirrors --describe",
+    ] {
         tools.check(command, &json!([]));
     }
 }

@@ -1,0 +1,221 @@
+//! `sordini cluster-mirrors`: copies the topics of another cluster with their offsets, and fails over to the copies.
+//!
+//! The options are those of KIP-1279. The command talks only to the cluster that has the copies, whose brokers connect to the source.
+
+mod config_file;
+mod report;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use client::{
+    Client,
+    mirrors::{
+        Call, CreatedMirror, MirrorDescription, MirrorSummary, PartitionState, StartedTopics,
+    },
+};
+
+use crate::{
+    Connection, Failure, console::Console, json_flag::JsonFlag, one_action, refuse, required, usage,
+};
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// The name of the mirror
+    #[arg(long, value_name = "name")]
+    mirror: Option<String>,
+    /// Store or replace the mirror's connection to its source
+    #[arg(long)]
+    create: bool,
+    /// Copy the source's topics that match --topics, now and later. A topic that exists here is taken only by its exact name
+    #[arg(long)]
+    start: bool,
+    /// Stop copying the topics that match --topics, and make them writable. The source is not needed
+    #[arg(long)]
+    stop: bool,
+    /// Print the offsets, lags and errors of a mirror, or of all, and the recovery point
+    #[arg(long)]
+    describe: bool,
+    /// List the mirrors
+    #[arg(long)]
+    list: bool,
+    /// Delete a mirror whose topics are all stopped. The topics stay
+    #[arg(long)]
+    delete: bool,
+    /// With --create: the source's bootstrap.servers, the client properties for TLS and SASL, groups.include and groups.exclude
+    #[arg(long, value_name = "file")]
+    mirror_config: Option<PathBuf>,
+    /// With --start and --stop: a regular expression for whole topic names. Commas separate alternatives
+    #[arg(long, value_name = "regex")]
+    topics: Option<String>,
+    /// With --start: the topics to leave out
+    #[arg(long, value_name = "regex")]
+    exclude: Option<String>,
+    /// With --stop: first wait until the source is idle and everything is copied, for up to default.api.timeout.ms (60 s)
+    #[arg(long)]
+    drain: bool,
+    #[command(flatten)]
+    json: JsonFlag,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.check()?;
+    let only_reads = options.describe || options.list;
+    options.json.apply_to("--describe, --list or --stop", only_reads || options.stop, console)?;
+    let connection = options.connection.guessing_if(only_reads);
+    let client = &mut connection.open("sordini-cluster-mirrors", console).await?;
+    if options.create {
+        create(&options, client, console).await
+    } else if options.start {
+        start(&options, client, console).await
+    } else if options.stop {
+        stop(&options, client, console).await
+    } else if options.delete {
+        let mirror = options.mirror()?;
+        client.call_mirrors::<()>(&Call::Delete { mirror: mirror.clone() }).await?;
+        console.line(&format!("Deleted mirror {mirror}."))
+    } else if options.list {
+        report::list(&client.call_mirrors::<Vec<_>>(&Call::List).await?, console)
+    } else {
+        describe(&options, client, console).await
+    }
+}
+
+impl Options {
+    fn check(&self) -> Result<(), Failure> {
+        one_action(
+            &[self.create, self.start, self.stop, self.describe, self.list, self.delete],
+            "--create, --start, --stop, --describe, --list or --delete",
+        )?;
+        // The option, whether it is given, whether the action needs it, and whether the action takes it.
+        let names_topics = self.start || self.stop;
+        for (option, is_given, is_needed, is_taken) in [
+            ("mirror", self.mirror.is_some(), !self.list && !self.describe, !self.list),
+            ("mirror-config", self.mirror_config.is_some(), self.create, self.create),
+            ("topics", self.topics.is_some(), names_topics, names_topics),
+            ("exclude", self.exclude.is_some(), false, self.start),
+            ("drain", self.drain, false, self.stop),
+        ] {
+            if is_needed {
+                required(is_given.then_some(&()), option)?;
+            } else if is_given && !is_taken {
+                return usage(format!("Option \"[{option}]\" can't be used with this action."));
+            }
+        }
+        Ok(())
+    }
+
+    fn mirror(&self) -> Result<String, Failure> {
+        required(self.mirror.as_ref(), "mirror").cloned()
+    }
+
+    fn topics(&self) -> Result<String, Failure> {
+        required(self.topics.as_deref(), "topics").map(alternatives)
+    }
+}
+
+async fn create(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let mirror = options.mirror()?;
+    let connection = config_file::read(required(options.mirror_config.as_ref(), "mirror-config")?)?;
+    let call = Call::Create { mirror: mirror.clone(), connection };
+    let created: CreatedMirror = client.call_mirrors(&call).await?;
+    let done = if created.was_replaced { "Replaced the connection of" } else { "Created" };
+    console.line(&format!("{done} mirror {mirror}."))?;
+    warn(&created.warnings, console)
+}
+
+async fn start(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let mirror = options.mirror()?;
+    let exclude = options.exclude.as_deref().map(alternatives);
+    let call = Call::Start { mirror: mirror.clone(), topics: options.topics()?, exclude };
+    let started: StartedTopics = client.call_mirrors(&call).await?;
+    console.line(&format!("Started mirror {mirror}."))?;
+    for (topics, how) in [(&started.new, "from the start"), (&started.resumed, "from the end here")]
+    {
+        if !topics.is_empty() {
+            let names = topics.join(", ");
+            console.line(&format!("Copying {} topic(s) {how}: {names}", topics.len()))?;
+        }
+    }
+    warn(&started.warnings, console)
+}
+
+async fn stop(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let (mirror, topics) = (options.mirror()?, options.topics()?);
+    if options.drain {
+        console.notice("Waiting until the source is idle and everything is copied.")?;
+        console.flush()?;
+        let call = Call::Drain { mirror: mirror.clone(), topics: topics.clone() };
+        client.call_mirrors::<()>(&call).await?;
+    }
+    let stopped: MirrorDescription = client.call_mirrors(&Call::Stop { mirror, topics }).await?;
+    console.document(&report::json(&stopped));
+    report::stop(&stopped, console)?;
+    match stopped.partitions.len() - stopped.count(PartitionState::Stopped) {
+        0 => console.paragraph("The topics are stopped, and take writes."),
+        count => refuse(format!(
+            "The topics are stopped, but {count} partition(s) take no writes yet. Repeat the command without --drain to wait for them."
+        )),
+    }
+}
+
+async fn describe(
+    options: &Options,
+    client: &mut Client,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let names = match &options.mirror {
+        Some(name) => vec![name.clone()],
+        None => {
+            let all: Vec<MirrorSummary> = client.call_mirrors(&Call::List).await?;
+            all.into_iter().map(|it| it.name).collect()
+        }
+    };
+    for (at, mirror) in names.into_iter().enumerate() {
+        let description = client.call_mirrors(&Call::Describe { mirror }).await?;
+        if 0 < at {
+            console.line("")?;
+        }
+        console.item(report::json(&description));
+        report::describe(&description, console)?;
+    }
+    Ok(())
+}
+
+fn warn(warnings: &[String], console: &mut Console) -> Result<(), Failure> {
+    warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
+}
+
+/// No topic has a comma in its name, so one can only separate alternatives, or the bounds of a repetition such as `{1,3}`.
+fn alternatives(pattern: &str) -> String {
+    let mut is_in_braces = false;
+    let convert = |c| {
+        is_in_braces = c == '{' || is_in_braces && c != '}';
+        if c == ',' && !is_in_braces { '|' } else { c }
+    };
+    pattern.chars().filter(|c| !c.is_whitespace()).map(convert).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_separate_alternatives_except_in_a_repetition() {
+        assert_eq!(alternatives(r"orders, log-\d{1,3},a.*"), r"orders|log-\d{1,3}|a.*");
+    }
+}
