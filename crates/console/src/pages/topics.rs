@@ -4,6 +4,7 @@ pub(super) mod checks;
 pub(super) mod deleted;
 pub(super) mod health;
 
+mod mirrors;
 mod offline;
 mod overview;
 mod partitions;
@@ -38,6 +39,8 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/topics", get(list))
         .route("/topics/deleted", get(deleted::page))
+        .route("/topics/mirrors", get(mirrors::all))
+        .route("/topics/mirror", get(mirrors::one))
         .route("/topics/offline", get(offline::page))
         .route("/topic", get(overview::page))
         .route("/topic/partitions", get(partitions::page))
@@ -137,6 +140,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .actions(html! {
             a.button href="/topics/offline" { "Without a leader" }
             a.button href="/topics/deleted" { "Deleted topics" }
+            @if image.has_mirrors() { a.button href="/topics/mirrors" { "Mirrors" } }
             (ui::action(&cx, "Create topic", "create-topic", &[]))
         })
         .missing(&loads.missing)

@@ -40,6 +40,10 @@ pub(crate) fn client(client_id: &str, principal: &str) -> Markup {
     link("/client", &params, client_id)
 }
 
+pub(crate) fn mirror(name: &str) -> Markup {
+    link("/topics/mirror", &[("name", name)], name)
+}
+
 pub(crate) fn subject(name: &str) -> Markup {
     link("/subject", &[("name", name)], name)
 }

@@ -1,5 +1,6 @@
 //! A broker that has one of each fact, and a user for each set of ACLs.
 
+use client::mirrors::{BOOTSTRAP_SERVERS, Call, CreatedMirror, outcome, request};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AlterClientQuotasRequest, ApiVersionsRequest, CreateAclsRequest,
     FindCoordinatorRequest, GroupId, InitProducerIdRequest, OffsetCommitRequest, ProducerId,
@@ -9,6 +10,7 @@ use kafka_protocol::messages::{
     create_acls_request::AclCreation,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
+use protocol::extensions::tag;
 use security::{
     acl::{CLUSTER_NAME, PatternType, Permission, ResourceType},
     sasl::oauthbearer::unsecured_token,
@@ -70,6 +72,7 @@ impl Cluster {
         assert!(created.results.iter().all(|it| it.error_code == 0));
         set_password(&mut client, "the-account", "secret");
         set_quota(&mut client);
+        create_mirror(&mut client, &broker);
 
         client.create_topic_with(TOPIC, 1, &[("retention.ms", TOPIC_SETTING)]);
         client.produce(TOPIC, 0, batch(&["the-record", "unread"]));
@@ -124,6 +127,14 @@ fn set_quota(client: &mut Client) {
     let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![limit]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     assert_eq!(client.call(1, &request).entries[0].error_code, 0);
+}
+
+/// The mirror has no topics, so any source will do.
+fn create_mirror(client: &mut Client, source: &TestBroker) {
+    let connection = [(BOOTSTRAP_SERVERS.to_owned(), source.address.to_string())].into();
+    let call = Call::Create { mirror: "the-mirror".to_owned(), connection };
+    let response = client.call(7, &request(tag::MIRRORS, &call).with_timeout_ms(30_000));
+    outcome::<CreatedMirror>(&response, "The broker").expect("it is created");
 }
 
 fn commit(client: &mut Client) {
