@@ -587,7 +587,8 @@ mod tests {
                 partition_epoch: leader_epoch,
                 ..followed_partition(partition_id)
             });
-            for record in [Entry::Topic(&entry).into(), led] {
+            let state = Entry::State { topic_id: TOPIC_ID, state };
+            for record in [Entry::Topic(&entry).into(), state.into(), led] {
                 image.replay(image.offset + 1, &record).expect("it fits");
             }
             partitions.apply(&Arc::new(image.clone()), 0);

@@ -248,7 +248,8 @@ fn a_log_that_resumes_after_remote_storage_aborts_nothing_before_the_stop() {
         };
         partition.resume_after_remote(partition.leader_end().unwrap(), 0, &state, 0).unwrap();
         assert_eq!(describe(&partition), expected);
-        assert_eq!(partition.log().oldest_transaction().is_none(), is_stopped);
+        let stable_offset = partition.readable_end_offset(FetchIsolation::ReadCommitted, 0);
+        assert_eq!(stable_offset.unwrap(), if is_stopped { 12 } else { 9 });
     }
 }
 
