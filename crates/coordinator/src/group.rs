@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 pub use self::consumer::ResolveExpressions;
 #[doc(hidden)]
-pub use self::offsets::MirroredOffset;
+pub use self::offsets::{LocalOffset, MirroredOffset, MirroredOffsetKind};
 use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,

@@ -26,7 +26,7 @@ use std::{
 use cluster::ClusterImage;
 use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue};
 
-pub use self::mirrored::MirroredOffset;
+pub use self::mirrored::{LocalOffset, MirroredOffset, MirroredOffsetKind};
 pub(crate) use self::table::Topics;
 use self::table::{CommittedOffset, Names, Table};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use client::Refusal;
 use coordinator::{
     group::{
-        MirroredOffset,
+        LocalOffset, MirroredOffset,
         share::{StatesChanged, StatesOf},
     },
     share::{
@@ -36,6 +36,9 @@ use crate::{
 
 /// The offsets in one call. A coordinator must write them within the call's timeout, and those of a share group one by one.
 const OFFSETS_PER_CALL: usize = 1_000;
+
+/// The epoch of a share group that no member has joined yet.
+const NEW_SHARE_GROUP_EPOCH: i32 = 1;
 
 /// Sends each group's offsets to its coordinator. One that is not available does not keep the others from committing.
 pub(super) async fn commit(mirrors: &Mirrors, commits: Vec<GroupCommit>) -> Result<(), String> {
@@ -161,7 +164,9 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
         if !mirrors.host.image().mirrored_topic(topic_id).is_some_and(|it| it.is_mirroring()) {
             continue;
         }
-        if mirrored(&group_id, new).replaces(ours.start_offset, "") {
+        let is_from_client = NEW_SHARE_GROUP_EPOCH < known.epoch;
+        let ours = LocalOffset { offset: ours.start_offset, metadata: "", is_from_client };
+        if mirrored(&group_id, new).replaces(Some(ours)) {
             let initial = Initial { state_epoch: known.epoch, start_offset: new.offset };
             persister::call_with_retries(shares, Request::Initialize(key, initial)).await?;
         }
@@ -178,8 +183,8 @@ async fn commit_share_group(mirrors: &Mirrors, commit: &GroupCommit) -> Result<(
 
 fn mirrored<'a>(group_id: &'a str, commit: &'a OffsetCommit) -> MirroredOffset<'a> {
     let (topic_id, partition) = commit.partition;
-    let OffsetCommit { offset, is_fresh, .. } = *commit;
-    MirroredOffset { group_id, topic_id, partition, offset, metadata: &commit.metadata, is_fresh }
+    let OffsetCommit { offset, kind, .. } = *commit;
+    MirroredOffset { group_id, topic_id, partition, offset, metadata: &commit.metadata, kind }
 }
 
 /// Sends each start offset to its partition's leader.
@@ -236,6 +241,7 @@ fn refusal(code: ErrorCode) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use coordinator::group::MirroredOffsetKind;
     use uuid::Uuid;
 
     use super::*;
@@ -246,7 +252,7 @@ mod tests {
             partition: (Uuid::nil(), 0),
             offset: 0,
             metadata: String::new(),
-            is_fresh: false,
+            kind: MirroredOffsetKind::Unchanged,
         };
         let group = |count| GroupCommit {
             group_id: "g".to_owned(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::mirrors::PartitionProgress;
+use coordinator::group::MirroredOffsetKind as Kind;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -61,8 +62,7 @@ pub(super) struct OffsetCommit {
     pub(super) partition: PartitionKey,
     pub(super) offset: i64,
     pub(super) metadata: String,
-    /// It has changed at the source since the previous round, so it may lower ours.
-    pub(super) is_fresh: bool,
+    pub(super) kind: Kind,
 }
 
 /// A new start offset for the leader of one partition.
@@ -123,22 +123,32 @@ impl Round {
 
     /// The offsets to commit once the copy has caught up. `previous` is the last round that was committed.
     pub(super) fn commits(&self, previous: &Round, progress: &Progress) -> Vec<GroupCommit> {
-        group_commits(&self.groups, |group_id, key, committed| {
-            let (offset, metadata) = committed;
+        let mut commits = group_commits(&self.groups, |group_id, key, committed| {
             let start = progress.get(&key)?.start_offset.max(self.safe_start(key).unwrap_or(0));
-            if !(start..=*self.high_watermarks.get(&key)?).contains(offset) {
-                return Some(lower_bound(key, start));
+            if *self.high_watermarks.get(&key)? < committed.0 {
+                return Some(bare(key, start, Kind::LowerBound));
             }
             // A listing can miss a group while its coordinator moves, so an offset that appears has not changed.
-            let earlier = previous.groups.get(group_id).and_then(|it| it.offsets.get(&key));
-            let is_fresh = earlier.is_some_and(|it| it != committed);
-            Some(OffsetCommit {
-                partition: key,
-                offset: *offset,
-                metadata: metadata.clone(),
-                is_fresh,
-            })
-        })
+            let has_changed = previous.offset(group_id, key).is_some_and(|it| it != committed);
+            let kind = if has_changed { Kind::Changed } else { Kind::Unchanged };
+            let (offset, metadata) = committed.clone();
+            if offset < start {
+                return Some(bare(key, start, kind));
+            }
+            Some(OffsetCommit { partition: key, offset, metadata, kind })
+        });
+        // Copied offsets do not expire here, so the groups of short-lived consumers would pile up.
+        let deletions = group_commits(&previous.groups, |group_id, key, _| {
+            let is_gone =
+                self.high_watermarks.contains_key(&key) && self.offset(group_id, key).is_none();
+            is_gone.then(|| bare(key, -1, Kind::Deleted))
+        });
+        commits.extend(deletions.into_iter().filter(|it| !it.is_share));
+        commits
+    }
+
+    fn offset(&self, group_id: &str, key: PartitionKey) -> Option<&(i64, String)> {
+        self.groups.get(group_id)?.offsets.get(&key)
     }
 
     /// The start offsets to raise once the groups' offsets are committed.
@@ -178,9 +188,8 @@ impl Round {
         }
         for (round, other) in [(self, previous), (previous, self)] {
             for (id, group) in &round.groups {
-                let others = other.groups.get(id).map(|it| &it.offsets);
                 for (key, committed) in &group.offsets {
-                    let activity = match others.and_then(|it| it.get(key)) {
+                    let activity = match other.offset(id, *key) {
                         _ if group.has_members => "has members",
                         _ if group.has_open_transaction => "has an open transaction",
                         other if other != Some(committed) => "still commits offsets",
@@ -209,11 +218,14 @@ impl Round {
 /// Our start offsets for all groups, which need no wait. After a failover, a group without a valid offset would follow
 /// `auto.offset.reset=latest`, and skip all records.
 pub(super) fn lower_bounds(groups: &Groups, progress: &Progress) -> Vec<GroupCommit> {
-    group_commits(groups, |_, key, _| Some(lower_bound(key, progress.get(&key)?.start_offset)))
+    group_commits(groups, |_, key, _| {
+        Some(bare(key, progress.get(&key)?.start_offset, Kind::LowerBound))
+    })
 }
 
-fn lower_bound(partition: PartitionKey, offset: i64) -> OffsetCommit {
-    OffsetCommit { partition, offset, metadata: String::new(), is_fresh: false }
+/// A commit without metadata.
+fn bare(partition: PartitionKey, offset: i64, kind: Kind) -> OffsetCommit {
+    OffsetCommit { partition, offset, metadata: String::new(), kind }
 }
 
 fn group_commits(
@@ -225,7 +237,7 @@ fn group_commits(
         is_share: group.is_share,
         offsets: group.offsets.iter().filter_map(|(key, it)| commit(id, *key, it)).collect(),
     };
-    groups.iter().map(of_group).collect()
+    groups.iter().map(of_group).filter(|it| !it.offsets.is_empty()).collect()
 }
 
 #[cfg(test)]
@@ -269,8 +281,9 @@ mod tests {
         round(80).judge(&caught_up(), &now)
     }
 
-    fn only(commits: &[GroupCommit]) -> (i64, bool) {
-        (commits[0].offsets[0].offset, commits[0].offsets[0].is_fresh)
+    fn only(commits: &[GroupCommit]) -> (i64, Kind) {
+        assert_eq!(commits.len(), 1);
+        (commits[0].offsets[0].offset, commits[0].offsets[0].kind)
     }
 
     #[test]
@@ -293,18 +306,28 @@ mod tests {
     }
 
     #[test]
-    fn only_an_offset_that_has_changed_at_the_source_may_lower_ours() {
-        assert_eq!(only(&round(80).commits(&round(90), &caught_up())), (80, true));
-        assert_eq!(only(&round(80).commits(&round(80), &caught_up())), (80, false));
-        assert_eq!(only(&round(80).commits(&Round::default(), &caught_up())), (80, false));
+    fn an_offset_has_changed_only_if_the_previous_round_had_another() {
+        let after = |previous| only(&round(80).commits(&previous, &caught_up()));
+        assert_eq!(after(round(90)), (80, Kind::Changed));
+        assert_eq!(after(round(80)), (80, Kind::Unchanged));
+        assert_eq!(after(Round::default()), (80, Kind::Unchanged));
     }
 
     #[test]
     fn an_offset_outside_the_log_gives_way_to_the_start_that_the_copy_is_about_to_have() {
-        for (committed, expected) in [(9, (10, false)), (100, (100, true)), (101, (10, false))] {
-            assert_eq!(only(&round(committed).commits(&round(80), &caught_up())), expected);
-        }
-        assert_eq!(only(&lower_bounds(&round(80).groups, &caught_up())), (0, false));
+        let commit = |committed| only(&round(committed).commits(&round(80), &caught_up()));
+        assert_eq!(commit(9), (10, Kind::Changed));
+        assert_eq!(commit(100), (100, Kind::Changed));
+        assert_eq!(commit(101), (10, Kind::LowerBound));
+        assert_eq!(only(&lower_bounds(&round(80).groups, &caught_up())), (0, Kind::LowerBound));
+    }
+
+    #[test]
+    fn an_offset_goes_with_the_sources_unless_its_topic_has_gone_too() {
+        let mut now = Round { groups: Groups::new(), ..round(80) };
+        assert_eq!(only(&now.commits(&round(80), &caught_up())).1, Kind::Deleted);
+        now.high_watermarks.remove(&INPUT);
+        assert_eq!(now.commits(&round(80), &caught_up()), []);
     }
 
     #[test]

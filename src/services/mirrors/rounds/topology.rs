@@ -262,10 +262,13 @@ mod tests {
                 mirror: "m".to_owned(),
                 source_topic_id: Uuid::from_u128(number),
                 started_at_ms: 0,
+                complete_at_ms: 0,
                 state,
                 marks: BTreeMap::new(),
             });
             records.extend(entry.map(|it| MetadataRecord::from(Entry::Topic(&it))));
+            records
+                .extend(state.map(|state| MetadataRecord::from(Entry::State { topic_id, state })));
         }
         let mut image = ClusterImage::empty("tests");
         for (record, offset) in records.iter().zip(0..) {

@@ -3,9 +3,12 @@
 //! - An offset is taken only while its topic is being copied, and its group has no members and no open transaction here.
 //! - Only differences are written, so a mirror may send all its offsets every second.
 //! - The leader epoch is -1, because the source's epochs mean nothing in the copy.
+//! - The commit timestamp is the start of the copy. A later one therefore shows that a client has committed here, also to the next
+//!   coordinator. Every other offset follows the source, up or down. The timestamp does not affect the [expiry](super::expiry).
 
 use kafka_protocol::messages::OffsetCommitResponse;
 use protocol::records::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::super::{Effects, Group, GroupCoordinator, request::Response};
@@ -25,18 +28,45 @@ pub struct MirroredOffset<'a> {
     pub partition: i32,
     pub offset: i64,
     pub metadata: &'a str,
-    /// The group has just committed it at the source. Any other offset is only a lower bound, so that a group which has moved to this
-    /// cluster is not rewound.
-    pub is_fresh: bool,
+    pub kind: MirroredOffsetKind,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MirroredOffsetKind {
+    /// The start of the log, for a group whose offset at the source cannot be copied now. It lowers no offset.
+    LowerBound,
+    /// The source's offset, which may be old. It does not rewind a group that has moved to this cluster.
+    Unchanged,
+    /// The group has committed it at the source since the previous round.
+    Changed,
+    /// The source has deleted the offset since the previous round, or it has expired there.
+    Deleted,
+}
+
+/// A group's offset in this cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct LocalOffset<'a> {
+    pub offset: i64,
+    pub metadata: &'a str,
+    /// A client has committed it here since the copy began.
+    pub is_from_client: bool,
 }
 
 impl MirroredOffset<'_> {
-    /// Whether it takes the place of the offset and the metadata that the group has here.
-    pub fn replaces(&self, offset: i64, metadata: &str) -> bool {
-        if self.offset == offset {
-            self.metadata != metadata && (self.is_fresh || metadata.is_empty())
-        } else {
-            self.is_fresh || offset < self.offset
+    pub fn replaces(&self, ours: Option<LocalOffset<'_>>) -> bool {
+        use MirroredOffsetKind::{Changed, Deleted, LowerBound, Unchanged};
+        let Some(ours) = ours else {
+            return self.kind != Deleted;
+        };
+        match (self.kind, ours.is_from_client) {
+            (Deleted, _) => !ours.is_from_client,
+            (LowerBound, _) | (Unchanged, true) => ours.offset < self.offset,
+            (Changed, _) | (Unchanged, false) => {
+                (ours.offset, ours.metadata) != (self.offset, self.metadata)
+            }
         }
     }
 }
@@ -58,8 +88,8 @@ impl GroupCoordinator {
         {
             *offsets = rest;
             if let Some((key, value)) = self.mirrored_record(*offset, env) {
-                bytes += RECORD_BYTES + key.group.len() + key.topic.len() + value.metadata.len();
-                records.push(GroupRecord::OffsetCommit { key, value: Some(value) });
+                bytes += RECORD_BYTES + key.group.len() + key.topic.len() + offset.metadata.len();
+                records.push(GroupRecord::OffsetCommit { key, value });
             }
         }
         self.stats.offset_commits.add(records.len());
@@ -70,9 +100,9 @@ impl GroupCoordinator {
         &self,
         mut new: MirroredOffset<'_>,
         env: &Env<'_>,
-    ) -> Option<(OffsetCommitKey, OffsetCommitValue)> {
+    ) -> Option<(OffsetCommitKey, Option<OffsetCommitValue>)> {
         let topic = env.image.topic_by_id(new.topic_id)?;
-        let is_mirroring = env.image.mirrored_topic(topic.id)?.is_mirroring();
+        let copy = env.image.mirrored_topic(topic.id).filter(|it| it.is_mirroring())?;
         let group = self.groups.get(new.group_id);
         let is_in_use = group.is_some_and(|it| !it.is_empty() || matches!(it, Group::Share(_)))
             || self.offsets.is_pending(new.group_id, &topic.name, new.partition);
@@ -81,11 +111,12 @@ impl GroupCoordinator {
             new.metadata = "";
         }
         let known = self.offsets.committed.get(new.group_id, &topic.name, new.partition);
-        let known = known.filter(|it| !it.is_of_another(topic.id));
-        if !is_mirroring
-            || is_in_use
-            || known.is_some_and(|it| !new.replaces(it.offset, it.metadata()))
-        {
+        let ours = known.filter(|it| !it.is_of_another(topic.id)).map(|it| LocalOffset {
+            offset: it.offset,
+            metadata: it.metadata(),
+            is_from_client: copy.started_at_ms < it.commit_timestamp,
+        });
+        if is_in_use || !new.replaces(ours) {
             return None;
         }
         let key = OffsetCommitKey {
@@ -97,10 +128,10 @@ impl GroupCoordinator {
             offset: new.offset,
             leader_epoch: -1,
             metadata: new.metadata.to_owned().into(),
-            commit_timestamp: env.now,
+            commit_timestamp: copy.started_at_ms,
             expire_timestamp: -1,
             topic_id: topic.id,
         };
-        Some((key, value))
+        Some((key, (new.kind != MirroredOffsetKind::Deleted).then_some(value)))
     }
 }

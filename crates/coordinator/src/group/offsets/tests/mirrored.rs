@@ -6,20 +6,47 @@ use cluster::mirrors::{Entry, MirrorState, MirroredTopic};
 use uuid::Uuid;
 
 use super::{World, check, check_with, rules::MINUTE, shown};
-use crate::{Ticket, group::MirroredOffset};
+use crate::{
+    Ticket,
+    group::{MirroredOffset, MirroredOffsetKind},
+};
 
 #[test]
-fn an_offset_is_lowered_only_by_a_fresh_one_and_written_only_if_it_differs() {
+fn a_copied_offset_follows_the_source_also_under_the_next_coordinator() {
     check(
-        "mirror t copying   =
-         copy g t-0=0       = ok | g:t-0=0
-         copy g t-0=0:time  = ok | g:t-0=0
-         copy g t-0=0       = ok
-         copy g t-0=5       = ok | g:t-0=5
-         copy g t-0=5 fresh = ok
-         commit g t-0=9     = ok | g:t-0=9
-         copy g t-0=5       = ok
-         copy g t-0=4 fresh = ok | g:t-0=4",
+        "mirror t copying     =
+         copy g t-0=0 bound   = ok | g:t-0=0
+         copy g t-0=0:time    = ok | g:t-0=0
+         copy g t-0=0 bound   = ok
+         copy g t-0=5         = ok | g:t-0=5
+         copy g t-0=5 fresh   = ok
+         copy g t-0=1 bound   = ok
+         reload               =
+         copy g t-0=2         = ok | g:t-0=2
+         copy g t-0=0 deleted = ok | g:t-0=gone
+         copy g t-0=0 deleted = ok",
+    );
+}
+
+#[test]
+fn the_offset_of_a_client_is_lowered_only_by_a_new_commit_at_the_source() {
+    check(
+        "mirror t copying     =
+         wait 1               =
+         commit g t-0=9       = ok | g:t-0=9
+         copy g t-0=5         = ok
+         copy g t-0=0 deleted = ok
+         copy g t-0=4 fresh   = ok | g:t-0=4",
+    );
+}
+
+#[test]
+fn an_offset_from_before_a_failback_gives_way_to_the_sources() {
+    check(
+        "commit g t-0=9   = ok | g:t-0=9
+         wait 1           =
+         mirror t copying =
+         copy g t-0=5     = ok | g:t-0=5",
     );
 }
 
@@ -66,17 +93,27 @@ impl World {
             name: name.to_owned(),
             mirror: "m".to_owned(),
             source_topic_id: Uuid::from_u128(1),
-            started_at_ms: 0,
+            started_at_ms: self.now,
+            complete_at_ms: self.now,
             state: if state == "stopped" { stopped } else { MirrorState::Mirroring },
             marks: [].into(),
         };
         let image = Arc::make_mut(&mut self.image);
-        image.replay(image.offset + 1, &Entry::Topic(&entry).into()).expect("a record that fits");
+        let state = Entry::State { topic_id: entry.topic_id, state: entry.state };
+        for entry in [Entry::Topic(&entry), state] {
+            image.replay(image.offset + 1, &entry.into()).expect("a record that fits");
+        }
         String::new()
     }
 
     /// Returns the response to each batch.
     pub(super) fn copy(&mut self, group_id: &str, words: &[&str]) -> String {
+        let kind = match words.last() {
+            Some(&"bound") => MirroredOffsetKind::LowerBound,
+            Some(&"fresh") => MirroredOffsetKind::Changed,
+            Some(&"deleted") => MirroredOffsetKind::Deleted,
+            _ => MirroredOffsetKind::Unchanged,
+        };
         let topics = self.commits(words);
         let offsets = Vec::from_iter(topics.iter().map(|topic| MirroredOffset {
             group_id,
@@ -84,7 +121,7 @@ impl World {
             partition: topic.partitions[0].partition_index,
             offset: topic.partitions[0].committed_offset,
             metadata: topic.partitions[0].committed_metadata.as_deref().unwrap_or_default(),
-            is_fresh: words.contains(&"fresh"),
+            kind,
         }));
         let (mut rest, mut responses) = (&offsets[..], Vec::new());
         while !rest.is_empty() {
