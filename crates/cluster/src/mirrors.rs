@@ -38,7 +38,7 @@ pub struct Mirror {
 pub struct Connection(pub BTreeMap<String, String>);
 
 /// A topic that is or was a copy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MirroredTopic {
     pub topic_id: Uuid,
     pub name: String,
@@ -46,14 +46,17 @@ pub struct MirroredTopic {
     pub source_topic_id: Uuid,
     /// When the mirror created the topic or took it over, in ms since the epoch.
     pub started_at_ms: i64,
+    /// At the start, the topic needed no tombstone and no marker from before this time. After a failback it is that of the failover.
+    pub complete_at_ms: i64,
     pub state: MirrorState,
     /// By partition index.
     pub marks: BTreeMap<i32, Mark>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum MirrorState {
     /// Only the mirror may take an offset.
+    #[default]
     Mirroring,
     /// The stop gave all partitions this leader epoch. Partitions from `partition_count` on were added later, and need no seal.
     Stopped { leader_epoch: i32, partition_count: i32, at_ms: i64 },
@@ -108,11 +111,6 @@ impl ClusterImage {
     pub fn mirroring_topic(&self, name: &str) -> Option<&Arc<MirroredTopic>> {
         self.mirrored_topic(self.topic(name)?.id).filter(|it| it.is_mirroring())
     }
-
-    /// Whether a mirror or the entry of a topic may differ from that in an earlier image.
-    pub fn has_changed_mirrors(&self, before: &Self) -> bool {
-        !Arc::ptr_eq(&self.mirror_tables, &before.mirror_tables)
-    }
 }
 
 impl Mirror {
@@ -120,6 +118,13 @@ impl Mirror {
     /// return after its deletion, until the operator starts it again.
     pub fn selects(&self, topic: &str) -> bool {
         matches!(self.rules.iter().rfind(|it| it.pattern().matches(topic)), Some(Rule::Start(_)))
+    }
+
+    /// The copy needs no tombstone and no marker from before this time. A recovery point from before its start says nothing about it.
+    pub fn complete_at_ms(&self, topic: &MirroredTopic) -> i64 {
+        self.recovery_point_ms
+            .filter(|it| topic.started_at_ms < *it)
+            .unwrap_or(topic.complete_at_ms)
     }
 }
 

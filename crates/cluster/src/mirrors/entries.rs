@@ -9,8 +9,7 @@
 //! | `topic:ID:stop` | its leader epoch, partition count and time. It is short, because one batch must hold the stop of a whole mirror. |
 //! | `topic:ID:INDEX` | the partition's mark, as JSON |
 //!
-//! A part is replayed after its mirror or topic. That also holds for the snapshot of a program that takes these for ordinary configs,
-//! because it sorts them by name.
+//! The entries can be replayed in any order, because Apache Kafka takes them for ordinary configs, and does not sort its snapshots.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,6 +28,7 @@ struct TopicValue {
     mirror: String,
     source_topic_id: Uuid,
     started_at_ms: i64,
+    complete_at_ms: i64,
 }
 
 /// The content of one record. `None` removes the entry.
@@ -110,25 +110,20 @@ impl MirrorTables {
     pub(crate) fn replay(&mut self, record: &ConfigRecord) -> Option<()> {
         let value = record.value.as_deref();
         match (&Vec::from_iter(record.name.splitn(4, ':'))[..], value) {
-            (&["mirror", name], Some(rules)) => {
-                let rules = from_json(rules)?;
-                let mirror = Arc::make_mut(self.mirrors.or_default(name.to_owned()));
-                (mirror.name, mirror.rules) = (name.to_owned(), rules);
-            }
+            (&["mirror", name], Some(rules)) => self.mirror_mut(name).rules = from_json(rules)?,
             (&["mirror", name], None) => drop(self.mirrors.remove(&name.to_owned())),
             (&["mirror", name, "connection", key], _) => {
-                let connection = &mut self.mirror_mut(name)?.connection.0;
+                let connection = &mut self.mirror_mut(name).connection.0;
                 set(connection, key.to_owned(), value.map(str::to_owned));
             }
             (&["mirror", name, "recovery-point"], _) => {
-                self.mirror_mut(name)?.recovery_point_ms = from_json(value.unwrap_or("null"))?;
+                self.mirror_mut(name).recovery_point_ms = from_json(value.unwrap_or("null"))?;
             }
             (&["topic", id], Some(value)) => {
-                let mut topic = MirroredTopic::from_value(id.parse().ok()?, from_json(value)?);
-                if let Some(old) = self.topics.get(&topic.topic_id) {
-                    (topic.state, topic.marks) = (old.state, old.marks.clone());
-                }
-                self.topics.insert(topic.topic_id, Arc::new(topic));
+                let (it, topic): (TopicValue, _) = (from_json(value)?, self.topic_mut(id)?);
+                (topic.name, topic.mirror) = (it.name, it.mirror);
+                topic.source_topic_id = it.source_topic_id;
+                (topic.started_at_ms, topic.complete_at_ms) = (it.started_at_ms, it.complete_at_ms);
             }
             (&["topic", id, "stop"], None) => self.topic_mut(id)?.state = MirrorState::Mirroring,
             (&["topic", id, "stop"], Some(stop)) => {
@@ -170,12 +165,17 @@ impl MirrorTables {
         entries.into_iter().map(MetadataRecord::from).collect()
     }
 
-    fn mirror_mut(&mut self, name: &str) -> Option<&mut Mirror> {
-        self.mirrors.get_mut(&name.to_owned()).map(Arc::make_mut)
+    fn mirror_mut(&mut self, name: &str) -> &mut Mirror {
+        let mirror = Arc::make_mut(self.mirrors.or_default(name.to_owned()));
+        name.clone_into(&mut mirror.name);
+        mirror
     }
 
     fn topic_mut(&mut self, id: &str) -> Option<&mut MirroredTopic> {
-        self.topics.get_mut(&id.parse().ok()?).map(Arc::make_mut)
+        let topic_id = id.parse().ok()?;
+        let topic = Arc::make_mut(self.topics.or_default(topic_id));
+        topic.topic_id = topic_id;
+        Some(topic)
     }
 }
 
@@ -186,13 +186,8 @@ impl MirroredTopic {
             mirror: self.mirror.clone(),
             source_topic_id: self.source_topic_id,
             started_at_ms: self.started_at_ms,
+            complete_at_ms: self.complete_at_ms,
         }
-    }
-
-    fn from_value(topic_id: Uuid, value: TopicValue) -> Self {
-        let TopicValue { name, mirror, source_topic_id, started_at_ms } = value;
-        let (state, marks) = (MirrorState::Mirroring, BTreeMap::new());
-        Self { topic_id, name, mirror, source_topic_id, started_at_ms, state, marks }
     }
 }
 
@@ -221,8 +216,9 @@ mod tests {
 
     /// These texts are on users' disks.
     fn stored() -> Vec<MetadataRecord> {
-        let topic =
-            format!(r#"{{"name":"a","mirror":"dr","source_topic_id":"{ID}","started_at_ms":1}}"#);
+        let topic = format!(
+            r#"{{"name":"a","mirror":"dr","source_topic_id":"{ID}","started_at_ms":2,"complete_at_ms":1}}"#
+        );
         vec![
             record(
                 "mirror:dr",
@@ -259,6 +255,23 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_of_apache_kafka_may_have_the_entries_in_any_order() {
+        let mut image = ClusterImage::empty("cluster");
+        stored().iter().rev().for_each(|it| image.replay(0, it).unwrap());
+        assert_eq!(image.records(), stored());
+    }
+
+    #[test]
+    fn a_copy_counts_as_complete_at_a_recovery_point_only_if_that_follows_its_start() {
+        let image = replayed();
+        let topic = image.mirrored_topic(ID.parse().unwrap()).unwrap();
+        let complete_at_ms = |recovery_point_ms| {
+            Mirror { recovery_point_ms, ..Mirror::default() }.complete_at_ms(topic)
+        };
+        assert_eq!([None, Some(2), Some(3)].map(complete_at_ms), [1, 1, 3]);
+    }
+
+    #[test]
     fn a_password_is_neither_a_config_nor_in_the_debug_output() {
         let image = replayed();
         assert_eq!(image.configs().count(), 0);
@@ -271,7 +284,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_entry_stops_the_replay_and_its_value_is_not_shown() {
-        for name in ["mirror:dr", "mirror:none:connection:key", "topic:7", "other"] {
+        for name in ["mirror:dr", "mirror:dr:recovery-point", "topic:7", "other"] {
             let err = replayed().replay(1, &record(name, "hunter2")).unwrap_err();
             assert!(!err.to_string().contains("hunter2"), "{err}");
         }

@@ -97,6 +97,8 @@ pub struct Takeover {
     pub source_topic_id: Uuid,
     /// The leader epoch in which each partition was compared, by index.
     pub leader_epochs: Vec<i32>,
+    /// The logs have all that the source wrote before this time. It may lie in the future.
+    pub complete_at_ms: i64,
 }
 
 type Records = Result<Vec<MetadataRecord>, Refusal>;
@@ -225,7 +227,10 @@ fn start(
         if !is_copy(image, &topic.name, mirror, takeover.source_topic_id) {
             check_takeover(image, topic, &pattern, takeover)?;
             added += topic.partitions.len();
-            let entry = new_entry(topic.id, &topic.name, mirror, takeover.source_topic_id, now);
+            let entry = MirroredTopic {
+                complete_at_ms: takeover.complete_at_ms.min(now),
+                ..new_entry(topic.id, &topic.name, mirror, takeover.source_topic_id, now)
+            };
             records.push(Entry::Topic(&entry).into());
             records.push(Entry::State { topic_id: topic.id, state: entry.state }.into());
             records.extend(mark_removals(image, topic.id));
@@ -281,8 +286,12 @@ fn stop(image: &ClusterImage, mirror: &Mirror, pattern: Pattern, now: i64) -> Re
 }
 
 /// Appends a rule, and drops the rules that no longer decide anything. A stop of `.*` leaves none, so it is never refused.
+///
+/// A start replaces an earlier start of the same expression, or the earlier one would still select the topics that are excluded now.
 fn add_rule(mirror: &Mirror, rule: Rule) -> Result<Option<MetadataRecord>, Refusal> {
     let mut rules = mirror.rules.clone();
+    let include = rule.pattern().include();
+    rules.retain(|it| !matches!(it, Rule::Start(earlier) if earlier.include() == include));
     rules.retain(|it| !rule.pattern().covers(it.pattern()));
     rules.push(rule);
     let rules = Vec::from_iter(rules.into_iter().skip_while(|it| matches!(it, Rule::Stop(_))));
@@ -424,6 +433,7 @@ fn new_entry(
         mirror: mirror.name.clone(),
         source_topic_id,
         started_at_ms: now,
+        complete_at_ms: now,
         state: MirrorState::Mirroring,
         marks: BTreeMap::new(),
     }

@@ -90,6 +90,15 @@ fn a_selected_name_is_not_created_on_demand_until_the_stop() {
 }
 
 #[test]
+fn a_second_start_can_exclude_a_topic_that_the_first_has_selected() {
+    let mut cluster = Cluster::mirroring(&[]);
+    let pattern = Pattern::new(".*", Some("own")).unwrap();
+    cluster.change(MirrorChange::Start { mirror: dr(), pattern, takeovers: Vec::new() }).unwrap();
+    let mirror = cluster.image.mirror("dr").unwrap();
+    assert!(mirror.selects("a") && !mirror.selects("own"));
+}
+
+#[test]
 fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
     let mut cluster = Cluster::mirroring(&[("a", 2)]);
     let topic_id = cluster.topic("a").id;
@@ -97,7 +106,8 @@ fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
     cluster.change(MirrorChange::Mark { topic_id, index: 1, leader_epoch: 0, mark }).unwrap();
     let takeover = |leader_epochs: &[i32]| {
         let leader_epochs = leader_epochs.to_vec();
-        start("a", Some(Takeover { topic_id, source_topic_id: Uuid::max(), leader_epochs }))
+        let (source_topic_id, complete_at_ms) = (Uuid::max(), NOW - 1);
+        start("a", Some(Takeover { topic_id, source_topic_id, leader_epochs, complete_at_ms }))
     };
     assert_eq!(cluster.change(takeover(&[0, 0])), Err(Reason::InvalidRequest));
     cluster.change(stop("a")).unwrap();
@@ -107,6 +117,7 @@ fn a_takeover_needs_the_compared_epochs_and_clears_the_marks() {
     cluster.change(takeover(&[1, 1])).unwrap();
     let entry = cluster.entry("a");
     assert!(entry.is_mirroring() && entry.marks.is_empty() && entry.source_topic_id.is_max());
+    assert_eq!((entry.complete_at_ms, entry.started_at_ms), (NOW - 1, NOW));
     assert_eq!(cluster.epochs("a"), [2, 2]);
 }
 
