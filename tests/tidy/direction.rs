@@ -36,12 +36,14 @@ const EXCEPTIONS: [(&str, &str); 3] = [
     ("src/host/link/request.rs", "api"),
 ];
 
-/// The files that open connections. All but the router probe whether a node is alive.
-const CONNECTING: [&str; 4] = [
+/// The files that open connections. Mirrors connect to their sources, and all others but the router probe whether a node is alive.
+const CONNECTING: [&str; 6] = [
     "src/broker/membership/witness.rs",
     "src/controller/probe.rs",
     "src/host/router/multiplexers.rs",
     "src/host/router/pool.rs",
+    "src/services/mirrors/copying/locator.rs",
+    "src/services/mirrors/rounds/reader.rs",
 ];
 
 /// The services, the creation of their topics, and the handlers that route to a coordinator.

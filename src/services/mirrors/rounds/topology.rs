@@ -171,12 +171,12 @@ impl Differences {
         let Some(entry) = image.mirrored_topic(ours.id).filter(|it| it.mirror == mirror.name)
         else {
             return Err(format!(
-                "The name {name} is taken here. Delete that topic, exclude it, or start it by its exact name."
+                "The name {name} is taken here. Exclude it, start it by its exact name, or save its records and delete it."
             ));
         };
         if entry.source_topic_id != theirs.id {
             return Err(format!(
-                "The source has created {name} again. Stop, delete and start the copy."
+                "The source has created {name} again. Stop the copy, save its records if they are needed, delete it, and start it."
             ));
         }
         if ours.partitions.len() < theirs.leaders.len() {
