@@ -478,10 +478,12 @@ impl Partitions {
 
 #[cfg(test)]
 mod tests {
-    use cluster::mirrors::{Entry, MirrorState, MirroredTopic};
     use std::{sync::atomic::AtomicI64, time::Duration};
 
-    use cluster::{METADATA_VERSION, ResourceKind};
+    use cluster::{
+        METADATA_VERSION, ResourceKind,
+        mirrors::{Entry, MirrorState, MirroredTopic},
+    };
     use controller::decisions::undelete::{
         decide,
         plan::{HOLD_MS, Plan, choose},
@@ -578,6 +580,7 @@ mod tests {
                 mirror: "m".to_owned(),
                 source_topic_id: Uuid::from_u128(8),
                 started_at_ms: 0,
+                complete_at_ms: 0,
                 state,
                 marks: BTreeMap::new(),
             };

@@ -123,8 +123,7 @@ impl Copying {
             for (&index, info) in partitions.filter(|(_, it)| it.leader == self.host.node_id()) {
                 let key = (topic.topic_id, index, info.leader_epoch);
                 let status = known.get(&key).cloned().unwrap_or_else(|| {
-                    let complete_at_ms =
-                        topic.started_at_ms.max(mirror.recovery_point_ms.unwrap_or(0));
+                    let complete_at_ms = mirror.complete_at_ms(topic);
                     Arc::new(Mutex::new(Status { complete_at_ms, ..Status::default() }))
                 });
                 statuses.insert(key, Arc::clone(&status));

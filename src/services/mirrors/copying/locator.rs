@@ -236,6 +236,7 @@ pub(super) mod tests {
                 mirror: "east".to_owned(),
                 source_topic_id: Uuid::from_u128(id),
                 started_at_ms: 0,
+                complete_at_ms: 0,
                 state: MirrorState::Mirroring,
                 marks: BTreeMap::new(),
             };

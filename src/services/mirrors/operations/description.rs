@@ -116,6 +116,7 @@ mod tests {
             mirror: "east".to_owned(),
             source_topic_id: Uuid::from_u128(2),
             started_at_ms: 0,
+            complete_at_ms: 0,
             state,
             marks: mark.map(|it| (0, it)).into_iter().collect(),
         }

@@ -13,7 +13,11 @@ use kafka_protocol::messages::{
     fetch_request::{FetchPartition, FetchTopic},
     metadata_response::MetadataResponseTopic,
 };
-use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
+use protocol::{
+    batch::{Batch, BatchHeader},
+    error::ErrorCode,
+    extensions::tag,
+};
 use uuid::Uuid;
 
 use super::{
@@ -29,6 +33,9 @@ const FETCH: i16 = 12;
 const PARTITIONS_AT_ONCE: usize = 200;
 const FETCH_SIZE: i32 = 8 << 20;
 
+/// A fetch has this much room after the batch that it compares, which is enough for a seal.
+const SEAL_SIZE_MAX: usize = 256;
+
 /// A topic of this cluster, and the source's topic of that name.
 pub(super) struct Candidate<'a> {
     pub(super) ours: &'a Topic,
@@ -37,6 +44,9 @@ pub(super) struct Candidate<'a> {
 
 /// For each topic that cannot be taken over, a sentence about the first cause.
 type Obstacles = BTreeMap<String, String>;
+
+/// For each partition, the time up to which its log is [complete](complete_at_ms), or a reason that completes "Partition 0".
+type Verdicts = BTreeMap<Partition, Result<i64, String>>;
 
 /// Succeeds only if all candidates pass. Otherwise it names each that does not, so that the operator can start the others.
 pub(super) async fn check(
@@ -61,6 +71,7 @@ pub(super) async fn check(
         }
     }
     let mut epochs: BTreeMap<String, BTreeMap<i32, i32>> = BTreeMap::new();
+    let mut complete_times: BTreeMap<String, i64> = BTreeMap::new();
     for (leader, partitions) in by_leader {
         let mut rest = &partitions[..];
         while !rest.is_empty() {
@@ -71,8 +82,18 @@ pub(super) async fn check(
             for ((topic, index), tail) in &tails {
                 epochs.entry(topic.clone()).or_default().insert(*index, tail.leader_epoch);
             }
-            for ((topic, index), why) in operations.at_source(differences(client, &tails)).await? {
-                obstacles.entry(topic).or_insert_with(|| format!("Partition {index} {why}."));
+            for ((topic, index), verdict) in operations.at_source(verdicts(client, &tails)).await? {
+                match verdict {
+                    Ok(at_ms) => {
+                        let earliest_ms = complete_times.entry(topic).or_insert(at_ms);
+                        *earliest_ms = at_ms.min(*earliest_ms);
+                    }
+                    Err(why) => {
+                        _ = obstacles
+                            .entry(topic)
+                            .or_insert_with(|| format!("Partition {index} {why}."))
+                    }
+                }
             }
         }
     }
@@ -88,6 +109,7 @@ pub(super) async fn check(
         topic_id: it.ours.id,
         source_topic_id: it.theirs.topic_id,
         leader_epochs: epochs.remove(&*it.ours.name).unwrap_or_default().into_values().collect(),
+        complete_at_ms: complete_times.get(&*it.ours.name).copied().unwrap_or(i64::MAX),
     };
     Ok(candidates.iter().map(takeover).collect())
 }
@@ -133,17 +155,17 @@ async fn origins(
     Ok(origins)
 }
 
-/// The partitions whose logs are no beginning of the source's. Each reason completes "Partition 0".
-async fn differences(
+/// Judges whether each log is a beginning of the source's. An empty log that passes is left out, because it needs no tombstone.
+async fn verdicts(
     client: &mut Client,
     tails: &BTreeMap<Partition, LogTail>,
-) -> Result<BTreeMap<Partition, String>, client::Error> {
+) -> Result<Verdicts, client::Error> {
     client.begin_operation();
     let wanted = |time| BTreeMap::from_iter(tails.keys().map(|it| (it.clone(), time)));
     let starts = client.list_offsets(&wanted(EARLIEST)).await?;
     let ends = client.list_offsets(&wanted(LATEST)).await?;
     let leaders = client.leaders_of(tails.keys()).await?;
-    let mut differences = BTreeMap::new();
+    let mut verdicts = Verdicts::new();
     let mut by_leader: BTreeMap<i32, BTreeMap<Partition, Batch>> = BTreeMap::new();
     for (partition, tail) in tails {
         // An offset of -1 means that the source does not know it.
@@ -161,15 +183,15 @@ async fn differences(
             }
             (Ok(true), None) => {
                 let why = "cannot be compared, because its last batch is not on its leader's disk";
-                differences.insert(partition.clone(), why.to_owned());
+                verdicts.insert(partition.clone(), Err(why.to_owned()));
             }
-            (Err(why), _) => _ = differences.insert(partition.clone(), why),
+            (Err(why), _) => _ = verdicts.insert(partition.clone(), Err(why)),
         }
     }
     for (leader, batches) in by_leader {
-        differences.extend(compare_at(client, leader, batches).await?);
+        verdicts.extend(compare_at(client, leader, batches).await?);
     }
-    Ok(differences)
+    Ok(verdicts)
 }
 
 /// Judges a log by its offsets. Returns whether its last batch must be compared too, or a reason that completes "Partition 0".
@@ -200,8 +222,8 @@ async fn compare_at(
     client: &mut Client,
     leader: i32,
     mut open: BTreeMap<Partition, Batch>,
-) -> Result<BTreeMap<Partition, String>, client::Error> {
-    let mut differences = BTreeMap::new();
+) -> Result<Verdicts, client::Error> {
+    let mut verdicts = Verdicts::new();
     // A broker sends the first partition's batch whatever its size is. It may cut the others, which are then requested again.
     while let Some(first) = open.keys().next().cloned() {
         let response = client.at(leader, FETCH, &fetch(&open)).await?;
@@ -213,7 +235,7 @@ async fn compare_at(
                 let Some(ours) = open.get(&partition) else { continue };
                 refused(fetched.error_code, None)?;
                 let offset = ours.header().last_offset();
-                let why = match committed_batches(
+                let verdict = match committed_batches(
                     fetched.records.unwrap_or_default(),
                     fetched.high_watermark,
                 ) {
@@ -224,18 +246,20 @@ async fn compare_at(
                         continue;
                     }
                     Ok(theirs) => match compare(ours, &theirs) {
-                        Comparison::Equal => None,
-                        Comparison::Gone => Some(format!(
+                        Comparison::Equal => {
+                            Ok(complete_at_ms(ours.header(), &theirs, fetched.high_watermark))
+                        }
+                        Comparison::Gone => Err(format!(
                             "has a record at offset {offset} that the source does not have"
                         )),
                         Comparison::Different(_) => {
-                            Some(format!("has another record at offset {offset} than the source"))
+                            Err(format!("has another record at offset {offset} than the source"))
                         }
                     },
-                    Err(err) => Some(format!("cannot be read at the source: {err}")),
+                    Err(err) => Err(format!("cannot be read at the source: {err}")),
                 };
                 open.remove(&partition);
-                differences.extend(why.map(|why| (partition, why)));
+                verdicts.insert(partition, verdict);
             }
         }
         // The source's quota has held the records back.
@@ -243,16 +267,28 @@ async fn compare_at(
             return Err(Refusal::new(ErrorCode::RequestTimedOut, "it sends no records").into());
         }
     }
-    Ok(differences)
+    Ok(verdicts)
+}
+
+/// The time after which the source has written what a log lacks. `last` is its last batch, and `theirs` are the source's from there on.
+///
+/// In a failback the source's seal follows, which has the time of the failover. A partition may have been idle for long before that.
+fn complete_at_ms(last: &BatchHeader, theirs: &[Batch], source_end: i64) -> i64 {
+    if source_end <= last.next_offset() {
+        return i64::MAX;
+    }
+    let is_seal = |it: &&BatchHeader| it.base_offset == last.next_offset() && it.is_control();
+    theirs.iter().map(Batch::header).find(is_seal).unwrap_or(last).max_timestamp
 }
 
 fn fetch(batches: &BTreeMap<Partition, Batch>) -> FetchRequest {
     let partitions = batches.iter().map(|((topic, index), batch)| {
+        let size = batch.bytes().len() + SEAL_SIZE_MAX;
         // The source's start may lie inside the batch, so its first offset can be out of range.
         let partition = FetchPartition::default()
             .with_partition(*index)
             .with_fetch_offset(batch.header().last_offset())
-            .with_partition_max_bytes(i32::try_from(batch.bytes().len()).unwrap_or(i32::MAX));
+            .with_partition_max_bytes(i32::try_from(size).unwrap_or(i32::MAX));
         (topic, partition)
     });
     let topics = by_topic(partitions, |name, partitions| {
@@ -266,7 +302,10 @@ fn fetch(batches: &BTreeMap<Partition, Batch>) -> FetchRequest {
 
 #[cfg(test)]
 mod tests {
+    use protocol::records::control::ProducerReset;
+
     use super::*;
+    use crate::services::mirrors::comparison::tests::batch;
 
     fn judge(
         ours: Range<i64>,
@@ -288,6 +327,16 @@ mod tests {
         assert!(judge(0..10, 10, 10..20).unwrap_err().contains("has deleted"));
         assert!(judge(0..10, 10, 0..9).unwrap_err().contains("at 9 at the source"));
         assert!(judge(0..10, 9, 0..20).unwrap_err().contains("open transaction"));
+    }
+
+    #[test]
+    fn a_log_is_complete_up_to_the_seal_that_follows_it_or_else_up_to_its_last_record() {
+        let last = batch(5, "abc");
+        let before = |next: Batch| complete_at_ms(last.header(), &[last.clone(), next], 20);
+        let seal = |offset| ProducerReset::Seal.batch(offset, 0, 9000);
+        assert!(seal(8).bytes().len() <= SEAL_SIZE_MAX);
+        assert_eq!([seal(8), seal(9), batch(8, "d")].map(before), [9000, 1000, 1000]);
+        assert_eq!(complete_at_ms(last.header(), &[], 8), i64::MAX);
     }
 
     #[test]
