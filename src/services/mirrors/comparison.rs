@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use protocol::batch::{Batch, BatchError, BatchHeader};
+use storage::log::first_gap;
 
 /// The most bytes of records that are decompressed for a comparison. It also limits the number of digests in memory.
 const RECORDS_SIZE_MAX: usize = 16 << 20;
@@ -47,7 +48,7 @@ pub(super) fn compare(ours: &Batch, theirs: &[Batch]) -> Comparison {
     } else {
         match have_equal_common_records(ours, theirs) {
             Ok(true) => return Comparison::Equal,
-            Err(_) if [own, other].into_iter().any(may_be_rewritten) => return Comparison::Gone,
+            Err(_) if [ours, theirs].into_iter().any(may_be_rewritten) => return Comparison::Gone,
             Ok(false) | Err(_) => "other records",
         }
     };
@@ -79,17 +80,10 @@ pub(super) fn committed_batches(
     Ok(batches)
 }
 
-/// Whether compaction has removed records from a batch. A control batch has one record, however many offsets it spans.
-pub(super) fn lacks_records(header: &BatchHeader) -> bool {
-    if header.is_control() {
-        header.record_count == 0
-    } else {
-        header.record_count <= header.last_offset_delta
-    }
-}
-
-fn may_be_rewritten(header: &BatchHeader) -> bool {
-    lacks_records(header) || header.has_delete_horizon()
+fn may_be_rewritten(batch: &Batch) -> bool {
+    let header = batch.header();
+    header.has_delete_horizon()
+        || first_gap(header.base_offset, std::slice::from_ref(batch)).is_some()
 }
 
 fn have_equal_common_records(ours: &Batch, theirs: &Batch) -> Result<bool, BatchError> {

@@ -7,9 +7,13 @@
 
 use cluster::mirrors::Mark;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use protocol::batch::{Batch, BatchError, BatchHeader};
+use protocol::{
+    batch::{Batch, BatchError, BatchHeader},
+    records::control::ProducerReset,
+};
+use storage::log::first_gap;
 
-use crate::services::mirrors::comparison::{Comparison, committed_batches, compare, lacks_records};
+use crate::services::mirrors::comparison::{Comparison, committed_batches, compare};
 
 const NO_EPOCH: i32 = -1;
 
@@ -109,13 +113,13 @@ impl Cursor {
         }
         let gap_end = Some(self.fetch_offset.min(first)).filter(|it| self.end_offset < *it);
         let mut end_offset = gap_end.unwrap_or(self.end_offset);
-        let (mut last_epoch, mut is_compacted) = (self.last_epoch, false);
+        let is_compacted = first_gap(end_offset, &batches).is_some();
+        let mut last_epoch = self.last_epoch;
         for header in batches.iter().map(Batch::header) {
             if header.base_offset < end_offset {
                 let why = format!("the source's batches are out of order at offset {end_offset}");
                 return Err(Setback::Retry(why));
             }
-            is_compacted |= end_offset < header.base_offset || lacks_records(header);
             (end_offset, last_epoch) = (header.next_offset(), header.leader_epoch.max(NO_EPOCH));
         }
         let next = Self { end_offset, fetch_offset: end_offset, last_epoch, is_compared: true };
@@ -147,12 +151,10 @@ impl Cursor {
 }
 
 impl Step {
-    /// Whether records are missing that the source once had. A source that is a copy itself fills its gaps with long control batches.
+    /// Whether records are missing that the source once had. A source that is a copy itself fills its gaps with resets.
     pub(super) fn has_gap(&self) -> bool {
-        let fills_gap = |it: &BatchHeader| it.is_control() && 0 < it.last_offset_delta;
-        self.gap_end.is_some()
-            || self.is_compacted
-            || self.batches.iter().map(Batch::header).any(fills_gap)
+        let fills_gap = |it: &Batch| ProducerReset::of(it) == Some(ProducerReset::Gap);
+        self.gap_end.is_some() || self.is_compacted || self.batches.iter().any(fills_gap)
     }
 
     /// Whether compaction may have removed tombstones or markers that the copy needs. They stay for `delete.retention.ms`, and the copy has
@@ -240,6 +242,15 @@ mod tests {
             assert_eq!((step.gap_end, step.next.fetch_offset), (gap_end, end_offset), "{start}");
             assert_eq!((step.has_gap(), step.is_compacted), (gap_end.is_some(), false), "{start}");
         }
+    }
+
+    #[test]
+    fn a_gap_that_the_source_has_filled_counts_even_if_it_has_one_offset() {
+        let has_gap = |reset: ProducerReset| {
+            let response = data(1, &[reset.batch(0, 0, 0)]);
+            Cursor::new(0, None, None).step(&response, None).unwrap().has_gap()
+        };
+        assert_eq!([ProducerReset::Gap, ProducerReset::Seal].map(has_gap), [true, false]);
     }
 
     #[test]
