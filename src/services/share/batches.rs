@@ -95,12 +95,17 @@ impl Batches {
         Some(Self { content, headers })
     }
 
-    /// The offsets of each batch.
+    /// The offsets of each batch. One that fills a gap has only its last offset, so that the others are passed in one step.
     pub(super) fn ranges(&self) -> Vec<Range> {
-        self.headers.iter().map(range).collect()
+        let of = |it: &BatchHeader| match fills_gap(it) {
+            true => Range::new(it.last_offset(), it.last_offset()),
+            false => range(it),
+        };
+        self.headers.iter().map(of).collect()
     }
 
-    /// The offsets of the batches that belong to these transactions.
+    /// The offsets of the batches that belong to these transactions, or that fill a gap. No member may get those: a client keeps state for
+    /// each offset that it has acquired, and a gap can have a billion.
     pub(super) fn aborted(&self, transactions: &[AbortedTxn]) -> Vec<Range> {
         let is_aborted = |header: &&BatchHeader| {
             let is_of = |one: &AbortedTxn| {
@@ -110,7 +115,7 @@ impl Batches {
             };
             header.is_transactional() && !header.is_control() && transactions.iter().any(is_of)
         };
-        self.headers.iter().filter(is_aborted).map(range).collect()
+        self.headers.iter().filter(|it| is_aborted(it) || fills_gap(it)).map(range).collect()
     }
 
     /// The average number of bytes per offset.
@@ -148,10 +153,29 @@ impl Batches {
     }
 }
 
+/// Whether the batch stands in for offsets that the source of a mirror had deleted.
+fn fills_gap(header: &BatchHeader) -> bool {
+    header.is_control() && 0 < header.last_offset_delta
+}
+
 fn range(header: &BatchHeader) -> Range {
     Range::new(header.base_offset, header.last_offset())
 }
 
 fn size(headers: &[BatchHeader]) -> usize {
     headers.iter().map(|header| header.size).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::records::control::ProducerReset;
+
+    use super::*;
+
+    #[test]
+    fn the_gap_of_a_mirror_is_passed_in_one_step_and_never_delivered() {
+        let batches = Batches::copied(ProducerReset::Gap.batch(10, 989, 0).bytes().clone());
+        assert_eq!(batches.ranges(), [Range::new(999, 999)]);
+        assert_eq!(batches.aborted(&[]), [Range::new(10, 999)]);
+    }
 }
