@@ -11,13 +11,16 @@ mod source;
 use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::messages::CreateTopicsResponse;
-use protocol::{error::ErrorCode, extensions::tag};
+use protocol::extensions::tag;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 pub use self::{description::*, progress::*, rounds::*, source::*};
 pub use crate::undelete::request;
-use crate::{Client, Error, Refusal};
+use crate::{
+    Client, Error, Refusal,
+    undelete::{outcome_in, response_in},
+};
 
 /// A broker that has used up the time of a call still needs this long to say what it has waited for.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -63,9 +66,6 @@ pub struct StartedTopics {
     pub warnings: Vec<String>,
 }
 
-/// An error is a Kafka error code with its message.
-type Outcome<T> = Result<T, (i16, Option<String>)>;
-
 #[doc(hidden)]
 impl Client {
     /// Sends a call to any broker, which may take `default.api.timeout.ms` for it. Each [`Call`] names its `T`.
@@ -79,10 +79,7 @@ impl Client {
 }
 
 pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsResponse {
-    let outcome: Outcome<T> = outcome.map_err(|it| (it.code.code(), it.message));
-    // All keys are strings or numbers, so this does not fail.
-    let field = serde_json::to_vec(&outcome).unwrap_or_default();
-    CreateTopicsResponse::default().with_unknown_tagged_field(tag::MIRRORS, field.into())
+    response_in(tag::MIRRORS, outcome)
 }
 
 /// `node` names the sender of the response at the start of a sentence. UNSUPPORTED_VERSION means that it does not know the call.
@@ -90,15 +87,5 @@ pub fn outcome<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
 ) -> Result<T, Refusal> {
-    let field = response.unknown_tagged_fields.get(&tag::MIRRORS);
-    match field.and_then(|it| serde_json::from_slice::<Outcome<T>>(it).ok()) {
-        Some(outcome) => outcome.map_err(|(code, message)| Refusal {
-            code: ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError),
-            message,
-        }),
-        None => Err(Refusal::new(
-            ErrorCode::UnsupportedVersion,
-            format!("{node} has no mirrors: it is Apache Kafka, or an older sordini."),
-        )),
-    }
+    outcome_in(tag::MIRRORS, response, node, "has no mirrors")
 }

@@ -90,8 +90,15 @@ pub fn request(tag: i32, call: &impl Serialize) -> CreateTopicsRequest {
 }
 
 pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsResponse {
+    response_in(tag::UNDELETE, outcome)
+}
+
+pub(crate) fn response_in<T: Serialize>(
+    tag: i32,
+    outcome: Result<T, Refusal>,
+) -> CreateTopicsResponse {
     let outcome: Outcome<T> = outcome.map_err(|it| (it.code.code(), it.message));
-    CreateTopicsResponse::default().with_unknown_tagged_fields(field(tag::UNDELETE, &outcome))
+    CreateTopicsResponse::default().with_unknown_tagged_fields(field(tag, &outcome))
 }
 
 /// `node` names the sender of the response at the start of a sentence. UNSUPPORTED_VERSION means that it does not know the call.
@@ -99,7 +106,17 @@ pub fn outcome<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
 ) -> Result<T, Refusal> {
-    let field = response.unknown_tagged_fields.get(&tag::UNDELETE);
+    outcome_in(tag::UNDELETE, response, node, "cannot undelete topics")
+}
+
+/// `inability` says what a node that responds without an outcome cannot do.
+pub(crate) fn outcome_in<T: DeserializeOwned>(
+    tag: i32,
+    response: &CreateTopicsResponse,
+    node: &str,
+    inability: &str,
+) -> Result<T, Refusal> {
+    let field = response.unknown_tagged_fields.get(&tag);
     match field.and_then(|it| serde_json::from_slice::<Outcome<T>>(it).ok()) {
         Some(outcome) => outcome.map_err(|(code, message)| Refusal {
             code: ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError),
@@ -107,7 +124,7 @@ pub fn outcome<T: DeserializeOwned>(
         }),
         None => Err(Refusal::new(
             ErrorCode::UnsupportedVersion,
-            format!("{node} cannot undelete topics: it is Apache Kafka, or an older sordini."),
+            format!("{node} {inability}: it is Apache Kafka, or an older sordini."),
         )),
     }
 }
