@@ -10,7 +10,9 @@ pub(super) async fn connect(mirror: &Mirror) -> Result<Client, Error> {
 }
 
 /// An error of the client in words that suit a mirror. The client's own advice is for the user of a tool.
+///
+/// The source chooses some of the words, which reach the log and the operator's terminal.
 pub(super) fn explain(err: &Error) -> String {
     let tools = "these tools were told (security.protocol in --command-config)";
-    err.to_string().replace(tools, "the mirror's security.protocol")
+    err.to_string().replace(tools, "the mirror's security.protocol").replace(char::is_control, " ")
 }

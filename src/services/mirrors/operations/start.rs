@@ -129,7 +129,8 @@ fn warnings(matches_none: bool, absent: &[&str], taken: &[&str]) -> Vec<String> 
     }
     if !taken.is_empty() {
         warnings.push(format!(
-            "These topics exist here, and are not copied. Delete them, exclude them, or give their exact names to --topics: {}",
+            "These topics exist here, and are not copied. Exclude them, give their exact names to --topics, or save their records and \
+             delete them: {}",
             taken.join(",")
         ));
     }
