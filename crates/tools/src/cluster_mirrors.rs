@@ -200,14 +200,14 @@ fn warn(warnings: &[String], console: &mut Console) -> Result<(), Failure> {
     warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 
-/// No topic has a comma in its name, so one can only separate alternatives, or the bounds of a repetition such as `{1,3}`.
+/// Commas separate alternatives, except in a repetition such as `{1,3}` or a class such as `[,]`. Spaces around an alternative are dropped.
 fn alternatives(pattern: &str) -> String {
-    let mut is_in_braces = false;
-    let convert = |c| {
-        is_in_braces = c == '{' || is_in_braces && c != '}';
-        if c == ',' && !is_in_braces { '|' } else { c }
+    let mut is_enclosed = false;
+    let is_separator = |c: char| {
+        is_enclosed = matches!(c, '{' | '[') || is_enclosed && !matches!(c, '}' | ']');
+        matches!(c, ',' | '|') && !is_enclosed
     };
-    pattern.chars().filter(|c| !c.is_whitespace()).map(convert).collect()
+    Vec::from_iter(pattern.split(is_separator).map(str::trim)).join("|")
 }
 
 #[cfg(test)]
@@ -215,7 +215,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commas_separate_alternatives_except_in_a_repetition() {
+    fn commas_separate_alternatives_except_in_a_repetition_or_a_class() {
         assert_eq!(alternatives(r"orders, log-\d{1,3},a.*"), r"orders|log-\d{1,3}|a.*");
+        assert_eq!(alternatives("night shift | a[,]b "), "night shift|a[,]b");
     }
 }

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use client::mirrors::source_settings;
+use client::mirrors::{GROUPS_EXCLUDE, GROUPS_INCLUDE, source_settings};
 use security::tls;
 
+use super::alternatives;
 use crate::Failure;
 
 /// The settings that say where the stores are and how to open them.
@@ -13,6 +14,12 @@ const STORE_PREFIXES: [&str; 3] = ["ssl.keystore.", "ssl.truststore.", "ssl.key.
 /// Returns the connection as a broker takes it.
 pub(super) fn read(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let mut connection = BTreeMap::from_iter(client::resolved_properties(file)?);
+    // A list or a trailing space would match no group, and nothing would show that before a failover.
+    for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
+        if let Some(pattern) = connection.get_mut(key) {
+            *pattern = alternatives(pattern);
+        }
+    }
     let is_of_store = |key: &str| STORE_PREFIXES.iter().any(|it| key.starts_with(it));
     let stores = tls::Settings::read(|key| {
         let value = is_of_store(key).then(|| connection.remove(key))??;
@@ -54,6 +61,11 @@ mod tests {
             "bootstrap.servers security.protocol ssl.endpoint.identification.algorithm \
              ssl.keystore.certificate.chain ssl.keystore.key ssl.truststore.certificates"
         );
+    }
+
+    #[test]
+    fn groups_may_be_listed_with_commas() {
+        assert_eq!(read_text("groups.include=a, b ").unwrap()[GROUPS_INCLUDE], "a|b");
     }
 
     #[test]
