@@ -40,6 +40,7 @@ mod listeners;
 mod lost_logs;
 mod metrics;
 mod migrate;
+mod mirrors;
 mod mistakes;
 mod nearest;
 mod odd_requests;
