@@ -160,8 +160,9 @@ impl Copying {
             return None;
         }
         let leader_epoch = leadership.leader_epoch;
+        // A partition applies a stop before the image shows it, and only the image says where the copied records end.
+        let is_sealed = !topic.is_mirroring() && partition.is_sealed();
         // The order matters to the rounds. The offsets ascend, and the status counts every gap below them.
-        let is_sealed = partition.is_sealed();
         let start_offset = partition.log().start_offset();
         let last_stable_offset =
             partition.readable_end_offset(FetchIsolation::ReadCommitted, now).ok()?;
