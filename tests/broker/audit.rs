@@ -272,7 +272,11 @@ fn the_console_shows_who_has_changed_a_setting_or_a_schema() {
 #[test]
 fn the_balancer_and_the_controller_name_themselves() {
     let often = ("leader.imbalance.check.interval.seconds", "1");
-    let first = TestBroker::start_with_controller(&[CONSOLE, often]);
+    let first = TestBroker::start_with_controller(&[
+        CONSOLE,
+        often,
+        ("sordini.balancer.disk.max.percent", "100"),
+    ]);
     let _second = first.join(&[]);
     let (console, mut client) = (first.console(), first.client());
     client.create_topic_replicated("orders", &[1, 2], &[]);
