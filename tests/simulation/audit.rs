@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// From the last repair until every partition has taken a write and has a full ISR.
-const RECOVERY_MAX: Duration = Duration::from_secs(90);
+pub(crate) const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 /// The operator forces an election after this long.
 const OPERATOR_DELAY: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ pub(crate) struct Auditor {
 impl Auditor {
     pub(crate) fn new(world: &World) -> Self {
         Self {
-            client: Client::new(&world.setup, &world.judge, Duration::from_secs(2)),
+            client: Client::new(world.site, &world.setup, &world.judge, Duration::from_secs(2)),
             runtime: clients::runtime(),
             rolls: BTreeMap::new(),
         }
@@ -207,8 +207,14 @@ impl Auditor {
     }
 
     pub(crate) fn audit(&mut self, world: &mut World) {
+        let began = now();
+        self.audit_partitions(world);
+        Self::audit_groups(world, began);
+    }
+
+    pub(crate) fn audit_partitions(&mut self, world: &mut World) {
         info!("AUDIT");
-        let (began, deadline) = (now(), now() + RECOVERY_MAX);
+        let deadline = now() + RECOVERY_MAX;
         self.expect_full_isrs(world, deadline);
         let audits = Vec::from_iter(Partition::all().into_iter().map(|partition| {
             let promises = world.judge.promises(partition);
@@ -239,6 +245,9 @@ impl Auditor {
             *rolled = last_roll(&internal, &world.nodes).max(*rolled);
             compare(world, &internal, &isr, *rolled, None);
         }
+    }
+
+    fn audit_groups(world: &mut World, began: Duration) {
         for group in GROUPS {
             let has_gone_on =
                 world.run_until(RECOVERY_MAX, |it| it.judge.has_gone_on(group, began));
@@ -271,7 +280,12 @@ impl Auditor {
         isr.unwrap_or_else(|| panic!("unavailable: {partition} has no full ISR"))
     }
 
-    fn write(&mut self, world: &mut World, deadline: Duration, partition: Partition) -> i64 {
+    pub(crate) fn write(
+        &mut self,
+        world: &mut World,
+        deadline: Duration,
+        partition: Partition,
+    ) -> i64 {
         self.expect(world, deadline, async |client| {
             let written = write_once(client, partition).await;
             written.ok_or_else(|| {
@@ -280,7 +294,7 @@ impl Auditor {
         })
     }
 
-    fn expect_full_isrs(&mut self, world: &mut World, deadline: Duration) {
+    pub(crate) fn expect_full_isrs(&mut self, world: &mut World, deadline: Duration) {
         let (brokers, replaced, forces_at) =
             (world.setup.roles.brokers, world.round.replaced, now() + OPERATOR_DELAY);
         let mut forced = BTreeSet::new();
@@ -317,7 +331,7 @@ impl Auditor {
     }
 
     /// Repeats `attempt` with new metadata until it succeeds.
-    fn expect<T>(
+    pub(crate) fn expect<T>(
         &mut self,
         world: &mut World,
         deadline: Duration,

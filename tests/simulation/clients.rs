@@ -2,13 +2,14 @@
 
 pub(crate) mod admin;
 pub(crate) mod consumer;
+pub(crate) mod job;
 mod members;
 pub(crate) mod offsets;
 pub(crate) mod producer;
 mod share;
 mod transactions;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, ops::Range, sync::Arc, time::Duration};
 
 use kafka_protocol::{
     messages::{
@@ -29,7 +30,7 @@ use uuid::Uuid;
 use self::transactions::Version;
 use crate::{
     judge::Judge,
-    node::{address, host},
+    node::Site,
     setup::{Partition, Setup},
 };
 
@@ -52,6 +53,7 @@ pub(crate) struct Client {
     /// By the name of the partition. It is refreshed only after an error.
     pub(crate) metadata: BTreeMap<String, MetadataResponsePartition>,
     topic_ids: BTreeMap<String, Uuid>,
+    site: Site,
     brokers: &'static [i32],
     /// `request.timeout.ms`.
     timeout: Duration,
@@ -82,9 +84,9 @@ pub(crate) struct Pace(pub(crate) watch::Receiver<Duration>);
 pub(crate) fn start(setup: &Setup, judge: &Arc<Judge>, pace: &Pace) {
     for id in HOSTS {
         let timeout = Duration::from_secs(random::one_of(&[2, 5, 30]));
-        let (client, pace) = (Client::new(setup, judge, timeout), pace.clone());
+        let (client, pace) = (Client::new(Site::East, setup, judge, timeout), pace.clone());
         let kind = setup.group_kind;
-        Process::spawn(host(id), move || match id - HOSTS.start {
+        Process::spawn(Site::East.host(id), move || match id - HOSTS.start {
             0 => runtime().block_on(consumer::run(client)),
             1 => runtime().block_on(offsets::run(client, pace)),
             2 => runtime().block_on(transactions::run(client, pace, Version::One)),
@@ -111,11 +113,12 @@ impl Pace {
 }
 
 impl Client {
-    pub(crate) fn new(setup: &Setup, judge: &Arc<Judge>, timeout: Duration) -> Self {
+    pub(crate) fn new(site: Site, setup: &Setup, judge: &Arc<Judge>, timeout: Duration) -> Self {
         Self {
             judge: Arc::clone(judge),
             metadata: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
+            site,
             brokers: setup.roles.brokers,
             timeout,
             peers: BTreeMap::new(),
@@ -154,6 +157,14 @@ impl Client {
         Some(())
     }
 
+    /// With those that an operator has added.
+    pub(crate) fn partitions(&self, topic: &'static str) -> Vec<Partition> {
+        let first = Partition::of(&[topic]);
+        let exists =
+            |it: &Partition| first.contains(it) || self.metadata.contains_key(&it.to_string());
+        (0..).map(|index| Partition { topic, index }).take_while(exists).collect()
+    }
+
     fn leader(&self, partition: Partition) -> Option<i32> {
         let leader = self.metadata.get(&partition.to_string())?.leader_id.0;
         (0 <= leader).then_some(leader)
@@ -167,7 +178,7 @@ impl Client {
     ) -> Option<R::Response> {
         let mut peer = match self.peers.remove(&broker).and_then(Peer::if_open) {
             Some(peer) => peer,
-            None => connect(broker, self.timeout).await?,
+            None => connect(self.site.address(broker), self.timeout).await?,
         };
         let response = peer.call(version, request, self.timeout).await;
         match &response {
@@ -224,8 +235,8 @@ impl Client {
     }
 }
 
-async fn connect(broker: i32, timeout: Duration) -> Option<Peer> {
-    let (address, caller) = (address(broker).to_string(), Caller::plain(CLIENT_ID));
+async fn connect(address: SocketAddr, timeout: Duration) -> Option<Peer> {
+    let (address, caller) = (address.to_string(), Caller::plain(CLIENT_ID));
     Peer::connect(&address, &caller, timeout.min(Duration::from_secs(10))).await.ok()
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use simulator::random;
 
 use self::Turn::{Alone, Any, First};
+pub(crate) use self::links::SITE_DELAY;
 use crate::{setup::Setup, world::World};
 
 pub(crate) struct Fault {
@@ -65,6 +66,9 @@ pub(crate) static FAULTS: &[Fault] = &[
     fault("new-topic",        First, always,      operator::recreate_topic),
 ];
 
+/// Each seed with two clusters has it.
+pub(crate) static CUT_LINK: Fault = fault("cut-link", Any, always, links::cut_between_sites);
+
 const fn fault(
     name: &'static str,
     turn: Turn,
@@ -75,9 +79,17 @@ const fn fault(
 }
 
 impl Fault {
-    pub(crate) fn suits(&self, setup: &Setup) -> bool {
-        (self.needs)(setup)
+    /// Whether it may strike at any moment.
+    pub(crate) fn overlaps(&self) -> bool {
+        self.turn == Any
     }
+}
+
+/// A run with few kinds of faults repeats them, and reaches states that a mix of all would not.
+pub(crate) fn draw_kinds(allowed: &[&'static Fault], setup: &Setup) -> Vec<&'static Fault> {
+    let mut kinds = random::shuffled(allowed.iter().copied().filter(|it| (it.needs)(setup)));
+    kinds.truncate(random::one_of(&[4, 8, usize::MAX]));
+    kinds
 }
 
 pub(crate) fn draw_round(kinds: &[&'static Fault]) -> Vec<&'static Fault> {
@@ -85,7 +97,7 @@ pub(crate) fn draw_round(kinds: &[&'static Fault]) -> Vec<&'static Fault> {
     match draw() {
         Some(first) if first.turn != Alone => {
             let more = (0..random::within(2..12)).filter_map(|_| draw());
-            [first].into_iter().chain(more.filter(|it| it.turn == Any)).collect()
+            [first].into_iter().chain(more.filter(|it| it.overlaps())).collect()
         }
         only => Vec::from_iter(only),
     }

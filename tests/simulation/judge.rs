@@ -5,6 +5,7 @@ mod costs;
 mod exceptions;
 mod groups;
 mod members;
+mod mirrors;
 mod tests;
 
 use std::{
@@ -21,6 +22,7 @@ pub(crate) use self::{
     copies::{Copies, check_aborted, compare_replicas, is_internal, last_roll},
     costs::Recovery,
     exceptions::Exception,
+    mirrors::compare_clusters,
 };
 use crate::{clients::GROUPS, setup::Partition};
 
@@ -69,6 +71,8 @@ struct History {
     producers_with_loss: BTreeSet<(Partition, Option<i64>)>,
     /// The offsets of the markers that no disk has any more, each with the name of its partition.
     lost_markers: BTreeSet<(String, i64)>,
+    /// Clients read copies too.
+    has_mirror: bool,
     group: groups::Group,
     exceptions: BTreeMap<Exception, usize>,
 }
@@ -350,7 +354,8 @@ impl Judge {
             ("acknowledged records".to_owned(), promised.count()),
             ("commits".to_owned(), committed.count()),
         ];
-        work.into_iter().chain(Exception::ALL.map(uses)).collect()
+        let of_mirrors = Exception::OF_MIRRORS.into_iter().filter(|_| history.has_mirror);
+        work.into_iter().chain(Exception::ALL.into_iter().chain(of_mirrors).map(uses)).collect()
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
@@ -408,6 +413,7 @@ impl History {
 
     /// A consumer does not see the record. It may be in the log, and aborted.
     fn miss(&mut self, id: RecordId) {
+        self.excuse_gap(id);
         let record = &mut self.records[id];
         if record
             .transaction

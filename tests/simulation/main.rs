@@ -3,6 +3,7 @@
 //! ```text
 //! seeds      runs each seed in a process of its own
 //! world      the course of a seed
+//! mirrors    that of a seed with two clusters
 //! setup      the nodes and settings that it draws
 //! faults     what strikes them, and what an operator does
 //! clients    producers, transactions, consumers and the members of a group
@@ -25,6 +26,7 @@ mod clients;
 mod disk;
 mod faults;
 mod judge;
+mod mirrors;
 mod node;
 mod seeds;
 mod setup;
@@ -37,16 +39,25 @@ use std::{
     time::{Duration, Instant},
 };
 
+use self::seeds::Kind;
+
 /// Any change to the product can give a seed another course. A fault that a seed has found therefore gets a test of its own.
 #[test]
 fn fixed_seeds_keep_all_promises() {
-    let counts = seeds::run_all(0..12, "");
+    let counts = seeds::run_all(Kind::Cluster, 0..12, "");
     assert!(1000 < counts["acknowledged records"] && 100 < counts["commits"]);
 }
 
 #[test]
+fn fixed_seeds_keep_the_promises_of_a_mirror() {
+    let counts = seeds::run_all(Kind::Mirror, 0..2, "");
+    assert!(100 < counts["inputs with an output"]);
+}
+
+#[test]
 fn a_seed_has_one_trace() {
-    let [first, again, other] = [1, 1, 2].map(|seed| seeds::run(seed, "", None).trace);
+    let [first, again, other] =
+        [1, 1, 2].map(|seed| seeds::run(Kind::Cluster, seed, "", None).trace);
     let difference = first.lines().zip(again.lines()).find(|(a, b)| a != b);
     assert_eq!(difference, None);
     assert!(first == again && first != other && first.contains("digest"));
@@ -59,6 +70,7 @@ fn new_seeds() {
     let end = Instant::now() + Duration::from_secs(60 * seeds::number("MINUTES").unwrap_or(10));
     println!("seeds from {first} on");
     seeds::run_all(
+        Kind::from_env(),
         (first..).take_while(|_| Instant::now() < end),
         &env::var("FAULTS").unwrap_or_default(),
     );
@@ -67,5 +79,9 @@ fn new_seeds() {
 #[test]
 #[ignore = "make simulate SEED=n"]
 fn one_seed() {
-    seeds::run_here(seeds::number("SEED").expect("SEED"), &env::var("FAULTS").unwrap_or_default());
+    seeds::run_here(
+        Kind::from_env(),
+        seeds::number("SEED").expect("SEED"),
+        &env::var("FAULTS").unwrap_or_default(),
+    );
 }

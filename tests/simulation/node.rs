@@ -16,6 +16,7 @@ pub(crate) struct Node {
     pub(crate) disks: Disks,
     /// As `key=value`, for the next start. A later one wins.
     pub(crate) settings: Vec<String>,
+    host: Ipv4Addr,
     process: Option<Process>,
     sigterm: Arc<Notify>,
     failure: Arc<Mutex<Option<String>>>,
@@ -26,6 +27,13 @@ pub(crate) struct Node {
 pub(crate) struct Roles {
     pub(crate) brokers: &'static [i32],
     pub(crate) controllers: &'static [i32],
+}
+
+/// The hosts of one cluster and of its clients. Two clusters have the same node ids, or a mix-up would stay unseen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Site {
+    East = 0,
+    West = 20,
 }
 
 pub(crate) fn host(id: i32) -> Ipv4Addr {
@@ -41,6 +49,25 @@ pub(crate) fn controller_address(id: i32) -> SocketAddr {
     (host(id), 9093).into()
 }
 
+impl Site {
+    /// The number of the host that has this node or client.
+    fn number(self, id: i32) -> i32 {
+        self as i32 + id
+    }
+
+    pub(crate) fn host(self, id: i32) -> Ipv4Addr {
+        host(self.number(id))
+    }
+
+    pub(crate) fn address(self, id: i32) -> SocketAddr {
+        address(self.number(id))
+    }
+
+    pub(crate) fn other(self) -> Self {
+        if self == Self::East { Self::West } else { Self::East }
+    }
+}
+
 impl Roles {
     pub(crate) const fn combined(ids: &'static [i32]) -> Self {
         Self { brokers: ids, controllers: ids }
@@ -53,15 +80,19 @@ impl Roles {
 
 impl Node {
     /// It has only the settings without which it would not find its disks and its cluster.
-    pub(crate) fn new(id: i32, roles: Roles, disk_count: usize) -> Self {
+    pub(crate) fn new(site: Site, id: i32, roles: Roles, disk_count: usize) -> Self {
         let disks = Disks::new(disk_count);
         let own = [
-            (roles.brokers, "broker", format!("PLAINTEXT://{}", address(id))),
-            (roles.controllers, "controller", format!("CONTROLLER://{}", controller_address(id))),
+            (roles.brokers, "broker", format!("PLAINTEXT://{}", site.address(id))),
+            (
+                roles.controllers,
+                "controller",
+                format!("CONTROLLER://{}", controller_address(site.number(id))),
+            ),
         ];
         let own = own.into_iter().filter(|(ids, ..)| ids.contains(&id));
         let (names, listeners): (Vec<_>, Vec<_>) = own.map(|(_, name, it)| (name, it)).unzip();
-        let voter = |id: &i32| format!("{id}@{}", controller_address(*id));
+        let voter = |id: &i32| format!("{id}@{}", controller_address(site.number(*id)));
         let voters = Vec::from_iter(roles.controllers.iter().map(voter));
         let dirs = Vec::from_iter(disks.0.iter().map(|it| it.log_dir.to_string_lossy()));
         let settings = vec![
@@ -76,6 +107,7 @@ impl Node {
             id,
             disks,
             settings,
+            host: site.host(id),
             process: None,
             sigterm: Arc::default(),
             failure: Arc::default(),
@@ -95,7 +127,7 @@ impl Node {
         self.sigterm = Arc::default();
         let (disks, sigterm, failure) =
             (self.disks.clone(), self.sigterm.clone(), self.failure.clone());
-        self.process = Some(Process::spawn(host(self.id), move || {
+        self.process = Some(Process::spawn(self.host, move || {
             let runtime = sordini::workers::start().unwrap();
             let outcome = runtime.block_on(run(disks, config, &sigterm));
             *failure.lock().unwrap() = outcome.err();

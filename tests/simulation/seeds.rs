@@ -10,7 +10,7 @@ use std::{
 
 use nix::sys::resource::{Resource, setrlimit};
 
-use crate::{faults::FAULTS, trace, world};
+use crate::{faults::FAULTS, mirrors, trace, world};
 
 /// The name of the test that calls [`run_here`].
 const TEST: &str = "one_seed";
@@ -22,13 +22,37 @@ const CPU_SECONDS_MAX: u64 = 600;
 const COUNT: &str = "COUNT ";
 const SECONDS: &str = "simulated seconds";
 
+/// What a seed simulates.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Cluster,
+    Mirror,
+}
+
+impl Kind {
+    pub(crate) fn from_env() -> Self {
+        match env::var("KIND").unwrap_or_default().as_str() {
+            "" | "cluster" => Self::Cluster,
+            "mirror" => Self::Mirror,
+            other => panic!("{other} is no kind of seed"),
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Mirror => "mirror",
+        }
+    }
+}
+
 pub(crate) struct Run {
     pub(crate) trace: String,
     pub(crate) failure: Option<String>,
 }
 
 /// `faults` has names of faults with commas between them. Each with a `-` before it is left out, and if any has none, only those are drawn.
-pub(crate) fn run_here(seed: u64, faults: &str) -> ! {
+pub(crate) fn run_here(kind: Kind, seed: u64, faults: &str) -> ! {
     let names = Vec::from_iter(faults.split_terminator(','));
     for name in &names {
         assert!(
@@ -45,7 +69,11 @@ pub(crate) fn run_here(seed: u64, faults: &str) -> ! {
     setrlimit(Resource::RLIMIT_NOFILE, 1024, 1024).unwrap();
     simulator::run(seed, move || {
         trace::print_logs();
-        for (what, count) in world::run(&allowed) {
+        let counts = match kind {
+            Kind::Cluster => world::run(&allowed),
+            Kind::Mirror => mirrors::run(&allowed),
+        };
+        for (what, count) in counts {
             println!("{COUNT}{count} {what}");
         }
         println!("{COUNT}{} {SECONDS}", simulator::now().as_secs());
@@ -53,9 +81,9 @@ pub(crate) fn run_here(seed: u64, faults: &str) -> ! {
     })
 }
 
-pub(crate) fn run(seed: u64, faults: &str, cpu: Option<usize>) -> Run {
+pub(crate) fn run(kind: Kind, seed: u64, faults: &str, cpu: Option<usize>) -> Run {
     let mut command = simulator::command(TEST, cpu);
-    command.env("SEED", seed.to_string()).env("FAULTS", faults);
+    command.env("KIND", kind.name()).env("SEED", seed.to_string()).env("FAULTS", faults);
     let output = command.output().unwrap();
     let trace = String::from_utf8_lossy(&output.stdout).into_owned();
     let has_passed = output.status.success() && trace.contains(SECONDS);
@@ -63,8 +91,8 @@ pub(crate) fn run(seed: u64, faults: &str, cpu: Option<usize>) -> Run {
         let panic = String::from_utf8_lossy(&output.stderr);
         let panic = Vec::from_iter(panic.trim().lines().take(2)).join(" ");
         format!(
-            "seed {seed} fails ({}): {panic}\n    make simulate SEED={seed} FAULTS={faults}",
-            output.status
+            "seed {seed} fails ({}): {panic}\n    make simulate KIND={} SEED={seed} FAULTS={faults}",
+            output.status, kind.name()
         )
     });
     Run { trace, failure }
@@ -75,6 +103,7 @@ pub(crate) fn run(seed: u64, faults: &str, cpu: Option<usize>) -> Run {
 /// # Panics
 /// At the end, if a seed has failed.
 pub(crate) fn run_all(
+    kind: Kind,
     seeds: impl Iterator<Item = u64> + Send,
     faults: &str,
 ) -> BTreeMap<String, u64> {
@@ -83,7 +112,7 @@ pub(crate) fn run_all(
     let work = |cpu| {
         for seed in std::iter::from_fn(|| seeds.lock().unwrap().next()) {
             let began = Instant::now();
-            let run = run(seed, faults, Some(cpu));
+            let run = run(kind, seed, faults, Some(cpu));
             let (counts, failures, time) = &mut *totals.lock().unwrap();
             if let Some(failure) = run.failure {
                 println!("{failure}");

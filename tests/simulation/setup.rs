@@ -9,7 +9,7 @@ use simulator::{
 
 use crate::{
     clients::GroupKind,
-    node::{Node, Roles},
+    node::{Node, Roles, Site},
 };
 
 /// Idempotent and transactional producers write here, and nothing is deleted.
@@ -89,12 +89,24 @@ impl Setup {
         }
     }
 
+    /// A cluster of a mirror seed. It loses no acknowledged record, so the judge can blame each loss on the mirror.
+    pub(crate) fn draw_durable() -> Self {
+        Self {
+            roles: THREE,
+            min_isr: 2,
+            is_synced: true,
+            internal_partitions: 2,
+            has_quotas: false,
+            ..Self::draw()
+        }
+    }
+
     pub(crate) fn replicas(&self, topic: &str) -> usize {
         self.roles.brokers.len().min(if topic == PAIR { 2 } else { 3 })
     }
 
-    pub(crate) fn node(&self, id: i32) -> Node {
-        let mut node = Node::new(id, self.roles, self.disks);
+    pub(crate) fn node(&self, site: Site, id: i32) -> Node {
+        let mut node = Node::new(site, id, self.roles, self.disks);
         let mut set = |key: &str, value: usize| node.settings.push(format!("{key}={value}"));
         set("default.replication.factor", self.replicas(PLAIN));
         set("min.insync.replicas", self.min_isr);

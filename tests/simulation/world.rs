@@ -16,7 +16,7 @@ use crate::{
     disk::{Health, Volume},
     faults::{self, Fault},
     judge::{Copies, Judge, Recovery},
-    node::{Node, host},
+    node::{Node, Site},
     setup::{CHANGELOG, Setup},
 };
 
@@ -26,9 +26,10 @@ const ROUNDS: usize = 3;
 const TICK: Duration = Duration::from_millis(20);
 
 /// Ends a fault.
-type Repair = Box<dyn FnOnce(&mut World)>;
+type Repair = Box<dyn FnOnce(&mut World) + Send>;
 
 pub(crate) struct World {
+    pub(crate) site: Site,
     pub(crate) setup: Setup,
     pub(crate) judge: Arc<Judge>,
     pub(crate) nodes: BTreeMap<i32, Node>,
@@ -59,7 +60,7 @@ pub(crate) struct Round {
 
 /// Returns what the run has counted.
 pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
-    let mut world = World::start(Setup::draw());
+    let mut world = World::start(Site::East, Setup::draw(), Arc::default());
     let mut auditor = Auditor::new(&world);
     auditor.create_topics(&mut world);
     auditor.prepare_share_group(&mut world);
@@ -67,22 +68,13 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
     if world.setup.has_quotas {
         auditor.set_quotas(&mut world);
     }
-    clients::start(&world.setup, &world.judge, &Pace(world.rush.subscribe()));
+    clients::start(&world.setup, &world.judge, &world.pace());
     auditor.audit(&mut world);
-    // A run with few kinds of faults repeats them, and reaches states that a mix of all would not.
-    let mut kinds = random::shuffled(allowed.iter().copied().filter(|it| it.suits(&world.setup)));
-    kinds.truncate(random::one_of(&[4, 8, usize::MAX]));
+    let kinds = faults::draw_kinds(allowed, &world.setup);
     let mut counts = Vec::new();
     for _ in 0..ROUNDS {
-        for fault in faults::draw_round(&kinds) {
-            world.run_for(random::millis(20..10_000));
-            info!("FAULT {}", fault.name);
-            (fault.strike)(&mut world);
-            counts.push((format!("fault: {}", fault.name), 1));
-        }
-        while !world.repairs.is_empty() {
-            world.run_for(TICK);
-        }
+        counts.extend(world.strike(&kinds));
+        world.wait_for_repairs();
         if let Some((id, repair)) = world.round.casualty.take() {
             auditor.expect_writes_without(&mut world, id);
             repair(&mut world);
@@ -100,14 +92,15 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
 }
 
 impl World {
-    fn start(setup: Setup) -> Self {
+    pub(crate) fn start(site: Site, setup: Setup, judge: Arc<Judge>) -> Self {
         info!("{setup:?}");
         simulator::set_scheduling(setup.scheduling);
         let world = Self {
+            site,
             setup,
-            judge: Arc::default(),
+            judge,
             nodes: BTreeMap::from_iter(
-                setup.roles.ids().into_iter().map(|id| (id, setup.node(id))),
+                setup.roles.ids().into_iter().map(|id| (id, setup.node(site, id))),
             ),
             copies: Copies::new(setup.min_isr),
             round: Round::default(),
@@ -120,6 +113,37 @@ impl World {
             world.hosts().filter(|to| *to != from).for_each(|to| world.mend_link(from, to));
         }
         world
+    }
+
+    /// Begins the faults of one round, and counts them.
+    pub(crate) fn strike(&mut self, kinds: &[&'static Fault]) -> Vec<(String, usize)> {
+        let strike = |fault: &Fault| {
+            self.run_for(random::millis(20..10_000));
+            info!("FAULT {}", fault.name);
+            (fault.strike)(self);
+            (format!("fault: {}", fault.name), 1)
+        };
+        faults::draw_round(kinds).into_iter().map(strike).collect()
+    }
+
+    pub(crate) fn wait_for_repairs(&mut self) {
+        while !self.repairs.is_empty() {
+            self.run_for(TICK);
+        }
+    }
+
+    /// All nodes lose power, and none starts again.
+    pub(crate) fn destroy(&mut self) {
+        info!("{:?} is destroyed", self.site);
+        self.repairs.clear();
+        for (id, node) in &self.nodes {
+            node.power_off();
+            self.starts.insert(*id, Duration::MAX);
+        }
+    }
+
+    pub(crate) fn pace(&self) -> Pace {
+        Pace(self.rush.subscribe())
     }
 
     /// Makes the repairs that are due, and starts nodes that have exited, as systemd does.
@@ -179,7 +203,7 @@ impl World {
     pub(crate) fn repair_after(
         &mut self,
         time: Duration,
-        repair: impl FnOnce(&mut Self) + 'static,
+        repair: impl FnOnce(&mut Self) + Send + 'static,
     ) {
         self.repairs.push((now() + time, Box::new(repair)));
     }
@@ -217,6 +241,6 @@ impl World {
             true => self.setup.client_delay,
             false => self.setup.node_delay,
         };
-        simulator::set_link(host(from), host(to), Link::Delay(delay));
+        simulator::set_link(self.site.host(from), self.site.host(to), Link::Delay(delay));
     }
 }

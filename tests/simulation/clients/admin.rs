@@ -1,25 +1,32 @@
 //! The requests of an operator. Each is sent once, and returns `None` unless it is known to have succeeded.
 
+use std::{mem, time::Duration};
+
 use balancer::status::Call;
-use client::scrub;
+use client::{mirrors, scrub};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DeleteRecordsRequest,
-    DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
-    IncrementalAlterConfigsRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
+    CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+    create_partitions_request::CreatePartitionsTopic,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     describe_quorum_request::{PartitionData, TopicData},
     elect_leaders_request::TopicPartitions,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
 use protocol::{error::ErrorCode, extensions::tag};
+use serde::de::DeserializeOwned;
 
-use super::Client;
+use super::{Client, Coordinator};
 use crate::{
     common::{self, topic_name},
     setup::Partition,
 };
+
+/// A drain needs the time of several rounds.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
 
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
@@ -42,6 +49,35 @@ impl Client {
         request.topics[0].replication_factor = replicas.try_into().unwrap();
         let code = self.call_any(7, &request).await?.topics[0].error_code;
         [0, ErrorCode::TopicAlreadyExists.code()].contains(&code).then_some(())
+    }
+
+    /// Has the cluster create the topic of its transactions.
+    pub(crate) async fn find_transactions(&mut self) -> Option<()> {
+        self.take_coordinator(Coordinator::Transaction("any")).await.map(drop)
+    }
+
+    pub(crate) async fn add_partitions(&mut self, topic: &str, count: i32) -> Option<()> {
+        let topic = CreatePartitionsTopic::default()
+            .with_name(topic_name(topic))
+            .with_count(count)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.timeout_ms());
+        let code = self.call_any(3, &request).await?.results[0].error_code;
+        [0, ErrorCode::InvalidPartitions.code()].contains(&code).then_some(())
+    }
+
+    pub(crate) async fn call_mirrors<T: DeserializeOwned>(
+        &mut self,
+        call: &mirrors::Call,
+    ) -> Result<T, String> {
+        let usual = mem::replace(&mut self.timeout, MIRROR_TIMEOUT);
+        let request =
+            mirrors::request(tag::MIRRORS, call).with_timeout_ms(self.timeout_ms() - 1000);
+        let response = self.call_any(7, &request).await;
+        self.timeout = usual;
+        mirrors::outcome(&response.ok_or("no response")?, "The broker").map_err(|it| it.to_string())
     }
 
     pub(crate) async fn delete_topic(&mut self, name: &str) -> Option<()> {

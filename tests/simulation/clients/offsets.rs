@@ -8,9 +8,16 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use super::{Client, Coordinator, GROUPS, Pace};
-use crate::{common::topic_name, judge::Outcome, setup::PLAIN};
+use crate::{
+    common::topic_name,
+    judge::Outcome,
+    setup::{PLAIN, Partition},
+};
 
 const GROUP: &str = GROUPS[0];
+
+/// The partition of the offsets that only count commits.
+pub(super) const COUNTER: Partition = Partition { topic: PLAIN, index: 0 };
 
 pub(super) async fn run(mut client: Client, mut pace: Pace) {
     loop {
@@ -21,23 +28,27 @@ pub(super) async fn run(mut client: Client, mut pace: Pace) {
 }
 
 pub(super) async fn fetch(client: &mut Client, group: &'static str) -> Result<(), ErrorCode> {
-    let request = fetch_request(group);
-    let response = client.call_coordinator(Coordinator::Group(group), (7, &request), |it| {
-        fetched(it).err().map_or(0, |it| it.code())
-    });
-    let offset = fetched(&response.await?)?;
+    let offset = committed(client, group, COUNTER).await?;
     client.judge.read_offset(group, offset.try_into().ok());
     Ok(())
 }
 
+pub(super) async fn committed(
+    client: &mut Client,
+    group: &'static str,
+    partition: Partition,
+) -> Result<i64, ErrorCode> {
+    let request = fetch_request_in(group, partition);
+    let response = client.call_coordinator(Coordinator::Group(group), (7, &request), |it| {
+        fetched(it).err().map_or(0, |it| it.code())
+    });
+    fetched(&response.await?)
+}
+
 async fn commit(client: &mut Client) -> Result<(), ErrorCode> {
     let commit = client.judge.begin(GROUP);
-    let request = commit_request(GROUP, commit.try_into().unwrap());
     client.unanswered = 0;
-    let committed = client.call_coordinator(Coordinator::Group(GROUP), (8, &request), |it| {
-        it.topics[0].partitions[0].error_code
-    });
-    committed.await?;
+    store(client, GROUP, COUNTER, commit.try_into().unwrap()).await?;
     client.judge.end(commit, Outcome::Committed);
     if 0 < client.unanswered {
         client.judge.may_arrive_again(commit);
@@ -45,18 +56,45 @@ async fn commit(client: &mut Client) -> Result<(), ErrorCode> {
     Ok(())
 }
 
+pub(super) async fn store(
+    client: &mut Client,
+    group: &'static str,
+    partition: Partition,
+    offset: i64,
+) -> Result<(), ErrorCode> {
+    let request = commit_request_in(group, partition, offset);
+    let committed = client.call_coordinator(Coordinator::Group(group), (8, &request), |it| {
+        it.topics[0].partitions[0].error_code
+    });
+    committed.await.map(drop)
+}
+
 pub(crate) fn commit_request(group: &'static str, offset: i64) -> OffsetCommitRequest {
-    let offset = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    commit_request_in(group, COUNTER, offset)
+}
+
+fn commit_request_in(
+    group: &'static str,
+    partition: Partition,
+    offset: i64,
+) -> OffsetCommitRequest {
+    let offset = OffsetCommitRequestPartition::default()
+        .with_partition_index(partition.index)
+        .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
-        .with_name(topic_name(PLAIN))
+        .with_name(topic_name(partition.topic))
         .with_partitions(vec![offset]);
     OffsetCommitRequest::default().with_group_id(GroupId(group.into())).with_topics(vec![topic])
 }
 
 pub(crate) fn fetch_request(group: &'static str) -> OffsetFetchRequest {
+    fetch_request_in(group, COUNTER)
+}
+
+fn fetch_request_in(group: &'static str, partition: Partition) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic::default()
-        .with_name(topic_name(PLAIN))
-        .with_partition_indexes(vec![0]);
+        .with_name(topic_name(partition.topic))
+        .with_partition_indexes(vec![partition.index]);
     OffsetFetchRequest::default()
         .with_group_id(GroupId(group.into()))
         .with_topics(Some(vec![topic]))

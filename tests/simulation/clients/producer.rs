@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::SocketAddr,
     ops::Range,
     time::Duration,
 };
@@ -86,13 +87,7 @@ struct Connection {
 /// The application starts again after this many bursts of records, so that partitions also meet new producers.
 pub(super) async fn run(mut client: Client, mut pace: Pace, bursts: Range<u32>) {
     loop {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let response = client.call_any(4, &request).await;
-        let Some(response) = response.filter(|it| it.error_code == 0) else {
-            sleep(5 * BACKOFF).await;
-            continue;
-        };
-        let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
+        let mut producer = Producer::begin(&mut client).await;
         let bursts = random::within(bursts.clone());
         if let Err((partition, error)) = producer.live(&mut client, &mut pace, bursts).await {
             client.judge.fatal_error(partition, producer.id, error);
@@ -131,6 +126,19 @@ pub(crate) async fn produce(
 }
 
 impl Producer {
+    /// Without a transactional id.
+    pub(super) async fn begin(client: &mut Client) -> Self {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        loop {
+            match client.call_any(4, &request).await.filter(|it| it.error_code == 0) {
+                Some(response) => {
+                    return Self::new(response.producer_id.0, response.producer_epoch);
+                }
+                None => sleep(5 * BACKOFF).await,
+            }
+        }
+    }
+
     pub(super) fn new(id: i64, epoch: i16) -> Self {
         Self {
             id,
@@ -153,15 +161,16 @@ impl Producer {
         self.queues.clear();
     }
 
+    /// Returns the first record of the new batch, unless the queue is full.
     pub(super) fn append(
         &mut self,
         client: &Client,
         partition: Partition,
         transaction: Option<TransactionId>,
-    ) {
+    ) -> Option<RecordId> {
         let queue = self.queues.entry(partition).or_default();
         if queue.batches.len() == QUEUED_MAX {
-            return;
+            return None;
         }
         let count: u8 = random::within(1..4);
         let records = client.judge.send(partition, Some(self.id), transaction, count.into());
@@ -172,7 +181,8 @@ impl Producer {
         debug!(%partition, ?records, self.id, self.epoch, queue.next_sequence, "a new batch");
         queue.next_sequence += i32::from(count);
         let batch = build(builder, records.clone(), clock::now() - self.timestamp_age_ms, PADDINGS);
-        queue.batches.push_back((records, batch));
+        queue.batches.push_back((records.clone(), batch));
+        Some(records.start)
     }
 
     pub(super) async fn flush(
@@ -266,7 +276,15 @@ impl Producer {
         if partitions.is_empty() {
             return false;
         }
-        let open = || Connection::open(broker, self.version, client.timeout, self.events.0.clone());
+        let open = || {
+            Connection::open(
+                broker,
+                client.site.address(broker),
+                self.version,
+                client.timeout,
+                self.events.0.clone(),
+            )
+        };
         let connection = self.connections.entry(broker).or_insert_with(open);
         connection.in_flight.push_back(partitions);
         // If it has ended, that event is on its way.
@@ -333,6 +351,7 @@ impl Queue {
 impl Connection {
     fn open(
         broker: i32,
+        address: SocketAddr,
         newest_version: i16,
         timeout: Duration,
         events: UnboundedSender<Event>,
@@ -346,7 +365,7 @@ impl Connection {
         };
         let (requests, unsent) = unbounded_channel();
         network::task::spawn(async move {
-            Self::serve(broker, options, unsent, &events).await;
+            Self::serve(broker, address, options, unsent, &events).await;
             // The producer may be gone.
             let _ = events.send((broker, None));
         });
@@ -355,11 +374,12 @@ impl Connection {
 
     async fn serve(
         broker: i32,
+        address: SocketAddr,
         options: PipelineOptions,
         mut requests: UnboundedReceiver<ProduceRequest>,
         events: &UnboundedSender<Event>,
     ) -> Option<()> {
-        let mut pipeline = Pipeline::new(connect(broker, options.timeout).await?, options).ok()?;
+        let mut pipeline = Pipeline::new(connect(address, options.timeout).await?, options).ok()?;
         loop {
             tokio::select! {
                 request = requests.recv() => pipeline.push(&request?).unwrap(),

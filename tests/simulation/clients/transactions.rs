@@ -13,7 +13,7 @@ use tracing::{debug, info};
 use super::{Client, Coordinator, GROUPS, Pace, consumer, offsets, producer::Producer};
 use crate::{
     common::topic_name,
-    judge::{Outcome, TransactionId},
+    judge::{Outcome, RecordId, TransactionId},
     setup::{COMPACTED, PAIR, PLAIN, PURGED, Partition, REPARTITION},
 };
 
@@ -24,15 +24,15 @@ pub(super) enum Version {
     Two,
 }
 
-struct Session<'a> {
-    client: &'a mut Client,
-    producer: Producer,
-    version: Version,
+pub(super) struct Session<'a> {
+    pub(super) client: &'a mut Client,
+    pub(super) producer: Producer,
+    pub(super) version: Version,
 }
 
 impl Version {
     /// The transactional id, and the id of the group.
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         self.either(GROUPS[1], GROUPS[2])
     }
 
@@ -59,19 +59,11 @@ pub(super) async fn run(mut client: Client, mut pace: Pace, version: Version) {
 }
 
 async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<(), ErrorCode> {
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(version.id()))
-        .with_transaction_timeout_ms(random::one_of(&[10_000, 60_000]));
-    let response =
-        client.call_coordinator(version.coordinator(), (4, &request), |it| it.error_code).await?;
-    let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
-    (producer.transactional_id, producer.version) = (Some(version.id()), version.either(11, 12));
-    offsets::fetch(client, version.name()).await?;
-    client.unanswered = 0;
-    let mut session = Session { client, producer, version };
+    let mut session = Session::begin(client, version).await?;
+    offsets::fetch(session.client, version.name()).await?;
+    session.client.unanswered = 0;
     let purges = random::chance(25);
-    // In version 1, only a new epoch keeps a late request out of the next transaction (KAFKA-17754).
-    while version == Version::Two || session.client.unanswered == 0 {
+    while session.may_go_on() {
         pace.next().await;
         let transaction = session.client.judge.begin(version.name());
         session.write(transaction, pace).await?;
@@ -92,7 +84,25 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
     Ok(())
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    pub(super) async fn begin(client: &'a mut Client, version: Version) -> Result<Self, ErrorCode> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(version.id()))
+            .with_transaction_timeout_ms(random::one_of(&[10_000, 60_000]));
+        let response = client
+            .call_coordinator(version.coordinator(), (4, &request), |it| it.error_code)
+            .await?;
+        let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
+        (producer.transactional_id, producer.version) =
+            (Some(version.id()), version.either(11, 12));
+        Ok(Self { client, producer, version })
+    }
+
+    /// In version 1, only a new epoch keeps a late request out of the next transaction (KAFKA-17754).
+    pub(super) fn may_go_on(&self) -> bool {
+        self.version == Version::Two || self.client.unanswered == 0
+    }
+
     async fn write(
         &mut self,
         transaction: TransactionId,
@@ -101,20 +111,34 @@ impl Session<'_> {
         for _ in 0..random::within(1..5) {
             let partition =
                 random::one_of(&Partition::of(&[PLAIN, PAIR, COMPACTED, PURGED, REPARTITION]));
-            if self.version == Version::One {
-                self.add_partition(partition).await?;
-            }
-            self.producer.append(self.client, partition, Some(transaction));
+            self.append(partition, Some(transaction)).await?;
         }
+        self.flush().await?;
+        // The offset is the transaction's id.
+        self.add_offset(offsets::COUNTER, transaction.try_into().unwrap()).await?;
+        if random::chance(30) {
+            pace.next().await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn append(
+        &mut self,
+        partition: Partition,
+        transaction: Option<TransactionId>,
+    ) -> Result<Option<RecordId>, ErrorCode> {
+        if transaction.is_some() && self.version == Version::One {
+            self.add_partition(partition).await?;
+        }
+        Ok(self.producer.append(self.client, partition, transaction))
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<(), ErrorCode> {
         if let Err((partition, error)) = self.producer.flush(self.client).await {
             if matches!(error, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId) {
                 self.client.judge.fatal_error(partition, self.producer.id, error);
             }
             return Err(error);
-        }
-        self.add_offset(transaction).await?;
-        if random::chance(30) {
-            pace.next().await;
         }
         Ok(())
     }
@@ -134,8 +158,11 @@ impl Session<'_> {
         added.await.map(drop)
     }
 
-    /// The offset is the transaction's id.
-    async fn add_offset(&mut self, transaction: TransactionId) -> Result<(), ErrorCode> {
+    pub(super) async fn add_offset(
+        &mut self,
+        partition: Partition,
+        offset: i64,
+    ) -> Result<(), ErrorCode> {
         let (version, group) = (self.version, GroupId(self.version.name().into()));
         if version == Version::One {
             let request = AddOffsetsToTxnRequest::default()
@@ -148,9 +175,10 @@ impl Session<'_> {
                 .await?;
         }
         let offset = TxnOffsetCommitRequestPartition::default()
-            .with_committed_offset(transaction.try_into().unwrap());
+            .with_partition_index(partition.index)
+            .with_committed_offset(offset);
         let topic = TxnOffsetCommitRequestTopic::default()
-            .with_name(topic_name(PLAIN))
+            .with_name(topic_name(partition.topic))
             .with_partitions(vec![offset]);
         let request = TxnOffsetCommitRequest::default()
             .with_transactional_id(version.id())
@@ -166,7 +194,11 @@ impl Session<'_> {
         committed.await.map(drop)
     }
 
-    async fn end(&mut self, transaction: TransactionId, commits: bool) -> Result<(), ErrorCode> {
+    pub(super) async fn end(
+        &mut self,
+        transaction: TransactionId,
+        commits: bool,
+    ) -> Result<(), ErrorCode> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.version.id())
             .with_producer_id(self.producer.id.into())

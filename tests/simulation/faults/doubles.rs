@@ -8,7 +8,6 @@ use tracing::info;
 use super::{length, processes::crash};
 use crate::{
     disk::{Health, SIZE_BYTES},
-    node::host,
     world::World,
 };
 
@@ -52,7 +51,7 @@ fn hold_back(world: &mut World, id: i32, other: i32, time: Duration) {
         }
         1 => {
             info!("node {other} does not reach node {id} for {time:?}");
-            simulator::set_link(host(other), host(id), Link::Cut);
+            simulator::set_link(world.site.host(other), world.site.host(id), Link::Cut);
             world.repair_after(time, move |world| world.mend_link(other, id));
         }
         _ => {

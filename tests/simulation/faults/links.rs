@@ -1,10 +1,15 @@
 //! Faults of the network.
 
+use std::time::Duration;
+
 use simulator::{Link, random};
 use tracing::info;
 
-use super::length;
-use crate::{clients, node::host, world::World};
+use super::{length, some_nodes};
+use crate::{clients, world::World};
+
+/// Of a packet between two clusters.
+pub(crate) const SITE_DELAY: Duration = Duration::from_millis(30);
 
 /// One or two nodes are cut off from the others. Clients reach both sides.
 pub(super) fn partition(world: &mut World) {
@@ -19,6 +24,18 @@ pub(super) fn one_way(world: &mut World) {
 
 pub(super) fn delay(world: &mut World) {
     set(world, one_direction(world), Link::Delay(random::millis(50..3200)));
+}
+
+/// Some nodes do not reach the other cluster. The copies of some partitions thus fall behind the others.
+pub(super) fn cut_between_sites(world: &mut World) {
+    world.rush();
+    let (site, ids, time) = (world.site, some_nodes(world), length());
+    info!("the nodes {ids:?} do not reach {:?} for {time:?}", site.other());
+    for (ours, theirs) in links(&ids, &world.setup.roles.ids()) {
+        let (from, to) = (site.host(ours), site.other().host(theirs));
+        simulator::set_link(from, to, Link::Cut);
+        world.repair_after(time, move |_| simulator::set_link(from, to, Link::Delay(SITE_DELAY)));
+    }
 }
 
 /// To or from a node: the links of one other node, of all nodes, or of all clients.
@@ -43,7 +60,7 @@ fn set(world: &mut World, links: Vec<(i32, i32)>, link: Link) {
     let time = length();
     info!("{link:?} on the links {links:?} for {time:?}");
     for (from, to) in links {
-        simulator::set_link(host(from), host(to), link);
+        simulator::set_link(world.site.host(from), world.site.host(to), link);
         world.repair_after(time, move |world| world.mend_link(from, to));
     }
 }

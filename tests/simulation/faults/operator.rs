@@ -110,7 +110,7 @@ fn command(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'stat
 }
 
 fn start(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'static) {
-    let mut client = Client::new(&world.setup, &world.judge, TIMEOUT);
+    let mut client = Client::new(world.site, &world.setup, &world.judge, TIMEOUT);
     let process = Process::spawn(FIRST_HOST, move || {
         clients::runtime().block_on(async {
             while client.refresh().await.is_none() {

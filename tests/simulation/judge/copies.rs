@@ -25,6 +25,8 @@ type BatchId = (String, i64, i32);
 pub(crate) struct Copies {
     /// The lowest `min.insync.replicas` so far. An acknowledged batch has had so many copies.
     pub(crate) promised: usize,
+    /// The clients write to another cluster, so this one need not have what was acknowledged.
+    pub(crate) is_standby: bool,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
     members: Members,
     /// The broker epoch of each node when a fault last destroyed a part of its files.
@@ -41,6 +43,7 @@ impl Copies {
     pub(crate) fn new(promised: usize) -> Self {
         Self {
             promised,
+            is_standby: false,
             destroyed: BTreeMap::new(),
             members: Members::new(),
             struck_epochs: BTreeMap::new(),
@@ -54,7 +57,7 @@ impl Copies {
         let events = Vec::from_iter(nodes.values().flat_map(|it| self.members.follow(it)));
         for (partition, id, event) in events {
             let mut history = judge.history();
-            if matches!(event, Event::JoinedIsr) {
+            if matches!(event, Event::JoinedIsr) && !self.is_standby {
                 self.check_joined(&history, &partition, &nodes[&id]);
             }
             let deletion = history.deletions.iter_mut().find(|(it, _)| it.to_string() == partition);

@@ -18,6 +18,12 @@ pub(crate) enum Exception {
     MissedDeletion,
     /// The start offset has gone with the disk of the only member. This excuses no loss.
     DestroyedDeletion,
+    /// The record was acknowledged after the recovery point, and the mirror was stopped without a drain.
+    Failover,
+    /// A copy lacks a record that a client has deleted.
+    Gap,
+    /// An input has several outputs after a stop without a drain. This excuses no loss.
+    RepeatedWork,
 }
 
 impl Exception {
@@ -31,6 +37,8 @@ impl Exception {
         Self::MissedDeletion,
         Self::DestroyedDeletion,
     ];
+
+    pub(super) const OF_MIRRORS: [Self; 3] = [Self::Failover, Self::Gap, Self::RepeatedWork];
 
     pub(super) fn sentence(self) -> &'static str {
         match self {
@@ -58,6 +66,11 @@ impl Exception {
             Self::ForcedElection => {
                 "A partition can wait for an operator if a replica that may have had more is empty or restored"
             }
+            Self::Failover => "A failover loses the records that had not been copied yet",
+            Self::Gap => "It follows the source's retention, compaction and `delete-records`",
+            Self::RepeatedWork => {
+                "A transactional job repeats work too, so its output can have duplicates"
+            }
         }
     }
 }
@@ -66,6 +79,10 @@ impl Exception {
 fn each_exception_is_a_sentence_of_the_manual() {
     let page = include_str!("../../../docs/durability.md").replace('\n', " ");
     for exception in Exception::ALL {
+        assert!(page.contains(exception.sentence()), "{exception:?}");
+    }
+    let page = include_str!("../../../docs/mirroring.md").replace('\n', " ");
+    for exception in Exception::OF_MIRRORS {
         assert!(page.contains(exception.sentence()), "{exception:?}");
     }
 }

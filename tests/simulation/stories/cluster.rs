@@ -13,7 +13,7 @@ use crate::{
         roaming::{Bootstrap, Wanted},
         wait::{until, until_equal, until_ok},
     },
-    node::{Node, Roles, address, host},
+    node::{Node, Roles, Site, address, host},
 };
 
 pub(super) const THREE: Roles = Roles::combined(&[1, 2, 3]);
@@ -38,7 +38,7 @@ impl Cluster {
         settings: impl Fn(i32) -> Vec<String>,
     ) -> Self {
         let start = |id| {
-            let mut node = Node::new(id, roles, disk_count);
+            let mut node = Node::new(Site::East, id, roles, disk_count);
             node.settings.push(format!("sordini.metrics.listener={}:{METRICS_PORT}", host(id)));
             node.settings.extend(settings(id));
             node.start();
