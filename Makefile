@@ -89,7 +89,7 @@ fmt: ## Format the code
 	cargo fmt --all
 	@if command -v gofmt >/dev/null; then gofmt -w crates/bench/load; fi
 
-simulate: ## Simulate clusters under faults with new seeds for MINUTES (10), or repeat one SEED and print its logs
+simulate: ## Simulate clusters under faults with new seeds for MINUTES (10), or repeat one SEED and print its logs (KIND=mirror for two clusters)
 	@scripts/prerequisites
 	MINUTES=$(MINUTES) cargo test --locked --profile simulation --test simulation -- --ignored --nocapture --exact $(if $(SEED),one_seed,new_seeds)
 

@@ -50,7 +50,7 @@ fn fixed_seeds_keep_all_promises() {
 
 #[test]
 fn fixed_seeds_keep_the_promises_of_a_mirror() {
-    let counts = seeds::run_all(Kind::Mirror, 0..2, "");
+    let counts = seeds::run_all(Kind::Mirror, 2..5, "");
     assert!(100 < counts["inputs with an output"]);
 }
 
