@@ -106,18 +106,23 @@ impl Volume {
     }
 
     /// Folders of the log directory, each with its segments in order.
+    ///
+    /// The complete copies of a swap count too, because a running node may already have renamed the segments that they replace.
     pub(crate) fn segments(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, Vec<Segment>)> {
         let content = &self.state().content;
         let entries = |dir| content.data(dir).entries.iter();
-        let segment = |(name, file): (&String, &Inode)| {
-            let base_offset = name.strip_suffix(".log")?.parse().ok()?;
-            Some((base_offset, content.data(*file).bytes.clone()))
+        let segments = |dir| {
+            let is_swapping = entries(dir).all(|(name, _)| !name.ends_with(".cleaned"));
+            let segment = |(name, file): (&String, &Inode)| {
+                let name = name.strip_suffix(".swap").filter(|_| is_swapping).unwrap_or(name);
+                let base_offset = name.strip_suffix(".log")?.parse().ok()?;
+                Some((base_offset, content.data(*file).bytes.clone()))
+            };
+            entries(dir).filter_map(segment).collect()
         };
         let folders = content.find(&self.log_dir).into_iter().flat_map(entries);
         let wanted = folders.filter(|(name, _)| is_wanted(name));
-        wanted
-            .map(|(name, dir)| (name.clone(), entries(*dir).filter_map(segment).collect()))
-            .collect()
+        wanted.map(|(name, dir)| (name.clone(), segments(*dir))).collect()
     }
 
     /// The files of a folder that have this suffix, in the order of their names.
