@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
@@ -39,6 +39,10 @@ pub(crate) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a member may be silent.
 const SESSION_TIMEOUT_MS: i32 = 1500;
+
+/// A member adds no more records to a transaction of this age. It sends no heartbeat meanwhile, so on a slow machine a long
+/// transaction would always outlast its session.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Which protocol a client of transactions speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -499,24 +503,24 @@ impl Copier<'_> {
             let position = positions[&index];
             let (records, next_offset) =
                 read_committed(&fetch(link, &(INPUT.to_owned(), index), position, 1)?);
-            let Some(next_offset) = next_offset.filter(|next| position < *next) else {
+            let Some(mut next_offset) = next_offset.filter(|next| position < *next) else {
                 rest();
                 continue;
             };
             // A batch is fetched whole, wherever in it one begins.
-            let mut records: Vec<(i64, String)> =
-                records.into_iter().filter(|(offset, _)| position <= *offset).collect();
+            let offsets =
+                records.into_iter().map(|(offset, _)| offset).filter(|it| position <= *it);
             let taken = 1 + random.below(8);
-            let next_offset = match records.get(taken) {
-                Some((offset, _)) => *offset,
-                None => next_offset,
-            };
-            records.truncate(taken);
 
             *transaction_count += 1;
             let name = format!("{}/{transaction_count}", producer.name);
             let at = self.shared.begin(&name);
-            for (offset, _) in records {
+            let began = Instant::now();
+            for (count, offset) in offsets.enumerate() {
+                if count == taken || 0 < count && COMMIT_INTERVAL < began.elapsed() {
+                    next_offset = offset;
+                    break;
+                }
                 let out = i32::try_from(offset % i64::from(OUTPUT_PARTITIONS)).expect("small");
                 let place = (self.chain.output.clone(), out);
                 let value = format!("{name} {index}:{offset}");
