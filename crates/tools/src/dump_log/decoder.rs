@@ -34,6 +34,7 @@ type KeyValueText = (Option<String>, Option<String>);
 impl Decoder {
     pub(super) fn parse(self, record: &Record) -> Result<KeyValueText, Failure> {
         match self {
+            Self::Text if has_secret(record) => Self::Metadata.parse(record),
             Self::Text => Ok((text(record.key.as_ref()), text(record.value.as_ref()))),
             Self::Offsets => coordinator(record, offsets),
             Self::Transactions => coordinator(record, transactions),
@@ -114,6 +115,12 @@ fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> DecodeResult 
     })
 }
 
+/// Whether the record is from the metadata log, and has a setting of a mirror's source.
+fn has_secret(record: &Record) -> bool {
+    let decoded = record.value.clone().map(MetadataRecord::decode_with_version);
+    matches!(decoded, Some(Ok((MetadataRecord::Config(config), _))) if cluster::mirrors::is_secret(&config))
+}
+
 fn metadata(record: &Record) -> String {
     let value = record.value.clone().unwrap_or_default();
     let mut decoded = MetadataRecord::decode_with_version(value);
@@ -144,4 +151,26 @@ fn constant(name: &str) -> String {
         constant.push(c.to_ascii_uppercase());
     }
     constant
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::mirrors::Entry;
+    use protocol::batch::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn no_decoder_shows_the_password_of_a_source() {
+        let setting = Entry::Setting { mirror: "m", key: "sasl.password", value: Some("geheim") };
+        let value = MetadataRecord::Config(setting.record()).encode_for(i16::MAX).unwrap();
+        let mut batch = BatchBuilder::new();
+        batch.push(0, None, value.as_deref(), &[]);
+        let batch = batch.build().unwrap();
+        let record = batch.records(1000).unwrap().next().unwrap().unwrap();
+        for decoder in [Decoder::Text, Decoder::Metadata] {
+            let Ok((_, Some(shown))) = decoder.parse(&record) else { panic!("it has a value") };
+            assert!(shown.contains("sasl.password") && !shown.contains("geheim"), "{shown}");
+        }
+    }
 }
