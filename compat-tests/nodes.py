@@ -1,4 +1,4 @@
-"""Nodes that either Apache Kafka or sordini can run, for `exactly-once`, `migration`, `registry` and `tiered`."""
+"""Nodes that either Apache Kafka or sordini can run, for `exactly-once`, `migration`, `mirroring`, `registry` and `tiered`."""
 
 import base64
 import contextlib
