@@ -6,7 +6,7 @@ use std::{
 };
 
 use simulator::{Process, now};
-use tracing::{Event, Subscriber};
+use tracing::{Event, Subscriber, field::Field};
 use tracing_subscriber::{
     Layer,
     filter::Targets,
@@ -18,7 +18,8 @@ use tracing_subscriber::{
 /// `SIMULATION_LOG` replaces it, without changing the course of a seed.
 const FILTER: &str = "info,openraft=off";
 
-/// The lines that the product has logged at its default level.
+/// The lines that the product has logged at its default level. The audit's line for each DeleteRecords does not count, because the
+/// clients send those at their own pace, whatever a recovery does.
 static LINE_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 struct TimeAndHost;
@@ -26,8 +27,13 @@ struct TimeAndHost;
 struct LineCounter;
 
 impl<S: Subscriber> Layer<S> for LineCounter {
-    fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
-        LINE_COUNT.fetch_add(1, Ordering::Relaxed);
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut is_deletion = false;
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            is_deletion |=
+                field.name() == "operation" && format!("{value:?}").contains("DeleteRecords");
+        });
+        LINE_COUNT.fetch_add(usize::from(!is_deletion), Ordering::Relaxed);
     }
 }
 
