@@ -185,7 +185,8 @@ impl Copies {
         let mut exceptions = BTreeMap::new();
         for other in nodes.values() {
             let held = batches(other, |name| gone.keys().any(|(it, ..)| it == name));
-            for id in held.into_keys() {
+            // A replica that was moved away is being deleted, although its files may still be there.
+            for id in held.into_keys().filter(|id| self.members.is_assigned(&id.0, other.id)) {
                 match self.exception(&id, other.id, is_snapshot.then_some(victim.id)) {
                     Some(exception) => _ = exceptions.insert(id, exception),
                     None => _ = gone.remove(&id),

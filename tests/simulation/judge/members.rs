@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use cluster::ClusterImage;
+use cluster::{ClusterImage, PartitionInfo};
 use protocol::{
     batch::{Batch, BatchHeader},
     records::metadata::MetadataRecord,
@@ -49,6 +49,11 @@ impl Members {
         self.current.get(partition).is_none_or(|it| it.contains(&id))
     }
 
+    /// Whether the broker is among the partition's replicas. As above, it is if the partition is not known yet.
+    pub(super) fn is_assigned(&self, partition: &str, id: i32) -> bool {
+        self.info(partition).is_none_or(|it| it.replicas.contains(&id))
+    }
+
     pub(super) fn is_only(&self, partition: &str, id: i32) -> bool {
         self.current.get(partition).is_some_and(|it| it.iter().eq([&id]))
     }
@@ -65,13 +70,17 @@ impl Members {
 
     /// The ISR, if all replicas are in it.
     pub(super) fn full_isr(&self, partition: &str) -> Option<Vec<i32>> {
-        let (topic, index) = partition.rsplit_once('-')?;
-        let info = self.image.partition(topic, index.parse().ok()?)?;
+        let info = self.info(partition)?;
         (info.isr.len() == info.replicas.len()).then(|| info.isr.clone())
     }
 
     pub(super) fn last_isr(&self, partition: &str) -> &[i32] {
         self.last_isr.get(partition).map_or(&[], Vec::as_slice)
+    }
+
+    fn info(&self, partition: &str) -> Option<&PartitionInfo> {
+        let (topic, index) = partition.rsplit_once('-')?;
+        self.image.partition(topic, index.parse().ok()?).map(AsRef::as_ref)
     }
 
     /// Reads what the node has appended. Each event comes with its partition and its broker.
