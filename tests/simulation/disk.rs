@@ -112,9 +112,9 @@ impl Volume {
         let content = &self.state().content;
         let entries = |dir| content.data(dir).entries.iter();
         let segments = |dir| {
-            let is_swapping = entries(dir).all(|(name, _)| !name.ends_with(".cleaned"));
+            let are_complete = entries(dir).all(|(name, _)| !name.ends_with(".cleaned"));
             let segment = |(name, file): (&String, &Inode)| {
-                let name = name.strip_suffix(".swap").filter(|_| is_swapping).unwrap_or(name);
+                let name = name.strip_suffix(".swap").filter(|_| are_complete).unwrap_or(name);
                 let base_offset = name.strip_suffix(".log")?.parse().ok()?;
                 Some((base_offset, content.data(*file).bytes.clone()))
             };
