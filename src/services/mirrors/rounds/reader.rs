@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Error, by_topic, refused, topic_name};
+use client::{EARLIEST, Error, LATEST, by_topic, refused, topic_name};
 use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
 use futures_util::future::join_all;
 use kafka_protocol::{
@@ -45,6 +45,18 @@ const CALLS_MAX: usize = 16;
 const BROKERS_MAX: usize = 1_000;
 
 const TOPICS_PER_REQUEST: usize = 500;
+
+const CONSUMER_REPLICA_ID: i32 = -1;
+
+/// With this id, ListOffsets also counts the records above the high watermark. It needs no more permissions than a consumer has.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+#[derive(Clone, Copy)]
+pub(super) enum LogBoundary {
+    Start,
+    HighWatermark,
+    End,
+}
 
 /// The requests for each broker.
 pub(super) type Requests<R> = BTreeMap<i32, Vec<R>>;
@@ -146,12 +158,17 @@ impl Reader {
         .await
     }
 
-    /// The start offsets or the high watermarks of all partitions, from their leaders in the epochs of `copies`.
+    /// That boundary of all partitions, from their leaders in the epochs of `copies`.
     pub(super) async fn offsets(
         &mut self,
         copies: &Copies,
-        timestamp: i64,
+        boundary: LogBoundary,
     ) -> Result<Offsets, String> {
+        let (timestamp, replica_id) = match boundary {
+            LogBoundary::Start => (EARLIEST, CONSUMER_REPLICA_ID),
+            LogBoundary::HighWatermark => (LATEST, CONSUMER_REPLICA_ID),
+            LogBoundary::End => (LATEST, DEBUGGING_REPLICA_ID),
+        };
         let mut by_leader: BTreeMap<i32, Vec<(&String, ListOffsetsPartition)>> = BTreeMap::new();
         for (name, topic) in &copies.topics {
             for (leader, index) in topic.leaders.iter().zip(0..) {
@@ -170,7 +187,7 @@ impl Reader {
             let topics = by_topic(partitions, |name, partitions| {
                 ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
             });
-            let request = ListOffsetsRequest::default().with_replica_id((-1).into());
+            let request = ListOffsetsRequest::default().with_replica_id(replica_id.into());
             requests.insert(leader, vec![request.with_topics(topics)]);
         }
         let mut offsets = Offsets::new();

@@ -167,24 +167,31 @@ impl Round {
     }
 
     /// For each topic, what keeps a drain from ending. An open transaction in a topic keeps the round itself from ending.
+    ///
+    /// `log_ends` are the source's, from after the round. A high watermark that stands still can hide records that were acknowledged with
+    /// `acks=1`, for example while a partition has too few replicas in sync.
     pub(super) fn movements(
         &self,
         previous: &Round,
         progress: &Progress,
+        log_ends: &Result<Offsets, String>,
     ) -> BTreeMap<String, Option<String>> {
         let mut by_id: BTreeMap<Uuid, String> = BTreeMap::new();
         for (topic, key, _) in self.copies.partitions() {
             let end = self.high_watermarks.get(&key);
             let earlier = previous.high_watermarks.get(&key);
-            if earlier.is_none() {
-                by_id
-                    .entry(key.0)
-                    .or_insert_with(|| format!("{topic} has been in only one round."));
-            } else if earlier != end || progress.get(&key).map(|it| &it.end_offset) != end {
-                by_id.entry(key.0).or_insert_with(|| {
+            let movement = match log_ends {
+                _ if earlier.is_none() => format!("{topic} has been in only one round."),
+                _ if earlier != end || progress.get(&key).map(|it| &it.end_offset) != end => {
                     format!("{topic}-{} still gets records at the source.", key.1)
-                });
-            }
+                }
+                Ok(log_ends) if log_ends.get(&key) == end => continue,
+                Ok(_) => {
+                    format!("{topic}-{} has records that the source has not yet replicated.", key.1)
+                }
+                Err(why) => why.clone(),
+            };
+            by_id.entry(key.0).or_insert(movement);
         }
         for (round, other) in [(self, previous), (previous, self)] {
             for (id, group) in &round.groups {
@@ -193,6 +200,9 @@ impl Round {
                         _ if group.has_members => "has members",
                         _ if group.has_open_transaction => "has an open transaction",
                         other if other != Some(committed) => "still commits offsets",
+                        _ if self.is_only_at_source(*key, committed.0, progress) => {
+                            "has yet to read records that are deleted here, and exist only"
+                        }
                         _ => continue,
                     };
                     by_id
@@ -212,6 +222,12 @@ impl Round {
             )
         });
         copied.chain(deleted).collect()
+    }
+
+    /// After a failback, this cluster may have purged records whose output was lost with its other topics.
+    fn is_only_at_source(&self, key: PartitionKey, offset: i64, progress: &Progress) -> bool {
+        let starts = self.start_offsets.get(&key).zip(progress.get(&key));
+        starts.is_some_and(|(theirs, ours)| (*theirs..ours.start_offset).contains(&offset))
     }
 }
 
@@ -281,6 +297,10 @@ mod tests {
         round(80).judge(&caught_up(), &now)
     }
 
+    fn joined(movements: BTreeMap<String, Option<String>>) -> String {
+        Vec::from_iter(movements.into_values().flatten()).join(" ")
+    }
+
     fn only(commits: &[GroupCommit]) -> (i64, Kind) {
         assert_eq!(commits.len(), 1);
         (commits[0].offsets[0].offset, commits[0].offsets[0].kind)
@@ -342,7 +362,7 @@ mod tests {
     #[test]
     fn a_topic_is_still_after_two_equal_rounds_without_members() {
         let moving = |now: &Round, previous: &Round| {
-            Vec::from_iter(now.movements(previous, &caught_up()).into_values().flatten()).join(" ")
+            joined(now.movements(previous, &caught_up(), &Ok(now.high_watermarks.clone())))
         };
         assert_eq!(moving(&round(80), &round(80)), "");
         assert_eq!(
@@ -357,5 +377,27 @@ mod tests {
         shorter.high_watermarks.insert(OUTPUT, 49);
         assert_eq!(moving(&round(80), &shorter), "output-0 still gets records at the source.");
         assert_eq!(moving(&shorter, &shorter), "output-0 still gets records at the source.");
+    }
+
+    #[test]
+    fn a_topic_is_not_still_while_its_source_may_have_records_above_the_high_watermark() {
+        let moving = |log_ends| joined(round(80).movements(&round(80), &caught_up(), &log_ends));
+        let longer = [(INPUT, 100), (OUTPUT, 53)].into();
+        assert_eq!(
+            moving(Ok(longer)),
+            "output-0 has records that the source has not yet replicated."
+        );
+        assert_eq!(moving(Err("Away.".to_owned())), "Away. Away.");
+    }
+
+    #[test]
+    fn a_topic_is_not_still_while_a_group_needs_records_that_only_the_source_has() {
+        let mut purged = caught_up();
+        purged.get_mut(&INPUT).unwrap().start_offset = 20;
+        let is_held = |committed| {
+            let round = round(committed);
+            !joined(round.movements(&round, &purged, &Ok(round.high_watermarks.clone()))).is_empty()
+        };
+        assert_eq!([9, 10, 19, 20].map(is_held), [false, true, true, false]);
     }
 }

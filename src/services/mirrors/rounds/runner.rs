@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{EARLIEST, LATEST, mirrors::RoundStatus};
+use client::mirrors::RoundStatus;
 use cluster::{ClusterImage, mirrors::Mirror};
 use controller::decisions::mirrors::MirrorChange;
 use network::clock;
@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::{
     commits, discovery,
-    reader::Reader,
+    reader::{LogBoundary, Reader},
     round::{self, Groups, Offsets, Progress, Round, Verdict},
     source_groups,
     topology::{Copies, Differences, Topology},
@@ -154,7 +154,7 @@ impl<'a> Runner<'a> {
         let copies = differences.copies;
         reader.confirm_deleted(&copies.deleted).await?;
         let before = nodes::progress(mirrors, self.name).await;
-        let high_watermarks = reader.offsets(&copies, LATEST).await?;
+        let high_watermarks = reader.offsets(&copies, LogBoundary::HighWatermark).await?;
         let round = Round { start_offsets, groups, copies, high_watermarks };
         let reading_time = began.elapsed();
 
@@ -164,7 +164,9 @@ impl<'a> Runner<'a> {
         // The coordinators ignore the offsets of a topic that was stopped meanwhile.
         round.copies.check(&mirrors.host.image())?;
 
-        let movements = round.movements(&self.previous, &progress);
+        // Only a drain needs the ends, so a failure to read them does not hold the recovery point.
+        let log_ends = reader.offsets(&round.copies, LogBoundary::End).await;
+        let movements = round.movements(&self.previous, &progress, &log_ends);
         self.update(|status| {
             if !round.copies.topics.is_empty() {
                 status.recovery_point_ms = Some(began_at_ms);
@@ -204,7 +206,7 @@ impl<'a> Runner<'a> {
         let mut survey = Survey { copies, ..Survey::default() };
         if !survey.copies.topics.is_empty() {
             self.copy_settings(reader, &survey.copies).await;
-            survey.start_offsets = reader.offsets(&survey.copies, EARLIEST).await?;
+            survey.start_offsets = reader.offsets(&survey.copies, LogBoundary::Start).await?;
             survey.groups =
                 source_groups::read(reader, &mirror, &survey.copies, &self.previous.groups).await?;
         }
