@@ -54,6 +54,11 @@ impl Auditor {
         }
     }
 
+    /// By the last metadata that it has read.
+    pub(crate) fn partitions(&self, topic: &'static str) -> Vec<Partition> {
+        self.client.partitions(topic)
+    }
+
     /// The default would stall any work of a node that was charged to it. The clients' own limit hardly slows them down.
     pub(crate) fn set_quotas(&mut self, world: &mut World) {
         for key in ["producer_byte_rate", "consumer_byte_rate"] {
@@ -117,10 +122,10 @@ impl Auditor {
         });
     }
 
-    /// No producer may be writing to the topic.
-    pub(crate) fn recreate(&mut self, world: &mut World, topic: &'static str) {
-        let (deadline, brokers) = (now() + RECOVERY_MAX, world.setup.roles.brokers);
-        self.expect(world, deadline, async |client| {
+    /// Returns when no broker knows the topic any more.
+    pub(crate) fn delete_topic(&mut self, world: &mut World, topic: &str) {
+        let brokers = world.setup.roles.brokers;
+        self.expect(world, now() + RECOVERY_MAX, async |client| {
             client.delete_topic(topic).await;
             for &broker in brokers {
                 let has_responded = client.refresh_from(broker).await.is_some();
@@ -130,6 +135,12 @@ impl Auditor {
             }
             Ok(())
         });
+    }
+
+    /// No producer may be writing to the topic.
+    pub(crate) fn recreate(&mut self, world: &mut World, topic: &'static str) {
+        let deadline = now() + RECOVERY_MAX;
+        self.delete_topic(world, topic);
         world.judge.delete_topic(topic);
         self.create_topics(world);
         for partition in Partition::of(&[topic]).repeat(3) {

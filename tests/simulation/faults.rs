@@ -12,7 +12,7 @@ use std::time::Duration;
 use simulator::random;
 
 use self::Turn::{Alone, Any, First};
-pub(crate) use self::links::SITE_DELAY;
+pub(crate) use self::links::{SITE_DELAY, link_sites};
 use crate::{setup::Setup, world::World};
 
 pub(crate) struct Fault {

@@ -3,7 +3,7 @@
 //! ```text
 //! seeds      runs each seed in a process of its own
 //! world      the course of a seed
-//! mirrors    that of a seed with two clusters
+//! mirrors    that of a seed with two clusters, and how its source ends
 //! setup      the nodes and settings that it draws
 //! faults     what strikes them, and what an operator does
 //! clients    producers, transactions, consumers and the members of a group

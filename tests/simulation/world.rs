@@ -119,11 +119,15 @@ impl World {
     pub(crate) fn strike(&mut self, kinds: &[&'static Fault]) -> Vec<(String, usize)> {
         let strike = |fault: &Fault| {
             self.run_for(random::millis(20..10_000));
-            info!("FAULT {}", fault.name);
-            (fault.strike)(self);
-            (format!("fault: {}", fault.name), 1)
+            self.strike_now(fault)
         };
         faults::draw_round(kinds).into_iter().map(strike).collect()
+    }
+
+    pub(crate) fn strike_now(&mut self, fault: &Fault) -> (String, usize) {
+        info!("FAULT {}", fault.name);
+        (fault.strike)(self);
+        (format!("fault: {}", fault.name), 1)
     }
 
     pub(crate) fn wait_for_repairs(&mut self) {
@@ -132,14 +136,28 @@ impl World {
         }
     }
 
-    /// All nodes lose power, and none starts again.
+    /// The node stays down until [`Self::power_on`].
+    pub(crate) fn power_off(&mut self, id: i32) {
+        self.nodes[&id].power_off();
+        self.remount(id, &self.nodes[&id].disks.0.clone());
+        self.starts.insert(id, Duration::MAX);
+    }
+
+    pub(crate) fn power_on(&mut self, id: i32) {
+        self.starts.remove(&id);
+    }
+
     pub(crate) fn destroy(&mut self) {
         info!("{:?} is destroyed", self.site);
-        self.repairs.clear();
-        for (id, node) in &self.nodes {
-            node.power_off();
-            self.starts.insert(*id, Duration::MAX);
-        }
+        self.setup.roles.ids().into_iter().for_each(|id| self.power_off(id));
+    }
+
+    /// A destroyed cluster returns with its disks, and its links work again.
+    pub(crate) fn rebuild(&mut self) {
+        info!("{:?} returns", self.site);
+        let ids = self.setup.roles.ids();
+        faults::link_sites(self.site.other(), &ids, &ids, Link::Delay(faults::SITE_DELAY));
+        ids.into_iter().for_each(|id| self.power_on(id));
     }
 
     pub(crate) fn pace(&self) -> Pace {

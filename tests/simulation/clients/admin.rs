@@ -56,6 +56,11 @@ impl Client {
         self.take_coordinator(Coordinator::Transaction("any")).await.map(drop)
     }
 
+    /// The id of the group's coordinator.
+    pub(crate) async fn find_group(&mut self, group: &'static str) -> Option<i32> {
+        self.take_coordinator(Coordinator::Group(group)).await
+    }
+
     pub(crate) async fn add_partitions(&mut self, topic: &str, count: i32) -> Option<()> {
         let topic = CreatePartitionsTopic::default()
             .with_name(topic_name(topic))

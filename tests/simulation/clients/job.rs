@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -30,6 +33,7 @@ pub(crate) const OUTPUT: &str = QUIET;
 pub(crate) struct Job {
     pub(crate) has_transactions: bool,
     stages: [Stage; 2],
+    is_second_stage_stalled: AtomicBool,
     /// The records that a stage has read, by the first record of the batch that it has made of them.
     origins: Mutex<BTreeMap<RecordId, Vec<RecordId>>>,
 }
@@ -116,7 +120,16 @@ impl Job {
             Stage { input: INPUT, output: REPARTITION, version: versions[0] },
             Stage { input: REPARTITION, output: OUTPUT, version: versions[1] },
         ];
-        Self { has_transactions: random::chance(60), stages, origins: Mutex::default() }
+        Self {
+            has_transactions: random::chance(60),
+            stages,
+            is_second_stage_stalled: false.into(),
+            origins: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn stall_second_stage(&self, is_stalled: bool) {
+        self.is_second_stage_stalled.store(is_stalled, Relaxed);
     }
 
     /// How often each input has gone into these outputs.
@@ -157,7 +170,10 @@ impl Job {
         session.client.unanswered = 0;
         while session.may_go_on() {
             pace.next().await;
-            for (partition, offset) in self.step(&mut session, stage, &positions).await? {
+            if input == REPARTITION && self.is_second_stage_stalled.load(Relaxed) {
+                continue;
+            }
+            for (partition, offset) in self.step(&mut session, pace, stage, &positions).await? {
                 positions.insert(partition, offset);
                 if input == REPARTITION && random::chance(50) {
                     session.client.delete_records(partition, offset).await;
@@ -171,6 +187,7 @@ impl Job {
     async fn step(
         &self,
         session: &mut Session<'_>,
+        pace: &mut Pace,
         stage: Stage,
         positions: &BTreeMap<Partition, i64>,
     ) -> Result<Vec<(Partition, i64)>, ErrorCode> {
@@ -198,6 +215,10 @@ impl Job {
             self.origins.lock().unwrap().insert(output, records);
         }
         session.flush().await?;
+        // Many a failover thus finds an open transaction.
+        if random::chance(30) {
+            pace.next().await;
+        }
         for &(partition, offset) in &ends {
             match transaction {
                 Some(_) => session.add_offset(partition, offset).await?,

@@ -33,7 +33,7 @@ pub(super) async fn fetch(client: &mut Client, group: &'static str) -> Result<()
     Ok(())
 }
 
-pub(super) async fn committed(
+pub(crate) async fn committed(
     client: &mut Client,
     group: &'static str,
     partition: Partition,
@@ -56,7 +56,7 @@ async fn commit(client: &mut Client) -> Result<(), ErrorCode> {
     Ok(())
 }
 
-pub(super) async fn store(
+pub(crate) async fn store(
     client: &mut Client,
     group: &'static str,
     partition: Partition,

@@ -6,7 +6,7 @@ use simulator::{Link, random};
 use tracing::info;
 
 use super::{length, some_nodes};
-use crate::{clients, world::World};
+use crate::{clients, node::Site, world::World};
 
 /// Of a packet between two clusters.
 pub(crate) const SITE_DELAY: Duration = Duration::from_millis(30);
@@ -31,10 +31,15 @@ pub(super) fn cut_between_sites(world: &mut World) {
     world.rush();
     let (site, ids, time) = (world.site, some_nodes(world), length());
     info!("the nodes {ids:?} do not reach {:?} for {time:?}", site.other());
-    for (ours, theirs) in links(&ids, &world.setup.roles.ids()) {
-        let (from, to) = (site.host(ours), site.other().host(theirs));
-        simulator::set_link(from, to, Link::Cut);
-        world.repair_after(time, move |_| simulator::set_link(from, to, Link::Delay(SITE_DELAY)));
+    let theirs = world.setup.roles.ids();
+    link_sites(site, &ids, &theirs, Link::Cut);
+    world.repair_after(time, move |_| link_sites(site, &ids, &theirs, Link::Delay(SITE_DELAY)));
+}
+
+/// Sets the links from some nodes of `site` to some of the other site.
+pub(crate) fn link_sites(site: Site, ours: &[i32], theirs: &[i32], link: Link) {
+    for (from, to) in links(ours, theirs) {
+        simulator::set_link(site.host(from), site.other().host(to), link);
     }
 }
 
