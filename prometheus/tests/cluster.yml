@@ -430,3 +430,17 @@ tests:
         exp_samples:
           - labels: '{alertname="MirrorFallsBehind", severity="warning", job="a", mirror="east"}'
             value: 1
+
+  - name: an incomplete copy fires, and one that retries does not
+    interval: 1m
+    input_series:
+      - series: sordini_mirror_troubled_partitions{job="a", mirror="east", state="incomplete", instance="n1"}
+        values: '2x10'
+      - series: sordini_mirror_troubled_partitions{job="b", mirror="east", state="retrying", instance="n1"}
+        values: '2x10'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - labels: '{alertname="MirrorIsIncomplete", severity="warning", job="a", mirror="east"}'
+            value: 1
