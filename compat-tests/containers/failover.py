@@ -1,0 +1,44 @@
+"""The walk through a failover and back in docs/mirroring.md. The commands and their outputs are taken from the page."""
+
+import re
+from functools import partial
+
+from hosts import ROOT, holds, run, same
+
+from .engine import wait_for
+
+# Compose is a program of its own here, and not a plug-in of the client.
+PRELUDE = f'cd "{ROOT}"; exec 2>&1; docker() {{ shift; docker-compose --ansi never "$@"; }}'
+TIME = re.compile(r"\d{4}-\S+Z \(\d+ s ago\)")
+
+
+def follow_page() -> None:
+    text = (ROOT / "docs/mirroring.md").read_text().split("\n## ")[1]
+    prelude = PRELUDE
+    steps = transcript(text)
+    holds(steps[-1][1], "order-7")
+    for command, output in steps:
+        if command.startswith("cd ") or "() {" in command:
+            prelude += f"; {command}"
+        elif "--describe" in command:
+            # The page tells its reader to wait a few seconds.
+            wait_for(partial(check, prelude, command, output))
+        else:
+            check(prelude, command, output)
+
+
+def transcript(text: str) -> list[tuple[str, str]]:
+    """Returns each command with its output. A block without a prompt has only commands."""
+    steps = []
+    for block in re.findall(r"^(?:    .*\n\n?)+", text, re.MULTILINE):
+        block = re.sub(r"^    ", "", block, flags=re.MULTILINE).strip()
+        commands = re.split(r"^\$ ", block, flags=re.MULTILINE)[1:] or block.splitlines()
+        steps += [(command, output.strip()) for command, _, output in (it.partition("\n") for it in commands)]
+    return steps
+
+
+def check(prelude: str, command: str, output: str) -> None:
+    printed = run("bash", "-eo", "pipefail", "-c", f"{prelude}; {command}").strip()
+    if output:
+        # Docker does not keep the order between a program's output and its errors.
+        same(*(sorted(TIME.sub("", it).splitlines()) for it in (printed, output)))
