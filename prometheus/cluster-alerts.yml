@@ -210,7 +210,7 @@ groups:
 
       # The other troubles of a copy hold the recovery point back, and this one does not.
       - alert: MirrorIsIncomplete
-        expr: sum by (namespace, job, service, mirror) (sordini_mirror_troubled_partitions{state="incomplete"}) > 0
+        expr: sum by (namespace, job, service, mirror) (sordini_mirror_troubled_partitions{state="incomplete",}) > 0
         for: 5m
         labels:
           severity: warning
