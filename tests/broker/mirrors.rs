@@ -4,6 +4,8 @@ mod failover;
 mod faults;
 mod security;
 mod site;
+mod storage;
+mod traffic;
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -197,12 +199,17 @@ fn a_copy_that_may_have_missed_tombstones_is_marked_and_goes_on() {
     copy.until_described("/partitions/0/mark", "INCOMPLETE");
 }
 
-/// A source whose topic `t` has one batch of a, b and c, and an empty cluster.
+/// A [source](source_with), and an empty cluster.
 fn with_topic() -> (Site, Site) {
-    let (source, copy) = (Site::new(), Site::new());
+    (source_with(&[]), Site::new())
+}
+
+/// A cluster whose topic `t` has one batch of a, b and c.
+fn source_with(settings: &[&str]) -> Site {
+    let source = Site::with(settings);
     source.client().create_topic("t", 1);
     source.write("t", &["a", "b", "c"]);
-    (source, copy)
+    source
 }
 
 /// As [`with_topic`], when the second cluster has copied `t`.

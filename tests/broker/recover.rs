@@ -141,6 +141,17 @@ fn a_running_broker_keeps_the_logs_that_a_recovered_voter_does_not_know() {
 }
 
 /// What the command prints if it succeeds, or else why it has failed.
+/// Only node 1 has kept its metadata, and all three voters go on from that. None may run.
+pub(crate) fn recover_from_first_node(cluster: &Nodes) {
+    let backup = back_up(cluster, 1);
+    cluster.ids().for_each(|id| fs::remove_dir_all(folder(cluster, id)).unwrap());
+    let from = ["--from", backup.to_str().unwrap()];
+    let token = token_in(&recover(cluster, 1, &from).unwrap());
+    for id in cluster.ids() {
+        recover(cluster, id, &[&from[..], &["--confirm", &token]].concat()).unwrap();
+    }
+}
+
 fn recover(cluster: &Nodes, id: i32, arguments: &[&str]) -> Result<String, String> {
     recover_with(cluster, id, &cluster.quorum(true), arguments)
 }

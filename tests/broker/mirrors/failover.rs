@@ -94,20 +94,26 @@ fn the_way_back_lowers_an_offset_that_was_never_copied() {
     east.until_committed("job", "t", 2);
 }
 
+/// The job at west has not yet read what east has already purged, so it would skip those records at east.
+#[test]
+fn a_drain_waits_for_a_group_that_needs_records_which_only_the_source_still_has() {
+    let (east, west) = mirrored();
+    west.mirror("--stop --topics t");
+    east.client().delete_records("t", 2);
+    west.commit("job", "t", 1);
+    east.copy(&west, "t");
+    until_drain_names(&east, "The group job has yet to read records that are deleted here");
+
+    west.commit("job", "t", 2);
+    east.mirror("--stop --drain --topics t");
+}
+
 #[test]
 fn a_drain_gives_up_and_names_what_still_moves() {
     let (source, copy) = mirrored();
     Transactions::begin(&source.bootstrap(), "shop", "t").write_record();
     copy.until_described("/held_back_by", "open transaction");
-    let drain = format!(
-        "--stop --drain --topics t --command-config {}",
-        copy.file("default.api.timeout.ms=1000")
-    );
-    // On a busy machine, the second can end before the drain has begun.
-    until_ok(|| match copy.try_mirror(&drain).expect_err("it is not drained") {
-        error if error.contains("t-0 has an open transaction") => Ok(()),
-        error => Err(error),
-    });
+    until_drain_names(&copy, "t-0 has an open transaction");
     copy.until_described("/partitions/0/state", "MIRRORING");
 }
 
@@ -175,4 +181,17 @@ fn a_share_group_goes_on_after_the_records_that_it_has_accepted() {
     copy.mirror("--stop --topics t");
     let acquired = Member::open_on(copy.client(), "second").records();
     assert_eq!(acquired[0].0, 2, "{acquired:?}");
+}
+
+#[track_caller]
+fn until_drain_names(copy: &Site, obstacle: &str) {
+    let drain = format!(
+        "--stop --drain --topics t --command-config {}",
+        copy.file("default.api.timeout.ms=1000")
+    );
+    // On a busy machine, the second can end before the drain has begun.
+    until_ok(|| match copy.try_mirror(&drain).expect_err("it is not drained") {
+        error if error.contains(obstacle) => Ok(()),
+        error => Err(error),
+    });
 }

@@ -63,12 +63,16 @@ impl Site {
         site
     }
 
-    fn of(nodes: Nodes, size: i32, settings: &[&str]) -> Self {
+    pub(super) fn of(nodes: Nodes, size: i32, settings: &[&str]) -> Self {
         let settings = SETTINGS.iter().chain(settings).map(|it| (*it).to_owned()).collect();
         let mut site = Self { nodes, size, settings };
-        (1..=size).for_each(|id| site.launch(id));
-        (1..=size).for_each(|id| site.until_served(id));
+        site.start_all();
         site
+    }
+
+    pub(super) fn start_all(&mut self) {
+        (1..=self.size).for_each(|id| self.launch(id));
+        (1..=self.size).for_each(|id| self.until_served(id));
     }
 
     /// Starts a node again, and returns when all nodes serve.
