@@ -9,6 +9,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -41,16 +42,17 @@ const (
 )
 
 var (
-	servers    = flag.String("bootstrap-server", "127.0.0.1:9092", "brokers, separated by commas")
-	topic      = flag.String("topic", "load", "the topic, which is created if it is missing")
-	partitions = flag.Int("partitions", 100, "partitions of the topic")
-	replicas   = flag.Int("replicas", 1, "replicas of each partition of a new topic")
-	groups     = flag.Int("groups", 1, "groups that read the topic; the first is timed, and each other has one member")
-	rate       = flag.Int("rate", 5000, "records per second, of all producers together")
-	warmUp     = flag.Duration("warm-up", 2*time.Second, "load before the measured window")
-	duration   = flag.Duration("duration", 10*time.Second, "the measured window")
-	pids       = flag.String("pids", "", "processes whose CPU time in the window is added up, separated by commas")
-	configs    = map[string]*string{}
+	servers     = flag.String("bootstrap-server", "127.0.0.1:9092", "brokers, separated by commas")
+	copyServers = flag.String("copy-server", "", "brokers of a cluster that copies the topic; the timed group then reads the copy")
+	topic       = flag.String("topic", "load", "the topic, which is created if it is missing")
+	partitions  = flag.Int("partitions", 100, "partitions of the topic")
+	replicas    = flag.Int("replicas", 1, "replicas of each partition of a new topic")
+	groups      = flag.Int("groups", 1, "groups that read the topic; the first is timed, and each other has one member")
+	rate        = flag.Int("rate", 5000, "records per second, of all producers together")
+	warmUp      = flag.Duration("warm-up", 2*time.Second, "load before the measured window")
+	duration    = flag.Duration("duration", 10*time.Second, "the measured window")
+	pids        = flag.String("pids", "", "processes whose CPU time in the window is added up, separated by commas")
+	configs     = map[string]*string{}
 )
 
 // A run numbers its records from 0. The key holds the number, and the number gives the planned time of sending.
@@ -94,7 +96,7 @@ func main() {
 	r := &run{latencies: make([]atomic.Int32, first+recordsIn(*duration))}
 	admin := r.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	ends := createTopic(kadm.NewClient(admin))
-	consumers := r.join(ends)
+	consumers := r.join(cmp.Or(*copyServers, *servers))
 	others := r.joinOthers(ends)
 	r.probe(admin)
 	await("the other groups", func() bool { return r.deliveredToOthers.Load() == int64(len(others)**partitions) })
@@ -137,8 +139,12 @@ func planned(number int) time.Duration {
 }
 
 func (r *run) client(options ...kgo.Opt) *kgo.Client {
+	return r.clientOf(*servers, options...)
+}
+
+func (r *run) clientOf(servers string, options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options,
-		kgo.SeedBrokers(strings.Split(*servers, ",")...),
+		kgo.SeedBrokers(strings.Split(servers, ",")...),
 		kgo.DefaultProduceTopic(*topic),
 		kgo.MetadataMinAge(250*time.Millisecond),
 		kgo.DisableClientMetrics(),
@@ -149,15 +155,19 @@ func (r *run) client(options ...kgo.Opt) *kgo.Client {
 }
 
 // createTopic returns the end offsets, once every partition has a leader.
-func createTopic(admin *kadm.Client) (ends kadm.ListedOffsets) {
-	ctx := context.Background()
+func createTopic(admin *kadm.Client) kadm.ListedOffsets {
 	admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-	_, err := admin.CreateTopic(ctx, int32(*partitions), int16(*replicas), configs, *topic)
+	_, err := admin.CreateTopic(context.Background(), int32(*partitions), int16(*replicas), configs, *topic)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
 		check(err)
 	}
+	return awaitEnds(admin)
+}
+
+func awaitEnds(admin *kadm.Client) (ends kadm.ListedOffsets) {
 	await("a leader for each partition", func() bool {
-		ends, err = admin.ListEndOffsets(ctx, *topic)
+		var err error
+		ends, err = admin.ListEndOffsets(context.Background(), *topic)
 		return err == nil && ends.Error() == nil && len(ends[*topic]) > 0
 	})
 	if count := len(ends[*topic]); count != *partitions {
@@ -166,11 +176,15 @@ func createTopic(admin *kadm.Client) (ends kadm.ListedOffsets) {
 	return ends
 }
 
-// join starts a new group at the given offsets, and returns once every member has its share of the partitions.
-func (r *run) join(ends kadm.ListedOffsets) (consumers [consumerCount]*kgo.Client) {
+// join starts a new group at the end of the topic, and returns once every member has its share of the partitions.
+func (r *run) join(servers string) (consumers [consumerCount]*kgo.Client) {
+	admin := kadm.NewClient(r.clientOf(servers))
+	defer admin.Close()
+	ends := awaitEnds(admin)
 	group := fmt.Sprintf("load-%x", rand.Uint64())
 	for i := range consumers {
-		consumers[i] = r.client(
+		consumers[i] = r.clientOf(
+			servers,
 			kgo.ConsumerGroup(group),
 			kgo.ConsumeTopics(*topic),
 			kgo.Balancers(kgo.RangeBalancer()),

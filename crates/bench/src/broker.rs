@@ -142,22 +142,8 @@ impl Broker {
             }
         };
         let log = File::create(dir.join("log"))?;
-        command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
-        let open_files = OPEN_FILES.min(most);
-        // SAFETY: between fork and exec, both calls are a system call and nothing else.
-        unsafe {
-            command.pre_exec(move || {
-                // A benchmark that is interrupted leaves no broker behind.
-                prctl::set_pdeathsig(Signal::SIGKILL)?;
-                Ok(setrlimit(Resource::RLIMIT_NOFILE, open_files, open_files)?)
-            });
-        }
-
         let begun = Instant::now();
-        let process = command
-            .spawn()
-            .map_err(|err| format!("cannot run {:?}: {err}", command.get_program()))?;
+        let process = spawn_tied(command.current_dir(dir), log)?;
         Ok(Broker { process, side, port, dir: dir.to_owned(), begun, started_in: Duration::ZERO })
     }
 
@@ -252,6 +238,21 @@ impl Drop for Broker {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Starts a program that ends with the calling thread, so that an interrupted benchmark leaves nothing behind.
+pub(crate) fn spawn_tied(command: &mut Command, log: File) -> Result<Child> {
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    let open_files = OPEN_FILES.min(most);
+    // SAFETY: between fork and exec, both calls are a system call and nothing else.
+    unsafe {
+        command.pre_exec(move || {
+            prctl::set_pdeathsig(Signal::SIGKILL)?;
+            Ok(setrlimit(Resource::RLIMIT_NOFILE, open_files, open_files)?)
+        });
+    }
+    Ok(command.spawn().map_err(|err| format!("cannot run {:?}: {err}", command.get_program()))?)
 }
 
 /// The same settings for both: a node that is broker and controller, Kafka's defaults for everything

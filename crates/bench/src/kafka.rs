@@ -1,4 +1,4 @@
-//! Apache Kafka 4.4.0, fetched once from Maven Central and kept outside the checkout.
+//! Apache Kafka 4.4.0 and MirrorMaker 2, fetched once from Maven Central and kept outside the checkout.
 
 use std::{
     env, fs,
@@ -9,12 +9,11 @@ use std::{
 use crate::Result;
 
 pub(crate) const VERSION: &str = "4.4.0";
+pub(crate) const MIRROR_MAKER_VERSION: &str = "4.3.2";
 const CLUSTER_ID: &str = "sordini-bench-clusterA";
 
-/// The heap and the collector of `kafka-server-start.sh`.
-const SERVER_FLAGS: [&str; 8] = [
-    "-Xmx1G",
-    "-Xms1G",
+/// The collector of Kafka's scripts.
+const JAVA_FLAGS: [&str; 6] = [
     "-server",
     "-XX:+UseG1GC",
     "-XX:MaxGCPauseMillis=20",
@@ -42,9 +41,29 @@ impl Kafka {
         run(&mut java).map(drop)
     }
 
+    /// It has the heap of `kafka-server-start.sh`.
     pub(crate) fn broker(&self, properties: &Path) -> Command {
-        let mut java = java(&self.jars, &SERVER_FLAGS);
+        let mut java = java(&self.jars, &[&["-Xms1G", "-Xmx1G"], &JAVA_FLAGS[..]].concat());
         java.arg("kafka.Kafka").arg(properties);
+        java
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct MirrorMaker {
+    jars: PathBuf,
+}
+
+impl MirrorMaker {
+    pub(crate) fn fetch() -> Result<MirrorMaker> {
+        let dir = cache_dir()?.join(format!("mirror-maker-{MIRROR_MAKER_VERSION}"));
+        Ok(MirrorMaker { jars: fetch_jars("mirror-maker.xml", &dir)? })
+    }
+
+    /// It has the heap of `connect-mirror-maker.sh`.
+    pub(crate) fn command(&self, properties: &Path) -> Command {
+        let mut java = java(&self.jars, &[&["-Xms256M", "-Xmx2G"], &JAVA_FLAGS[..]].concat());
+        java.arg("org.apache.kafka.connect.mirror.MirrorMaker").arg(properties);
         java
     }
 }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{Result, bench, broker::Subject, kafka};
+use crate::{Result, bench, broker::Subject, kafka, mirror::ClusterPair};
 
 /// The compiled program.
 pub(crate) struct Generator(PathBuf);
@@ -25,6 +25,10 @@ impl Shape {
     pub(crate) const MODERATE: Shape =
         Shape { rate: 5_000, partitions: 100, groups: 1, synced: false };
     pub(crate) const HEAVY: Shape = Shape { rate: 50_000, ..Shape::MODERATE };
+
+    pub(crate) fn topic(self) -> String {
+        format!("load-{}{}", self.partitions, if self.synced { "-synced" } else { "" })
+    }
 }
 
 /// The results that the clients saw in the measured window.
@@ -61,19 +65,19 @@ impl Generator {
         shape: Shape,
         window: Duration,
     ) -> Result<Window> {
-        let mut command = self.command(subject, window);
-        let mut topic = format!("load-{}", shape.partitions);
-        if shape.synced {
-            topic += "-synced";
-            command.arg("-topic-config=flush.messages=1");
-        }
-        let line = kafka::run(command.args([
-            format!("-topic={topic}"),
-            format!("-partitions={}", shape.partitions),
-            format!("-groups={}", shape.groups),
-            format!("-rate={}", shape.rate),
-        ]))?;
-        Ok(Window { p99_ms: field(&line, "p99_ms")?, cores: field(&line, "cores")? })
+        measure(self.command(subject, &pids(subject), window), shape)
+    }
+
+    /// Loads the source, while the timed group reads the copy. The CPU time is that of the destination and of its MirrorMaker.
+    pub(crate) fn run_mirrored(
+        &self,
+        pair: &ClusterPair,
+        shape: Shape,
+        window: Duration,
+    ) -> Result<Window> {
+        let mut command = self.command(&pair.source, &pair.destination_pids(), window);
+        command.arg(format!("-copy-server={}", pair.destination.address()));
+        measure(command, shape)
     }
 
     /// Has each of `producers` commit one transaction after the other. Fails if one is refused, or is missing from the log.
@@ -83,7 +87,7 @@ impl Generator {
         producers: u32,
         window: Duration,
     ) -> Result<TransactionResult> {
-        let mut command = self.command(subject, window);
+        let mut command = self.command(subject, &pids(subject), window);
         let line = kafka::run(command.args([
             "-topic=transactions",
             "-partitions=12",
@@ -95,19 +99,35 @@ impl Generator {
         })
     }
 
-    fn command(&self, subject: &impl Subject, window: Duration) -> Command {
-        let nodes = subject.nodes();
-        let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
+    fn command(&self, subject: &impl Subject, pids: &[u32], window: Duration) -> Command {
+        let pids = Vec::from_iter(pids.iter().map(u32::to_string));
         let mut command = Command::new(&self.0);
         command.args([
             format!("-bootstrap-server={}", subject.address()),
-            format!("-replicas={}", nodes.len()),
+            format!("-replicas={}", subject.nodes().len()),
             format!("-warm-up={}ms", warm_up(window).as_millis()),
             format!("-duration={}ms", window.as_millis()),
             format!("-pids={}", pids.join(",")),
         ]);
         command
     }
+}
+
+fn measure(mut command: Command, shape: Shape) -> Result<Window> {
+    if shape.synced {
+        command.arg("-topic-config=flush.messages=1");
+    }
+    let line = kafka::run(command.args([
+        format!("-topic={}", shape.topic()),
+        format!("-partitions={}", shape.partitions),
+        format!("-groups={}", shape.groups),
+        format!("-rate={}", shape.rate),
+    ]))?;
+    Ok(Window { p99_ms: field(&line, "p99_ms")?, cores: field(&line, "cores")? })
+}
+
+fn pids(subject: &impl Subject) -> Vec<u32> {
+    subject.nodes().iter().map(|node| node.pid()).collect()
 }
 
 /// A value in the program's line of results.

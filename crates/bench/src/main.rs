@@ -21,6 +21,7 @@ mod cluster;
 mod kafka;
 mod load;
 mod machine;
+mod mirror;
 mod network;
 mod probe;
 mod process;
@@ -93,9 +94,14 @@ fn run(options: &Options) -> Result<()> {
     let write = options.write || (all && options.sizes == Size::Full && options.only.is_none());
     let bench = Bench::open(options)?;
     let chosen = |table| all || options.tables.contains(&table);
-    if chosen(Table::Network) {
-        network::enter()
-            .map_err(|err| format!("the table `network` needs a network namespace: {err}"))?;
+    if chosen(Table::Mirroring) && bench.sides.contains(&Side::Kafka) {
+        // Maven Central cannot be reached from the namespace.
+        kafka::MirrorMaker::fetch()?;
+    }
+    if chosen(Table::Network) || chosen(Table::Mirroring) {
+        network::enter().map_err(|err| {
+            format!("the tables `network` and `mirroring` need a network namespace: {err}")
+        })?;
     }
     let mut report = BenchmarkReport::new(write.then(report::page));
     report.publish("machine", &machine::describe(&bench))?;

@@ -1,7 +1,8 @@
 //! A network with a delay, on one machine.
 //!
-//! The benchmark moves to a network namespace of its own, which has a TUN device. A packet for [`HOST`] leaves by that device, and comes
-//! back after half a round trip with its two addresses swapped. Loopback would hide a flood of connections, because Linux reuses its ports.
+//! The benchmark moves to a network namespace of its own, which has a TUN device for each [`Link`]. A packet for the link's host leaves by
+//! that device, and comes back after half a round trip with its two addresses swapped. Loopback would hide a flood of connections, because
+//! Linux reuses its ports.
 
 use std::{
     collections::VecDeque,
@@ -26,13 +27,31 @@ use nix::{
 
 use crate::{Result, kafka};
 
-/// The address by which this machine is a round trip away from itself.
-pub(crate) const HOST: &str = "10.77.0.2";
-const OWN_ADDRESS: &str = "10.77.0.1";
+/// A way from this machine back to itself.
+pub(crate) struct Link {
+    /// The address at the other end.
+    pub(crate) host: &'static str,
+    pub(crate) round_trip: Duration,
+    own_address: &'static str,
+    device: &'static str,
+}
 
-pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(2);
+/// The link between the nodes of a cluster.
+pub(crate) const NEAR: Link = Link {
+    host: "10.77.0.2",
+    round_trip: Duration::from_millis(2),
+    own_address: "10.77.0.1",
+    device: "near",
+};
 
-const DEVICE: &str = "delay0";
+/// The link between two regions.
+pub(crate) const FAR: Link = Link {
+    host: "10.77.1.2",
+    round_trip: Duration::from_millis(60),
+    own_address: "10.77.1.1",
+    device: "far",
+};
+
 const MTU: usize = 9000;
 
 /// Moves this process and its later children to the namespace. The process must not have a second thread yet.
@@ -45,29 +64,33 @@ pub(crate) fn enter() -> Result<()> {
         fs::write("/proc/self/gid_map", format!("0 {group} 1"))?;
     }
     unshare(CloneFlags::CLONE_NEWNET)?;
-    let device = open_device().map_err(|err| format!("cannot open /dev/net/tun: {err}"))?;
-    for arguments in [
-        "link set lo up".to_owned(),
-        format!("address add {OWN_ADDRESS} peer {HOST} dev {DEVICE}"),
-        format!("link set {DEVICE} mtu {MTU} txqueuelen 10000 up"),
-    ] {
-        kafka::run(Command::new("ip").args(arguments.split(' ')))?;
-    }
+    ip("link set lo up")?;
+    [NEAR, FAR].into_iter().try_for_each(open)
+}
+
+fn open(Link { host, round_trip, own_address, device: name }: Link) -> Result<()> {
+    let device = open_device(name).map_err(|err| format!("cannot open /dev/net/tun: {err}"))?;
+    ip(&format!("address add {own_address} peer {host} dev {name}"))?;
+    ip(&format!("link set {name} mtu {MTU} txqueuelen 10000 up"))?;
     thread::spawn(move || {
-        if let Err(err) = reflect(&device) {
+        if let Err(err) = reflect(&device, round_trip / 2) {
             eprintln!("sordini-bench: the network has failed: {err}");
         }
     });
     Ok(())
 }
 
-fn open_device() -> io::Result<File> {
+fn ip(arguments: &str) -> Result<()> {
+    kafka::run(Command::new("ip").args(arguments.split(' '))).map(drop)
+}
+
+fn open_device(name: &str) -> io::Result<File> {
     let mut options = File::options();
     let options = options.read(true).write(true).custom_flags(libc::O_NONBLOCK);
     let device = options.open("/dev/net/tun")?;
     // A `struct ifreq`: the name in 16 bytes, and then the flags.
     let mut request = [0_u8; size_of::<libc::ifreq>()];
-    request[..DEVICE.len()].copy_from_slice(DEVICE.as_bytes());
+    request[..name.len()].copy_from_slice(name.as_bytes());
     let flags = i16::try_from(libc::IFF_TUN | libc::IFF_NO_PI).map_err(io::Error::other)?;
     request[libc::IFNAMSIZ..][..2].copy_from_slice(&flags.to_ne_bytes());
     // SAFETY: the call reads and writes one `ifreq`, and `request` has that size.
@@ -78,7 +101,7 @@ fn open_device() -> io::Result<File> {
 }
 
 /// Returns each IPv4 packet to its sender. The checksums are sums, so the swap does not change them.
-fn reflect(mut device: &File) -> io::Result<()> {
+fn reflect(mut device: &File, delay: Duration) -> io::Result<()> {
     let mut delayed: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     let mut buffer = [0; MTU];
     loop {
@@ -92,7 +115,7 @@ fn reflect(mut device: &File) -> io::Result<()> {
             };
             if 20 <= packet.len() && packet[0] >> 4 == 4 {
                 packet[12..20].rotate_left(4);
-                delayed.push_back((Instant::now() + ROUND_TRIP / 2, packet));
+                delayed.push_back((Instant::now() + delay, packet));
             }
         }
         let now = Instant::now();

@@ -105,6 +105,10 @@ impl<T> BySide<Vec<T>> {
 }
 
 impl Row {
+    pub(crate) fn without_kafka(self) -> Row {
+        Row { kafka: None, ..self }
+    }
+
     fn ratio(&self) -> Option<f64> {
         let kafka = self.kafka.as_ref()?.median();
         (kafka > 0.0).then_some(self.sordini.as_ref()?.median() / kafka)

@@ -7,6 +7,7 @@ mod bystander;
 mod compaction;
 mod failover;
 mod latency;
+mod mirroring;
 mod network;
 mod partitions;
 mod production;
@@ -35,6 +36,7 @@ pub(crate) enum Table {
     Latency,
     Transactions,
     Network,
+    Mirroring,
     Start,
     Partitions,
     Failover,
@@ -67,6 +69,7 @@ pub(crate) const THREE_NODES: &[Part<BySide<Cluster>>] = &[
 /// These tables start and stop brokers themselves.
 pub(crate) const OWN_BROKERS: &[Part<()>] = &[
     (Table::Network, |bench, ()| network::measure(bench)),
+    (Table::Mirroring, |bench, ()| mirroring::measure(bench)),
     (Table::Compaction, |bench, ()| compaction::measure(bench)),
     (Table::Start, |bench, ()| start::measure(bench)),
     (Table::Partitions, |bench, ()| partitions::measure(bench)),
@@ -96,6 +99,7 @@ impl Table {
             Table::Latency => "End to end latency",
             Table::Transactions => "Transactions",
             Table::Network => "Three nodes on a network",
+            Table::Mirroring => "A mirror beside MirrorMaker 2",
             Table::Start => "Start time and memory",
             Table::Partitions => "Many partitions on one node",
             Table::Failover => "Failover",

@@ -9,14 +9,14 @@ use crate::{
     broker::Side,
     cluster::Cluster,
     load::Shape,
-    network::{HOST, ROUND_TRIP},
+    network::NEAR,
     report::TablePart,
     turns::{BySide, in_turns},
 };
 
 pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     let mut clusters =
-        BySide::try_new(&bench.sides, |side| Cluster::start_at(bench, side, HOST, ""))?;
+        BySide::try_new(&bench.sides, |side| Cluster::start_at(bench, side, NEAR.host, ""))?;
     let sizes = &bench.sizes;
     let produce = |cluster: &Cluster, window| bench.generator.run(cluster, Shape::MODERATE, window);
     let transact = |cluster: &Cluster, window| {
@@ -40,7 +40,7 @@ pub(super) fn measure(bench: &Bench) -> Result<TablePart> {
     measured.note += &format!(
         " A run of the transactions measures {} s. A round trip takes {} ms.",
         3 * sizes.window.as_secs(),
-        ROUND_TRIP.as_millis()
+        NEAR.round_trip.as_millis()
     );
     Ok(measured)
 }
