@@ -4,6 +4,7 @@ A link that leaves docs/ brings its target into the site, below repository/, whe
 becomes a page with its text, and a directory a list of its files.
 """
 
+import html
 import os
 import re
 from pathlib import Path
@@ -19,6 +20,15 @@ DOCS = ROOT / "docs"
 LINK_PATH = re.compile(r"(?<=\]\()[^\s:#)]+(?=[#)])")
 LIST_MARKER = re.compile(r"( *)([-*+]|\d+\.) +")
 NOT_SEARCHED = "---\nsearch:\n  exclude: true\n---\n"
+# The search ranks a page first for these words, because many pages mention them. search.mjs checks the result.
+KEYWORDS = {
+    "first-hour.md": ["quick start", "quickstart", "getting started", "tutorial"],
+    "durability.md": ["acks", "insync", "min.insync.replicas"],
+    "topics.md": ["retention.ms", "retention.bytes", "cleanup.policy"],
+}
+CODE_BLOCK = re.compile(r"<pre>((?:<span></span>)?<code[^>]*>(.*?)</code></pre>)", re.DOTALL)
+# A command after a prompt, with the lines that a backslash, a pipe or a here-document adds to it.
+COMMAND = re.compile(r"^\$ (.*<<-? ?['\"]?(\w+)(?s:.*?)\n\2$|(?:.*[\\|]\n)*.*)", re.MULTILINE)
 # The theme would break the names of settings and metrics in the middle of a word.
 TABLES_CSS = ".md-typeset td:first-child code { word-break: normal; } .md-typeset td:last-child { overflow-wrap: anywhere; }"
 
@@ -48,6 +58,8 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    if keywords := KEYWORDS.get(page.file.src_uri):
+        page.meta["tags"] = keywords
     directory = Path(page.file.src_uri).parent
     source = ROOT / directory.relative_to("repository") if page.file.generated_by else DOCS / directory
 
@@ -55,6 +67,17 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
         return os.path.relpath(site_path(source / link[0]), directory) if (source / link[0]).exists() else link[0]
 
     return LINK_PATH.sub(relink, widen_lists(markdown))
+
+
+def on_page_content(content: str, **_: object) -> str:
+    """Makes the copy button of a block with prompts copy only the commands. The theme prefers `data-copy` to the block's text."""
+
+    def mark(block: re.Match[str]) -> str:
+        text = html.unescape(re.sub(r"<[^>]*>", "", block[2]))
+        commands = "\n".join(command[1] for command in COMMAND.finditer(text))
+        return f'<pre data-copy="{html.escape(commands)}">{block[1]}' if commands else block[0]
+
+    return CODE_BLOCK.sub(mark, content)
 
 
 def site_path(path: Path) -> str:
