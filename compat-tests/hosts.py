@@ -31,8 +31,11 @@ class Failure(Exception):
     """What a person has to look at."""
 
 
-def main(tests: Mapping[str, Callable[[], object]], programs: Iterable[str]) -> None:
-    """Runs the tests that the command line names, or all. Each starts in an empty directory, whose logs are shown if it fails."""
+def main(tests: Mapping[str, Callable[[], object]], programs: Iterable[str], with_hosts: bool = True) -> None:
+    """Runs the tests that the command line names, or all. Each starts in an empty directory, whose logs are shown if it fails.
+
+    Tests that make no `Host` need neither bubblewrap nor a bridge.
+    """
     if sys.argv[1:2] == ["--inside"]:
         try:
             tests[sys.argv[2]]()
@@ -43,18 +46,18 @@ def main(tests: Mapping[str, Callable[[], object]], programs: Iterable[str]) -> 
     if not set(names) <= set(tests):
         sys.exit(f"the tests are: {' '.join(tests)}")
     os.environ["PATH"] = PATH
-    if missing := [name for name in (str(SORDINI), "bwrap", "ip", *programs) if not shutil.which(name)]:
+    if missing := [name for name in (str(SORDINI), "ip", *(["bwrap"] if with_hosts else []), *programs) if not shutil.which(name)]:
         sys.exit(f"missing: {' '.join(missing)}. See compat-tests/README.md")
-    if why := why_no_namespaces():
+    if why := why_no_namespaces(with_hosts):
         print(f"SKIPPED, because this machine does not allow the namespaces: {why}")
         return
     failed = [name for name in names if not passes(name)]
     sys.exit(1 if failed else 0)
 
 
-def why_no_namespaces() -> str:
+def why_no_namespaces(with_hosts: bool = True) -> str:
     script = 'ip link add name switch type bridge && ip link add name port type veth && "$@" --ro-bind / / --proc /proc --dev /dev true'
-    tried = attempt(*UNSHARE, "sh", "-c", script, "sh", *BWRAP)
+    tried = attempt(*UNSHARE, "sh", "-c", script if with_hosts else "ip link set lo up", "sh", *BWRAP)
     return (tried.stderr.strip() or "no reason is given") if tried.returncode else ""
 
 

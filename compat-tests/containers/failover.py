@@ -4,6 +4,7 @@ import re
 from functools import partial
 
 from hosts import ROOT, holds, run, same
+from transcripts import transcript
 
 from .engine import wait_for
 
@@ -25,16 +26,6 @@ def follow_page() -> None:
             wait_for(partial(check, prelude, command, output))
         else:
             check(prelude, command, output)
-
-
-def transcript(text: str) -> list[tuple[str, str]]:
-    """Returns each command with its output. A block without a prompt has only commands."""
-    steps = []
-    for block in re.findall(r"^(?:    .*\n\n?)+", text, re.MULTILINE):
-        block = re.sub(r"^    ", "", block, flags=re.MULTILINE).strip()
-        commands = re.split(r"^\$ ", block, flags=re.MULTILINE)[1:] or block.splitlines()
-        steps += [(command, output.strip()) for command, _, output in (it.partition("\n") for it in commands)]
-    return steps
 
 
 def check(prelude: str, command: str, output: str) -> None:
