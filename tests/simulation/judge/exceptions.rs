@@ -61,7 +61,7 @@ impl Exception {
                 "Deleted records also return if the only member of the ISR returns on an older snapshot, or loses the only disk that had the deletion"
             }
             Self::OfflineDirectory => {
-                "So it does if that member returns with a log directory that was offline at its last start"
+                "It also waits for every replica if that member returns with a log directory that was offline at its last start"
             }
             Self::ForcedElection => {
                 "A partition can wait for an operator if a replica that may have had more is empty or restored"
@@ -77,7 +77,9 @@ impl Exception {
 
 #[test]
 fn each_exception_is_a_sentence_of_the_manual() {
-    let page = include_str!("../../../docs/durability.md").replace('\n', " ");
+    let promises = include_str!("../../../docs/durability.md");
+    let rules = include_str!("../../../docs/internals/durability.md");
+    let page = [promises, rules].concat().replace('\n', " ");
     for exception in Exception::ALL {
         assert!(page.contains(exception.sentence()), "{exception:?}");
     }
