@@ -11,6 +11,8 @@
 mod histogram;
 pub mod list;
 mod listeners;
+#[cfg(test)]
+mod manual;
 mod process;
 mod rate;
 mod requests;
