@@ -207,3 +207,15 @@ groups:
           description: >-
             A failover now would lose or repeat the work of that time. `sordini cluster-mirrors --describe` says what holds the point back.
           runbook: docs/alerts.md#mirrorfallsbehind
+
+      # The other troubles of a copy hold the recovery point back, and this one does not.
+      - alert: MirrorIsIncomplete
+        expr: sum by (namespace, job, service, mirror) (sordini_mirror_troubled_partitions{state="incomplete",}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} in {{ $labels.job }} may keep keys that their source has deleted."
+          description: >-
+            The copies were more than delete.retention.ms behind a compacted source. `sordini cluster-mirrors --describe` marks them.
+          runbook: docs/alerts.md#mirrorisincomplete
