@@ -232,16 +232,24 @@ impl Course {
             let set = client.set_config(lost.topic, "min.insync.replicas", 1).await;
             set.ok_or(format!("{name} keeps its settings"))
         });
-        assert!(world.run_until(RECOVERY_MAX, |it| it.copies.full_isr(&name).is_some()));
+        // A former copy has three replicas, and the quorum could not do without two nodes.
+        operator.expect(world, now() + RECOVERY_MAX, async |client| {
+            let replicas = client.metadata.get(&name).ok_or("no metadata")?.replica_nodes.clone();
+            if replicas.len() == 2 {
+                return Ok(());
+            }
+            client.reassign(&name, Some(replicas.iter().take(2).map(|it| it.0).collect())).await;
+            Err(format!("{name} keeps the replicas {replicas:?}"))
+        });
+        let has_two_in_sync =
+            |it: &World| it.copies.full_isr(&name).is_some_and(|it| it.len() == 2);
+        assert!(world.run_until(RECOVERY_MAX, has_two_in_sync));
         let replicas = world.copies.last_isr(&name).to_vec();
         world.power_off(replicas[0]);
         self.copy_last_record(source, destination, lost);
         info!("node {} replaces node {} in {name}", replicas[0], replicas[1]);
         let (world, operator) = (&mut source.world, &mut source.clients.operator);
-        // A move may have given the partition other replicas meanwhile.
-        for id in world.copies.last_isr(&name).to_vec() {
-            world.power_off(id);
-        }
+        world.power_off(replicas[1]);
         world.power_on(replicas[0]);
         operator.expect(world, now() + COMMAND_MAX, async |client| {
             client.elect(Election::Unclean, Some(&name)).await;
