@@ -58,8 +58,8 @@ pub(crate) enum Error {
         "an earlier batch of the producer may still be missing, so this one must be sent again"
     )]
     Overtaking,
-    /// A batch is out of order here, and the broker has no lease.
-    #[error("another broker may lead by now, and have the producer's earlier batches")]
+    /// The broker has no lease, so its reason to refuse a batch for good may be out of date.
+    #[error("another broker may lead by now, and may take the batch")]
     MayBeReplaced,
     /// A transaction begins with sequences that the log already has.
     #[error(

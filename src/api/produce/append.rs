@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
+use storage::error::ErrorClass;
 
 use super::{
     Acks, DelayedProduce, PartitionBatch, PartitionWrite, ProduceOutcome, ProduceStage,
@@ -105,6 +106,7 @@ impl Appender<'_> {
         let (partition, origin) = match target {
             Ok(target) => target,
             Err(err) => {
+                let err = self.retriable_if_stale(err);
                 let partition = topic.and_then(|topic| topic.get(index).ok());
                 producer_order.record_refusal(partition.as_deref(), &records, &err, now_ms);
                 return PartitionWrite { index, partition: None, size: 0, outcome: Err(err) };
@@ -122,10 +124,18 @@ impl Appender<'_> {
             broker.services.history.expired.note(&partition, header.max_timestamp, now_ms);
             Ok(appended)
         });
+        let outcome = outcome.map_err(|err| self.retriable_if_stale(err));
         if let Err(err) = &outcome {
             producer_order.record_refusal(Some(&partition), &records, err, now_ms);
         }
         PartitionWrite { index, partition: Some(partition), size: records.len(), outcome }
+    }
+
+    /// A producer exits when a copy refuses it. A leader without a lease may not know that the mirror has stopped, so it sends the producer
+    /// to look for another leader instead.
+    fn retriable_if_stale(&self, err: Error) -> Error {
+        let is_stale = err.kind() == ErrorClass::Mirrored && self.broker.may_be_replaced();
+        if is_stale { Error::MayBeReplaced } else { err }
     }
 
     fn record_metrics(&self, topic: &TopicPartitions, writes: &[PartitionWrite]) {

@@ -2,12 +2,16 @@
 
 use std::{fs, process::Command};
 
+use nix::sys::signal::Signal;
+use protocol::error::ErrorCode;
+
 use super::{
     mirrored,
     site::{Site, assert_has},
-    with_topic,
+    source_with, with_topic,
 };
 use crate::common::{
+    batch,
     nodes::METADATA,
     roaming::{Transactions, are_in_sync, leader},
     wait::{until_equal, until_ok},
@@ -64,6 +68,27 @@ fn the_next_leader_of_a_copy_goes_on_and_a_later_one_has_the_seal() {
         "one abort marker and one reset follow the copied records"
     );
     assert_eq!(copy.read("t"), ["1", "new"]);
+}
+
+/// The other nodes may have stopped the mirror meanwhile, and a producer that gets the refusal of a copy would exit.
+#[test]
+fn a_leader_that_is_cut_off_lets_producers_look_for_another() {
+    let (source, copy) = (source_with(&[]), Site::of_three(&["broker.session.timeout.ms=4000"]));
+    copy.copy(&source, "t");
+    copy.until_copied(&source, "t", 0);
+    let refusal = |id| {
+        let response = copy.nodes.client(id).produce("t", 0, batch(&["x"]));
+        ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)
+    };
+    let leader = until_ok(|| {
+        let leader = copy.nodes.ids().find(|id| refusal(*id) == Some(ErrorCode::InvalidRequest));
+        leader.ok_or("no node refuses the write to a copy")
+    });
+
+    for id in copy.nodes.ids().filter(|it| *it != leader) {
+        copy.nodes.signal(id, Signal::SIGSTOP);
+    }
+    until_equal(|| refusal(leader), Some(ErrorCode::NotLeaderOrFollower));
 }
 
 #[test]
