@@ -22,7 +22,7 @@ pub(crate) use self::{
     copies::{Copies, check_aborted, compare_replicas, is_internal, last_roll},
     costs::Recovery,
     exceptions::Exception,
-    mirrors::compare_clusters,
+    mirrors::{compare_clusters, has_only_late_markers},
 };
 use crate::{clients::GROUPS, setup::Partition};
 

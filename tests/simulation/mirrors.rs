@@ -32,7 +32,7 @@ use crate::{
         offsets,
     },
     faults::{self, CUT_LINK, Fault},
-    judge::{Exception, Judge, compare_clusters},
+    judge::{Exception, Judge, compare_clusters, has_only_late_markers},
     node::Site,
     setup::{Partition, Setup},
     world::{Round, World},
@@ -171,10 +171,15 @@ impl Course {
             course.end_source(source, clients, ending, &kinds);
             is_stopping.store(true, Relaxed);
             source.world.run_for(random::millis(20..1000));
-            course.stop_mirror(&mut source.world, clients, ending);
+            let ends = course.stop_mirror(&mut source.world, clients, ending);
             match (fails_back, ending) {
                 (false, _) => source.world.destroy(),
-                (true, Ending::Drain) => source.clients.start_mirror(&mut source.world, site),
+                (true, Ending::Drain) => {
+                    let deleted = source.clients.fail_back(&mut source.world, site, |it, topic| {
+                        has_only_late_markers(it.nodes.values(), topic, &ends)
+                    });
+                    deleted.iter().for_each(|_| source.world.judge.count(Exception::LateMarker));
+                }
                 (true, _) => (),
             }
             clients.applications.start_all(&course.job);
@@ -182,7 +187,7 @@ impl Course {
                 source.world.run_for(random::millis(500..16_000));
                 source.world.rebuild();
                 recover(&mut source.world);
-                let deleted = source.clients.start_mirror_after_disaster(&mut source.world, site);
+                let deleted = source.clients.fail_back(&mut source.world, site, |_, _| true).len();
                 course.counts.push(("topics copied anew after a disaster".to_owned(), deleted));
             }
             if fails_back {
@@ -222,8 +227,13 @@ impl Course {
         source.world.copies.is_standby = true;
     }
 
-    /// Tells the judge where the copies end, and up to which time they claim to be complete.
-    fn stop_mirror(&mut self, world: &mut World, destination: &mut Clients, ending: Ending) {
+    /// Tells the judge where the copies end, and up to which time they claim to be complete. Returns the ends.
+    fn stop_mirror(
+        &mut self,
+        world: &mut World,
+        destination: &mut Clients,
+        ending: Ending,
+    ) -> BTreeMap<String, i64> {
         let stop = Call::Stop { mirror: MIRROR.to_owned(), topics: ".*".to_owned() };
         let stopped =
             destination.expect(world, &stop, |it| it.count(PartitionState::Stopping) == 0);
@@ -240,6 +250,7 @@ impl Course {
         };
         info!(?ends, ?recovery_point, "the mirror has stopped");
         world.judge.fail_over(&ends, recovery_point);
+        ends
     }
 
     /// Each input that the cluster has must get its output.

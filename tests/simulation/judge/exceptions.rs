@@ -24,6 +24,8 @@ pub(crate) enum Exception {
     Gap,
     /// An input has several outputs after a stop without a drain. This excuses no loss.
     RepeatedWork,
+    /// A failback after a drain has copied a topic anew, whose only difference was markers. This excuses no loss.
+    LateMarker,
 }
 
 impl Exception {
@@ -38,7 +40,8 @@ impl Exception {
         Self::DestroyedDeletion,
     ];
 
-    pub(super) const OF_MIRRORS: [Self; 3] = [Self::Failover, Self::Gap, Self::RepeatedWork];
+    pub(super) const OF_MIRRORS: [Self; 4] =
+        [Self::Failover, Self::Gap, Self::RepeatedWork, Self::LateMarker];
 
     pub(super) fn sentence(self) -> &'static str {
         match self {
@@ -68,6 +71,9 @@ impl Exception {
             }
             Self::Failover => "A failover loses the records that had not been copied yet",
             Self::Gap => "It follows the source's retention, compaction and `delete-records`",
+            Self::LateMarker => {
+                "A transaction that is open without any record does not hold up a drain"
+            }
             Self::RepeatedWork => {
                 "A transactional job repeats work too, so its output can have duplicates"
             }

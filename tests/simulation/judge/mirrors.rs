@@ -56,3 +56,19 @@ pub(crate) fn compare_clusters(partition: Partition, source: &Node, copy: &Node,
         );
     }
 }
+
+/// Whether the topic has got markers beyond the `ends` of its drained copy, and no record.
+pub(crate) fn has_only_late_markers<'a>(
+    nodes: impl Iterator<Item = &'a Node>,
+    topic: &str,
+    ends: &BTreeMap<String, i64>,
+) -> bool {
+    let mut late = Vec::new();
+    for node in nodes {
+        for (name, end) in ends.iter().filter(|(it, _)| it.rsplit_once('-').unwrap().0 == topic) {
+            let log = batches(node, |it| it == name);
+            late.extend(log.values().map(|it| *it.header()).filter(|it| *end <= it.base_offset));
+        }
+    }
+    !late.is_empty() && late.iter().all(|it| it.is_control())
+}

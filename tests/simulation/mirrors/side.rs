@@ -47,30 +47,36 @@ impl Side {
 
 /// Each `world` goes on while the operator waits. It need not be the cluster that the operator talks to.
 impl Clients {
-    /// It gives the exact names, so that a failback takes the topics over.
     pub(super) fn start_mirror(&mut self, world: &mut World, source: Site) {
         self.create_mirror(world, source);
         self.call::<StartedTopics>(world, &start());
     }
 
-    /// As the manual says, the operator deletes the topics that cannot go on from their ends. Returns their number.
-    pub(super) fn start_mirror_after_disaster(&mut self, world: &mut World, source: Site) -> usize {
+    /// As the manual says, the operator deletes the topics that cannot go on from their ends, but only those for which `may_delete` holds.
+    pub(super) fn fail_back(
+        &mut self,
+        world: &mut World,
+        source: Site,
+        may_delete: impl Fn(&World, &str) -> bool,
+    ) -> BTreeSet<&'static str> {
         self.create_mirror(world, source);
-        let mut deleted = BTreeSet::new();
-        self.operator.expect(world, now() + COMMAND_MAX, async |client| {
-            let Err(why) = client.call_mirrors::<StartedTopics>(&start()).await else {
-                return Ok(());
-            };
+        let (deadline, mut deleted) = (now() + COMMAND_MAX, BTreeSet::new());
+        while let Err(why) = self.operator.expect(world, deadline, async |client| {
+            Ok(client.call_mirrors::<StartedTopics>(&start()).await)
+        }) {
+            assert!(now() < deadline, "unavailable: {why}");
             for (name, _) in TOPICS {
-                if why.contains(&format!("Topic '{name}': Partition")) {
+                if why.contains(&format!("Topic '{name}': Partition")) && may_delete(world, name) {
                     info!(why, "the operator deletes {name}");
-                    client.delete_topic(name).await;
+                    self.operator.expect(world, deadline, async |client| {
+                        Ok(client.delete_topic(name).await)
+                    });
                     deleted.insert(name);
                 }
             }
-            Err(why)
-        });
-        deleted.len()
+            world.run_for(Duration::from_secs(1));
+        }
+        deleted
     }
 
     fn create_mirror(&mut self, world: &mut World, source: Site) {
@@ -125,6 +131,7 @@ pub(super) fn describe() -> Call {
     Call::Describe { mirror: MIRROR.to_owned() }
 }
 
+/// It gives the exact names, so that a failback takes the topics over.
 fn start() -> Call {
     let topics = TOPICS.map(|(name, _)| name).join("|");
     Call::Start { mirror: MIRROR.to_owned(), topics, exclude: None }
