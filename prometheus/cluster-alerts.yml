@@ -215,7 +215,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} in {{ $labels.job }} may keep keys that their source has deleted."
+          summary: "{{ $value }} partitions of mirror {{ $labels.mirror }} in {{ $labels.job }} may keep deleted keys."
           description: >-
             The copies were more than delete.retention.ms behind a compacted source. `sordini cluster-mirrors --describe` marks them.
           runbook: docs/alerts.md#mirrorisincomplete
