@@ -141,6 +141,32 @@ fn neither_the_offsets_of_groups_nor_start_offsets_overtake_records() {
     until_equal(|| copy.offsets("t", 0), 3..3);
 }
 
+/// The gap is the one offset of a marker, which leaves no room for an abort marker and a reset.
+#[test]
+fn records_before_a_short_gap_stay_until_the_other_partitions_have_caught_up() {
+    let (source, mut copy) = with_topic();
+    source.client().create_topic("output", 1);
+    let mut first_stage = Transactions::begin(&source.bootstrap(), "first", "t");
+    first_stage.write_record();
+    copy.copy(&source, "t,output");
+    copy.until_copied(&source, "t", 0);
+
+    copy.nodes.stop(1);
+    first_stage.end();
+    let mut second_stage = Transactions::begin(&source.bootstrap(), "second", "output");
+    second_stage.write_record();
+    until_equal(|| source.offsets("t", 0), 0..5);
+    source.client().delete_records("t", 5);
+    copy.start(1);
+    copy.until_described("/held_back_by", "output-0 has an open transaction");
+    assert_eq!(copy.offsets("t", 0), 0..4);
+
+    second_stage.end();
+    until_equal(|| copy.offsets("t", 0), 5..5);
+    source.write("t", &["d"]);
+    until_equal(|| copy.read("t").join(" "), "d".to_owned());
+}
+
 #[test]
 fn a_first_copy_begins_where_the_source_starts() {
     let (source, copy) = (Site::new(), Site::new());

@@ -63,14 +63,14 @@ impl Partition {
     /// Fills the offsets up to `source_start`, which the source has deleted. The older records stay, and their open transactions are
     /// aborted. Waits for the disk.
     ///
-    /// If the gap has no room for the abort markers, the older records are deleted instead. The call then fails with
-    /// [`Error::ReplicationTimedOut`] until the whole ISR has deleted them, because the reset would make them look committed.
+    /// A gap without room for the abort markers gets only a reset, which would make the older records look committed. The call therefore
+    /// returns `None` while this log has any, and fails with [`Error::ReplicationTimedOut`] until the whole ISR has deleted them.
     pub fn fill_mirror_gap(
         &self,
         at: MirrorPosition,
         source_start: i64,
         now: i64,
-    ) -> Result<AppendedBatch, Error> {
+    ) -> Result<Option<AppendedBatch>, Error> {
         let mut role = self.lock_at(at)?;
         if !(1..=GAP_OFFSETS_MAX).contains(&source_start.saturating_sub(at.end_offset)) {
             let reason = "the source's start offset is not within reach of the copy's end";
@@ -82,10 +82,13 @@ impl Partition {
         let timestamp = log.offset_of_max_timestamp()?.map_or(-1, |newest| newest.timestamp);
         let mut seal = Seal::new(log.producers(now)?);
         if !seal.fits(&gap) {
-            self.delete_all_in_isr(&role)?;
+            if log.start_offset() < at.end_offset {
+                return Ok(None);
+            }
+            self.check_isr_starts_at(&role, at.end_offset)?;
             seal = Seal::default();
         }
-        self.append_at_own_offsets(&mut role, &seal.filling(gap, timestamp), now)
+        self.append_at_own_offsets(&mut role, &seal.filling(gap, timestamp), now).map(Some)
     }
 
     /// Returns the log's last batch, which the source must have too. That includes the seal of an earlier stop. Returns `None` if the batch
@@ -108,7 +111,7 @@ impl Partition {
         Ok(last.filter(|batch| ProducerReset::of(batch) != Some(ProducerReset::Gap)))
     }
 
-    /// Deletes the records before `offset`, as the source has done, but none above the high watermark. Returns the log start offset.
+    /// Deletes a copy's records before `offset`, but none above the high watermark. Returns the log start offset.
     pub fn raise_mirrored_start(&self, offset: i64) -> Result<i64, Error> {
         let _role = self.lock()?;
         self.check_leader()?;
@@ -128,18 +131,11 @@ impl Partition {
         Ok(role)
     }
 
-    /// Deletes all records of the log. Fails until every member of the ISR has that start offset on its disk.
-    fn delete_all_in_isr(&self, role: &RoleGuard<'_>) -> Result<(), Error> {
-        let location = self.location();
-        let end_offset = location.log.end_offset();
-        if self.high_watermark() < end_offset {
-            return Err(Error::ReplicationTimedOut);
-        }
-        location.log.delete_records(end_offset)?;
-        location.directory.checkpoint_start_offsets()?;
-        self.watermarks.notify_readers(Event::Other);
+    /// Fails until every member of the ISR has this log's start offset on its disk.
+    fn check_isr_starts_at(&self, role: &RoleGuard<'_>, offset: i64) -> Result<(), Error> {
+        self.location().directory.checkpoint_start_offsets()?;
         match role.follower_tracker() {
-            Some(tracker) if tracker.low_watermark(end_offset, |_| false) < end_offset => {
+            Some(tracker) if tracker.low_watermark(offset, |_| false) < offset => {
                 Err(Error::ReplicationTimedOut)
             }
             _ => Ok(()),

@@ -191,6 +191,7 @@ impl Copying {
             source_high_watermark: status.source_high_watermark,
             compared_epoch: status.compared_epoch,
             gap_count: status.gap_count,
+            awaited_start_offset: status.awaited_start_offset,
             missed_offsets: status.missed_offsets,
             is_sealed,
             copied_end_offset,

@@ -21,6 +21,8 @@ pub struct PartitionProgress {
     /// How often records were missing from what the source sent, because it had deleted or compacted them. It includes all gaps below
     /// `end_offset`.
     pub gap_count: u64,
+    /// The copy goes on only when its log starts here, because the next gap has no room for the abort markers of its open transactions.
+    pub awaited_start_offset: Option<i64>,
     /// The offsets that the source had deleted before they were copied. Those before the first record of a copy do not count.
     pub missed_offsets: u64,
     /// The topic is stopped, and the seal is in the log.

@@ -152,7 +152,7 @@ fn a_gap_keeps_the_older_records_and_is_never_compared() {
     let dir = tempdir().unwrap();
     let partition = with_open_transaction(dir.path());
     assert_eq!(partition.last_mirrored_batch().unwrap().unwrap().header().base_offset, 0);
-    assert_eq!(fill(&partition, 100).unwrap().end_offset, 100);
+    assert_eq!(fill(&partition, 100).unwrap().unwrap().end_offset, 100);
     assert_eq!(partition.last_mirrored_batch().unwrap(), None);
     assert!(!partition.is_sealed());
     copy(&partition, records(100));
@@ -175,7 +175,7 @@ fn a_first_copy_begins_with_a_gap_of_any_plausible_size() {
         assert!(matches!(refused, Err(Error::Storage(StorageError::InvalidRecord { .. }))));
     }
     let start = 5_000_000_000;
-    fill(&partition, start).unwrap();
+    fill(&partition, start).unwrap().unwrap();
     copy(&partition, records(start));
     assert_eq!(partition.log().offset_for_timestamp(0).unwrap().unwrap().offset, start);
     assert_eq!(partition.raise_mirrored_start(start).unwrap(), start);
@@ -198,11 +198,13 @@ fn a_gap_without_room_for_the_markers_waits_until_the_isr_has_deleted_the_older_
             may_join: true,
         };
         partition.record_follower_fetch(&position, 5, 0).unwrap();
-        (fill(&partition, 2).is_ok(), partition.log().start_offset())
+        fill(&partition, 2)
     };
-    assert_eq!(fill_after_fetch(0, 0), (false, 0));
-    assert_eq!(fill_after_fetch(0, 1), (false, 1));
-    assert_eq!(fill_after_fetch(1, 1), (true, 1));
+    assert!(matches!(fill_after_fetch(0, 1), Ok(None)));
+    assert_eq!(describe(&partition), ["0..1 records"], "only a round may delete them");
+    partition.raise_mirrored_start(1).unwrap();
+    assert!(matches!(fill_after_fetch(0, 1), Err(Error::ReplicationTimedOut)));
+    assert!(matches!(fill_after_fetch(1, 1), Ok(Some(_))));
     assert_eq!(describe(&partition), ["1..2 Gap"]);
     assert_eq!(partition.log().oldest_transaction(), None);
 }
@@ -324,7 +326,7 @@ fn copy(partition: &Partition, batch: Batch) -> AppendedBatch {
     partition.append_mirrored(partition.mirror_position().unwrap(), &[batch], 0).unwrap()
 }
 
-fn fill(partition: &Partition, source_start: i64) -> Result<AppendedBatch, Error> {
+fn fill(partition: &Partition, source_start: i64) -> Result<Option<AppendedBatch>, Error> {
     // The clock is ahead of all records.
     partition.fill_mirror_gap(partition.mirror_position().unwrap(), source_start, TIMESTAMP + 500)
 }

@@ -244,6 +244,11 @@ impl Copier {
         let (topic, index) = (&partition.target.topic, partition.target.index);
         let (why, is_notable) = match &setback {
             Setback::Retry(why) => (why.as_str(), WARN_AFTER_FAILURES <= partition.failures),
+            Setback::ShortGap { .. } => (
+                "the source has purged an open transaction. The copy deletes its older records too when the mirror's other \
+                 partitions have caught up, and then goes on",
+                WARN_AFTER_FAILURES <= partition.failures,
+            ),
             Setback::Mark(Mark::Failed(why)) => (why.as_str(), true),
             Setback::Mark(Mark::Incomplete) => (
                 "the source has compacted records since the copy fell behind by more than delete.retention.ms, so tombstones may be \
@@ -256,6 +261,10 @@ impl Copier {
             warn!(target: LOG, mirror = self.mirror, topic = topic.name, index, "a partition is not being copied: {why}");
         }
         partition.target.status().error = Some(why);
+        partition.target.status().awaited_start_offset = match setback {
+            Setback::ShortGap { end_offset } => Some(end_offset),
+            _ => None,
+        };
         if let Setback::Mark(mark) = setback {
             let (topic_id, leader_epoch) = (topic.topic_id, partition.target.leader_epoch);
             self.marks.insert(key, MirrorChange::Mark { topic_id, index, leader_epoch, mark });
@@ -539,7 +548,7 @@ impl Copier {
         }
         // A comparison alone is no success. It passes before each attempt at a damaged batch.
         if is_up_to_date || appended.is_some() {
-            (*failures, status.error) = (0, None);
+            (*failures, status.error, status.awaited_start_offset) = (0, None, None);
         }
         if let Some((partition, appended)) = appended {
             self.uncommitted.push(partition, appended, size);

@@ -47,6 +47,8 @@ pub(super) enum Setback {
     Retry(String),
     /// The partition waits until the metadata has this mark.
     Mark(Mark),
+    /// The next gap has no room for the abort markers. The partition retries until a round has deleted its records.
+    ShortGap { end_offset: i64 },
 }
 
 impl Cursor {

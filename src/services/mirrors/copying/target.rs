@@ -28,6 +28,7 @@ pub(super) struct Status {
     pub(super) source_high_watermark: Option<i64>,
     pub(super) compared_epoch: Option<i32>,
     pub(super) gap_count: u64,
+    pub(super) awaited_start_offset: Option<i64>,
     pub(super) missed_offsets: u64,
     /// The copy needs no tombstone and no marker that was written before this time.
     pub(super) complete_at_ms: i64,
@@ -124,8 +125,9 @@ impl Target {
         let at = |end_offset| MirrorPosition { leader_epoch: self.leader_epoch, end_offset };
         let mut appended = None;
         if let Some(gap_end) = step.gap_end {
-            appended =
-                Some(partition.fill_mirror_gap(at(end_offset), gap_end, now).map_err(refused)?);
+            let filled =
+                partition.fill_mirror_gap(at(end_offset), gap_end, now).map_err(refused)?;
+            appended = Some(filled.ok_or(Setback::ShortGap { end_offset })?);
             if 0 < end_offset {
                 self.status().missed_offsets += gap_end.abs_diff(end_offset);
             }

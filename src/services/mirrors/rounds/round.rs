@@ -45,6 +45,9 @@ pub(super) enum Verdict {
         distance: i64,
         why: String,
     },
+    /// These partitions [await a deletion](PartitionProgress::awaited_start_offset). All others have caught up, so they have their part of
+    /// the output that a job has made from the records.
+    AwaitsDeletion(Vec<NewStart>),
     /// The round can no longer vouch for its offsets.
     Void(String),
 }
@@ -79,6 +82,7 @@ impl Round {
     pub(super) fn judge(&self, before: &Progress, now: &Progress) -> Verdict {
         let mut total: i64 = 0;
         let mut worst: Option<((bool, i64), String)> = None;
+        let mut deletions = Vec::new();
         for (topic, key, leader) in self.copies.partitions() {
             let name = || format!("{topic}-{}", key.1);
             let (Some(before), Some(now)) = (before.get(&key), now.get(&key)) else {
@@ -86,6 +90,13 @@ impl Round {
             };
             if before.leader_epoch != now.leader_epoch {
                 return Verdict::Void(format!("{} has got a new leader here.", name()));
+            }
+            if let (Some(offset), Some(_)) = (before.awaited_start_offset, now.awaited_start_offset)
+            {
+                // The groups' offsets are raised to the new start, and a later leader may lack what is above the high watermark.
+                let offset = offset.min(now.high_watermark);
+                deletions.push(NewStart { partition: key, leader_epoch: now.leader_epoch, offset });
+                continue;
             }
             if before.gap_count != now.gap_count {
                 return Verdict::Void(format!(
@@ -118,7 +129,11 @@ impl Round {
                 worst = Some((rank, why));
             }
         }
-        worst.map_or(Verdict::CaughtUp, |(_, why)| Verdict::Behind { distance: total, why })
+        match worst {
+            Some((_, why)) => Verdict::Behind { distance: total, why },
+            None if deletions.is_empty() => Verdict::CaughtUp,
+            None => Verdict::AwaitsDeletion(deletions),
+        }
     }
 
     /// The offsets to commit once the copy has caught up. `previous` is the last round that was committed.
@@ -239,6 +254,12 @@ pub(super) fn lower_bounds(groups: &Groups, progress: &Progress) -> Vec<GroupCom
     })
 }
 
+/// The [`lower_bounds`] that must precede these deletions.
+pub(super) fn lower_bounds_at(groups: &Groups, starts: &[NewStart]) -> Vec<GroupCommit> {
+    let starts = Offsets::from_iter(starts.iter().map(|it| (it.partition, it.offset)));
+    group_commits(groups, |_, key, _| Some(bare(key, *starts.get(&key)?, Kind::LowerBound)))
+}
+
 /// A commit without metadata.
 fn bare(partition: PartitionKey, offset: i64, kind: Kind) -> OffsetCommit {
     OffsetCommit { partition, offset, metadata: String::new(), kind }
@@ -323,6 +344,24 @@ mod tests {
         assert!(matches!(judged(|it| it.gap_count += 1), Verdict::Void(_)));
         assert!(matches!(judged(|it| it.leader_epoch += 1), Verdict::Void(_)));
         assert!(matches!(round(80).judge(&caught_up(), &Progress::new()), Verdict::Void(_)));
+    }
+
+    #[test]
+    fn records_before_a_short_gap_are_deleted_only_when_their_output_has_arrived() {
+        let waiting = |gap_count, output_offset| {
+            let mut progress = caught_up();
+            let input = progress.get_mut(&INPUT).unwrap();
+            (input.awaited_start_offset, input.gap_count) = (Some(10), gap_count);
+            (input.last_stable_offset, input.high_watermark, input.end_offset) = (8, 9, 10);
+            progress.get_mut(&OUTPUT).unwrap().last_stable_offset = output_offset;
+            progress
+        };
+        let round = round(80);
+        assert!(matches!(round.judge(&waiting(1, 49), &waiting(2, 49)), Verdict::Behind { .. }));
+        assert!(matches!(round.judge(&caught_up(), &waiting(1, 50)), Verdict::Void(_)));
+        let starts = vec![NewStart { partition: INPUT, leader_epoch: 0, offset: 9 }];
+        assert_eq!(only(&lower_bounds_at(&round.groups, &starts)), (9, Kind::LowerBound));
+        assert_eq!(round.judge(&waiting(1, 49), &waiting(2, 50)), Verdict::AwaitsDeletion(starts));
     }
 
     #[test]

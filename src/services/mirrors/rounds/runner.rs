@@ -233,6 +233,12 @@ impl<'a> Runner<'a> {
             let (distance, why) = match round.judge(before, &progress) {
                 Verdict::CaughtUp => return Ok(progress),
                 Verdict::Void(why) => return Err(why),
+                Verdict::AwaitsDeletion(starts) => {
+                    let bounds = round::lower_bounds_at(&round.groups, &starts);
+                    commits::commit(self.mirrors, bounds).await?;
+                    commits::raise_starts(self.mirrors, starts).await?;
+                    return Err("The source has purged an open transaction.".to_owned());
+                }
                 Verdict::Behind { distance, why } => (distance, why),
             };
             // Long transactions that overlap would outlast every round, so a wait for transactions alone has no limit.
