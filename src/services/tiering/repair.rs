@@ -92,7 +92,11 @@ impl Tiering {
 
 /// Raises the log start offset, and returns when its checkpoint is on disk.
 pub(super) fn raise_start_offset(partition: &Arc<Partition>, offset: i64) -> Result<(), Error> {
-    partition.delete_records(offset)?;
+    if partition.is_mirroring() {
+        partition.raise_mirrored_start(offset)?;
+    } else {
+        partition.delete_records(offset)?;
+    }
     let mut written = checkpoint_start_offsets(std::slice::from_ref(partition)).into_iter();
     Ok(written.try_for_each(|outcome| outcome)?)
 }

@@ -52,7 +52,7 @@ fn two_clusters_tier_a_topic_and_its_copy_into_one_bucket() {
             &root,
         ])
     });
-    let values = Vec::from_iter((0..30).map(|it| format!("{it:0200}")));
+    let values = Vec::from_iter((0..45).map(|it| format!("{it:0200}")));
     let write = |range: std::ops::Range<usize>| {
         values[range].iter().for_each(|it| _ = source.write("t", &[it]));
     };
@@ -88,10 +88,18 @@ fn two_clusters_tier_a_topic_and_its_copy_into_one_bucket() {
         objects.count()
     };
     assert_eq!(folders_with_objects(), 2);
+
+    // A copy deletes its remote segments as well, and goes on with its uploads.
+    source.client().delete_records("t", 30);
+    until_equal(folders_with_objects, 0);
+    write(30..45);
+    copy.until_copied(&source, "t", 0);
+    until_equal(folders_with_objects, 2);
+
     copy.mirror("--stop --topics t");
     source.run("topics", "--delete --topic t").unwrap();
     until_equal(folders_with_objects, 1);
-    assert_eq!(copy.read("t"), values);
+    assert_eq!(copy.read("t"), values[30..]);
 }
 
 #[test]
