@@ -1,10 +1,12 @@
 //! The SCRAM accounts and delegation tokens that clients authenticate with.
 
 use cluster::ClusterImage;
+use config::Sasl;
 use controller::decisions::tokens;
 use security::{
     principal::Principal,
     sasl::{
+        Mechanism,
         client::SaslCredentials as OwnCredentials,
         scram::{self, Credential},
     },
@@ -37,7 +39,12 @@ pub(crate) enum Accounts<'a> {
     Own(Option<&'a OwnCredentials>),
 }
 
-impl Accounts<'_> {
+impl<'a> Accounts<'a> {
+    /// The account with which this node authenticates at a listener like `sasl`.
+    pub(crate) fn own(sasl: &'a Sasl, mechanism: Option<Mechanism>) -> Self {
+        Self::Own(mechanism.and_then(|it| sasl.mechanisms.get(&it)?.own.as_ref()))
+    }
+
     pub(crate) fn find(&self, hash: scram::Hash, user: &str) -> Option<Credential> {
         match self {
             Self::Metadata(image, _) => {

@@ -32,6 +32,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster::METADATA_VERSION;
 use config::Sasl;
 use controller::quorum::voters::Voters;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
@@ -213,7 +214,7 @@ impl Connection {
     /// Runs the SASL exchange. Returns whether the client has authenticated.
     pub(super) async fn authenticate(&mut self, sasl: Arc<Sasl>) -> bool {
         let broker = Arc::clone(&self.broker);
-        let peer = self.peer;
+        let (peer, role) = (self.peer, self.role);
         let context = self.context(ApiKey::ApiVersions, 0, None);
         let authenticator = SaslAuthenticator {
             sasl: &sasl,
@@ -233,7 +234,12 @@ impl Connection {
                 let image = broker.image();
                 let config = broker.config();
                 let token_key = config.delegation_tokens.as_ref().map(|tokens| &tokens.key);
-                let accounts = Accounts::Metadata(&image, token_key);
+                // A controller gets its first metadata, and with it the accounts, over a connection that is already authenticated.
+                let accounts = if role == Role::Controller && image.feature(METADATA_VERSION) == 0 {
+                    Accounts::own(&sasl, exchange.mechanism())
+                } else {
+                    Accounts::Metadata(&image, token_key)
+                };
                 exchange.evaluate(message, &sasl, accounts, clock::now())
             },
         };

@@ -131,13 +131,12 @@ async fn serve_requests(
 
 /// Authenticates another controller against this node's own SASL account, because the accounts in the metadata are not known yet.
 async fn authenticate(stream: &mut Stream, sasl: &Sasl) -> Option<AuthenticatedUser> {
-    let own_account = |mechanism| sasl.mechanisms.get(&mechanism)?.own.as_ref();
     let authenticator = SaslAuthenticator {
         sasl,
         timeout: FIRST_REQUEST_TIMEOUT,
         api_versions: &|_, _| None,
         evaluate: &|exchange, message| {
-            let accounts = Accounts::Own(exchange.mechanism().and_then(own_account));
+            let accounts = Accounts::own(sasl, exchange.mechanism());
             exchange.evaluate(message, sasl, accounts, clock::now())
         },
     };

@@ -1,12 +1,14 @@
 //! Raft's messages between controllers need what other requests need: a session that has not ended, and CLUSTER_ACTION.
 
+use std::{fs, process::Command};
+
 use controller::quorum::network::KEYS;
 use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
 
 use super::{log_in, login};
 use crate::common::{
     Client, framed,
-    nodes::{Nodes, PATIENCE, brokers, quorum},
+    nodes::{METADATA, Nodes, PATIENCE, brokers, quorum},
     wait::until_within,
 };
 
@@ -57,6 +59,42 @@ fn a_connection_ends_when_its_principal_loses_cluster_action() {
     let request = CreateAclsRequest::default().with_creations(vec![denial]);
     assert_eq!(cluster.client(1).call(3, &request).results[0].error_code, 0);
     until_closed(alice);
+}
+
+#[test]
+fn the_controllers_of_a_new_cluster_accept_each_other_before_they_have_its_scram_accounts() {
+    let mut cluster = Nodes::new();
+    let scram = [
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        "sasl.mechanism.controller.protocol=SCRAM-SHA-512",
+        "listener.name.controller.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
+         username=\"node\" password=\"p\";",
+    ];
+    for id in cluster.ids() {
+        format_with_account(&cluster, id, "SCRAM-SHA-512=[name=node,password=p]");
+        cluster.start_but(id, &scram);
+    }
+    cluster.until("all serve", 1, |client| brokers(client) == [1, 2, 3]);
+    for log in cluster.ids().map(|id| cluster.log(id)) {
+        assert!(!log.contains("is refused"), "{log}");
+    }
+}
+
+fn format_with_account(cluster: &Nodes, id: i32, account: &str) {
+    let file = cluster.home(id).join("server.properties");
+    let settings = [
+        format!("node.id={id}"),
+        format!("log.dirs={}", cluster.home(id).join(METADATA).display()),
+        format!("listeners=PLAINTEXT://:0,CONTROLLER://{}", cluster.addresses(id)[1]),
+        "controller.listener.names=CONTROLLER".to_owned(),
+        cluster.quorum(true),
+    ];
+    fs::write(&file, settings.join("\n")).unwrap();
+    let mut format = Command::new(env!("CARGO_BIN_EXE_sordini"));
+    format.args(["storage", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "--add-scram", account]);
+    let output = format.env_clear().arg("-c").arg(file).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 fn start(cluster: &mut Nodes, id: i32, settings: &[&str]) {
