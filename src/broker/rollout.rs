@@ -75,11 +75,13 @@ impl Broker {
         let (voters, Some(own)) = (self.fellow_voters(), self.link().own()) else {
             return Ok(());
         };
+        // A controller with a new disk knows only from the metadata that the quorum counts on it.
+        let is_counted = !voters.is_empty() || self.image().voter(self.node_id()).is_some();
+        if is_counted && own.decisions().part() == Part::Observer {
+            return Err("the controller has no vote yet".to_owned());
+        }
         if voters.is_empty() {
             return Ok(());
-        }
-        if own.decisions().part() == Part::Observer {
-            return Err("the controller has no vote yet".to_owned());
         }
         let leader = own.decisions().quorum().leader;
         if leader < 0 {

@@ -9,10 +9,13 @@ use std::{
 
 use storage::{directory, disk, properties::encode_uuid};
 
-use crate::common::{
-    nodes::{Nodes, PATIENCE, brokers, quorum},
-    roaming::{Producer, Reader, are_in_sync},
-    wait::poll,
+use crate::{
+    common::{
+        nodes::{Nodes, PATIENCE, brokers, quorum},
+        roaming::{Producer, Reader, are_in_sync},
+        wait::poll,
+    },
+    listeners::starting::until_probe,
 };
 
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
@@ -162,15 +165,18 @@ fn a_static_quorum_is_upgraded_and_a_new_disk_is_a_new_voter() {
     let old = cluster.directory(3);
     cluster.nodes.kill(3);
     cluster.nodes.lose_metadata(3);
-    cluster.configure(3, &[&cluster.servers()]);
+    let probes = cluster.nodes.free_address(3);
+    cluster.configure(3, &[&cluster.servers(), &format!("sordini.metrics.listener={probes}")]);
     cluster.start(3);
     cluster.until_serving(&[1, 2, 3]);
+    until_probe(probes, "rollout", 503, "the controller has no vote");
     refused(cluster.add(3), "already part of the set of voters");
     let removal = format!("remove-controller --controller-id 3 --controller-directory-id {old}");
     let removed = format!("Removed KRaft controller 3 with directory id {old}\n");
     assert_eq!(cluster.quorum_tool(1, &removal), Ok(removed));
     cluster.add(3).expect("it is added");
     cluster.until_voters(1, &[1, 2, 3]);
+    until_probe(probes, "rollout", 200, "may go on");
     cluster.nodes.kill(1);
     cluster.nodes.create("with-the-new-voter", 3);
 }

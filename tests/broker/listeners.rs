@@ -1,7 +1,7 @@
 //! Listeners that are added and removed while the broker runs. Refusals are in Apache Kafka 4.4.0's words.
 
 mod rollout;
-mod starting;
+pub(crate) mod starting;
 
 use std::{io, time::Duration};
 

@@ -163,7 +163,7 @@ fn until_not_ready(address: SocketAddr, why: &str) {
 }
 
 #[track_caller]
-pub(super) fn until_probe(address: SocketAddr, probe: &str, status: u16, text: &str) {
+pub(crate) fn until_probe(address: SocketAddr, probe: &str, status: u16, text: &str) {
     let body = until_ok(|| match get(address, &format!("/health/{probe}")) {
         Ok((got, body)) if got == status && body.contains(text) => Ok(body),
         other => Err(format!("{other:?}")),
