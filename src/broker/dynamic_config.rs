@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use balancer::Mode;
 use cluster::{ClusterImage, ResourceKind};
-use config::{Config, ConfigRefusal, IgnoredValue};
+use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, IgnoredValue};
 use tracing::{error, warn};
 
 use super::{
@@ -76,16 +76,18 @@ impl Broker {
         }
     }
 
-    /// Checks the part of a change to this broker's configuration that no other node can check: its listeners and their key stores. A value
-    /// of `None` deletes an override. Reads files.
-    pub(crate) fn check_listeners<'a>(
+    /// Checks the part of a change to this broker's configuration that no other node can check: its listeners, their key stores and its
+    /// cordoned directories. A value of `None` deletes an override. Reads files.
+    pub(crate) fn check_local_configs<'a>(
         &self,
         changes: impl Iterator<Item = (&'a str, Option<String>)>,
     ) -> Result<(), ConfigRefusal> {
         let image = self.image();
         let Overrides { all, mut own } = Overrides::of(&image, self.node_id());
         let (_, known) = self.fixed_config().following(&all, &own);
+        let mut is_only_cordon = true;
         for (key, value) in changes {
+            is_only_cordon &= key == CORDONED_LOG_DIRS;
             match value {
                 Some(value) => own.insert(key.to_owned(), value),
                 None => own.remove(key),
@@ -94,8 +96,12 @@ impl Broker {
         let (next, ignored) = self.fixed_config().following(&all, &own);
         // The controller checks all other keys.
         let mut new = ignored.into_iter().filter(|it| !known.contains(it));
-        if let Some(refused) = new.find(IgnoredValue::is_of_listeners) {
+        if let Some(refused) = new.find(IgnoredValue::is_judged_by_broker) {
             return Err(ConfigRefusal::InvalidRequest(refused.reason));
+        }
+        // A key store that has become unreadable must not keep an operator from cordoning a disk.
+        if is_only_cordon {
+            return Ok(());
         }
         self.fixed_config().check_listeners(&self.config(), &next)?;
         let checked = self.certificates.check(&next);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use cluster::{Resource, ResourceKind, settings::TopicLimits};
-use config::{Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
+use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, InternalTopic, Kind, TopicChange};
 use controller::{
     decisions::configs::ConfigRules,
     error::{Reason, Refusal},
@@ -60,6 +60,8 @@ impl ConfigRules for ConfigValidator {
         let config = self.config.load();
         let entries = match kind {
             ResourceKind::Topic => config.describe_topic(&BTreeMap::new()),
+            // This node's value names its own directories, and the change may be for another broker.
+            ResourceKind::Broker if name == CORDONED_LOG_DIRS => return None,
             ResourceKind::Broker => config.describe_broker(),
             ResourceKind::Group => config.describe_group(&BTreeMap::new()),
             ResourceKind::ClientMetrics => config.describe_client_metrics(&BTreeMap::new()),

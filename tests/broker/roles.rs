@@ -196,25 +196,48 @@ fn a_broker_that_stops_leaves_the_cluster_and_returns_with_its_records() {
 #[test]
 fn a_broker_whose_directories_are_cordoned_gets_no_new_partitions() {
     const INVALID_REPLICATION_FACTOR: i16 = 38;
+    const INVALID_REQUEST: i16 = 42;
+    const SET: i8 = 0;
+    const APPEND: i8 = 2;
+    const SUBTRACT: i8 = 3;
     let first = TestBroker::start_with_controller(&[]);
     let second = first.join(&[]);
     let mut client = first.client();
     let mut request = Client::new_topic("orders", 1, &[]).with_validate_only(true);
-    request.topics[0].replication_factor = 2;
-    let mut code = || client.call(7, &request).topics[0].error_code;
-    assert_eq!(code(), 0);
+    let mut code = |replication_factor| {
+        request.topics[0].replication_factor = replication_factor;
+        client.call(7, &request).topics[0].error_code
+    };
+    assert_eq!(code(2), 0);
 
-    let config = AlterableConfig::default()
-        .with_name("cordoned.log.dirs".into())
-        .with_value(Some("*".into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name("2".into())
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let altered = second.client().call(1, &request);
-    assert_eq!(altered.responses[0].error_code, 0, "{altered:?}");
-    until(|| code() == INVALID_REPLICATION_FACTOR);
+    let cordon_at = |broker: &TestBroker, id: &'static str, operation: i8, dirs: &str| {
+        let config = AlterableConfig::default()
+            .with_name("cordoned.log.dirs".into())
+            .with_config_operation(operation)
+            .with_value(Some(dirs.to_owned().into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(BROKER)
+            .with_resource_name(id.into())
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        broker.client().call(1, &request).responses[0].error_code
+    };
+    let cordon = |operation, dirs: &str| cordon_at(&second, "2", operation, dirs);
+    let [of_controller, own] =
+        [&first, &second].map(|it| it.dir.path().join("data").display().to_string());
+    assert_eq!(cordon(SET, &of_controller), INVALID_REQUEST);
+    assert_eq!(cordon(APPEND, &of_controller), INVALID_REQUEST);
+    for (operation, dirs) in [(APPEND, &*own), (SET, &own), (SET, "*")] {
+        // The cordon of the controller's node must not become part of another broker's list.
+        assert_eq!(cordon_at(&first, "1", SET, &of_controller), 0);
+        assert_eq!(cordon(operation, dirs), 0, "{dirs}");
+        until(|| code(1) == INVALID_REPLICATION_FACTOR);
+        assert_eq!(cordon_at(&first, "1", SUBTRACT, &of_controller), 0);
+        until(|| code(1) == 0);
+        assert_eq!(code(2), INVALID_REPLICATION_FACTOR);
+        assert_eq!(cordon(SUBTRACT, dirs), 0, "{dirs}");
+        until(|| code(2) == 0);
+    }
 }
 
 #[test]

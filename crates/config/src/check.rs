@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use cluster::settings::{MAX_PARTITIONS, MIN_REPLICATION_FACTOR};
 
 use crate::{
-    Config, Error, balancing,
+    CORDONED_LOG_DIRS, Config, Error, balancing,
     client_metrics::Subscription,
     dynamic::{IgnoredValue, Layer},
     key::{Key, Update, Value},
-    open_listeners::{CHANGEABLE, JUDGED_BY_THE_BROKER},
+    open_listeners::CHANGEABLE,
     schema_validation, table, tiering,
 };
 
@@ -37,6 +37,10 @@ pub(super) const PER_LISTENER: [&str; 10] = [
     "ssl.truststore.password",
     "ssl.truststore.type",
 ];
+
+/// Only the broker itself can judge these keys: they must fit its static configuration.
+pub(super) const JUDGED_BY_THE_BROKER: [&str; 3] =
+    [CORDONED_LOG_DIRS, "listener.security.protocol.map", "listeners"];
 
 /// The group keys `TYPE.REST` that the broker bounds by `group.TYPE.min.REST` and `group.TYPE.max.REST`.
 const BOUNDED_GROUP_KEYS: [&str; 12] = [

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use crate::{Config, settings::Reader};
 
+pub const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
 impl Config {
     /// A controller's `metadata.log.dir`, if it is not one of `log.dirs`.
     pub fn separate_metadata_dir(&self) -> Option<&PathBuf> {
@@ -32,7 +34,7 @@ pub(super) fn metadata_log_dir(read: &mut Reader<'_>) -> PathBuf {
 }
 
 pub(super) fn cordoned_log_dirs(read: &mut Reader<'_>) -> Vec<PathBuf> {
-    const KEY: &str = "cordoned.log.dirs";
+    const KEY: &str = CORDONED_LOG_DIRS;
     const ALL: &str = "*";
     let dirs = log_dirs(read);
     let cordoned = read.list(KEY);

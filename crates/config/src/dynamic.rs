@@ -8,8 +8,7 @@ use std::{collections::BTreeMap, fmt};
 
 use crate::{
     Config, Error,
-    check::{self, ConfigRefusal},
-    open_listeners::JUDGED_BY_THE_BROKER,
+    check::{self, ConfigRefusal, JUDGED_BY_THE_BROKER},
     table,
 };
 
@@ -29,8 +28,8 @@ pub struct IgnoredValue {
 }
 
 impl IgnoredValue {
-    /// Only the broker itself can judge those.
-    pub fn is_of_listeners(&self) -> bool {
+    /// Whether the value is valid or not by the static configuration of its own broker, which no other node knows.
+    pub fn is_judged_by_broker(&self) -> bool {
         JUDGED_BY_THE_BROKER.contains(&self.key.as_str())
     }
 }

@@ -68,6 +68,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time
 pub use check::ConfigRefusal;
 pub use console::ConsoleConfig;
 pub use describe::{Entry, Source, Synonym};
+pub use directories::CORDONED_LOG_DIRS;
 pub use duration::duration_ms;
 pub use dynamic::{IgnoredValue, Layer};
 pub use environment::FirstTopic;

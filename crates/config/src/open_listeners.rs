@@ -16,9 +16,6 @@ use crate::{
 pub(super) const CHANGEABLE: [&str; 3] =
     ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
-/// Only the broker itself can judge these keys: they must fit its static configuration.
-pub(super) const JUDGED_BY_THE_BROKER: [&str; 2] = ["listener.security.protocol.map", "listeners"];
-
 impl Config {
     /// Merges the listeners of this static configuration into `next`. Advertised listeners stay.
     pub(super) fn with_listeners_of(&self, mut next: Config) -> Config {
@@ -111,8 +108,9 @@ impl Config {
 
     /// The names in `listeners`, whether or not they are open.
     fn named(&self) -> Vec<String> {
-        let value = self.settings.set_value("listeners").unwrap_or_default();
-        let names = value.split(',').filter_map(|entry| entry.split_once("://"));
+        let value = table::broker("listeners").and_then(|key| self.settings.value(key));
+        let names =
+            value.unwrap_or_default().split(',').filter_map(|entry| entry.split_once("://"));
         names.map(|(name, _)| name.trim().to_uppercase()).collect()
     }
 
@@ -153,6 +151,14 @@ mod tests {
             "{refused}"
         );
         assert_eq!(shown(&fewer.listeners), "A://:1 B://:2");
+    }
+
+    #[test]
+    fn a_broker_can_go_back_to_the_default_listener() {
+        let fixed = Config::single_node(&[]).expect("a configuration");
+        let map = [("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,C:PLAINTEXT")];
+        let more = with(&fixed, "PLAINTEXT://:9092,C://h:3", &map);
+        assert_eq!(fixed.check_listeners(&more, &fixed), Ok(()));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::{batch::TimestampType, schema_validation::Validation};
 
-use crate::{Compression, Config, InternalTopic, Protocol, TopicChange};
+use crate::{Compression, Config, IgnoredValue, InternalTopic, Protocol, TopicChange};
 
 /// The former name of the module `token_credentials`.
 pub mod token_login {
@@ -15,6 +15,13 @@ impl Protocol {
     #[deprecated = "use `requires_sasl`"]
     pub fn asks_for_login(self) -> bool {
         self.requires_sasl()
+    }
+}
+
+impl IgnoredValue {
+    #[deprecated = "use `is_judged_by_broker`, which also covers `cordoned.log.dirs`"]
+    pub fn is_of_listeners(&self) -> bool {
+        self.is_judged_by_broker() && self.key.starts_with("listener")
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster::{Resource, ResourceKind};
-use config::ConfigRefusal;
+use config::{CORDONED_LOG_DIRS, ConfigRefusal};
 use controller::{
     active::Controller,
     decisions::configs::{OperationKind, changed_list},
@@ -195,17 +195,17 @@ impl<'a, T> Change<'a, T> {
         let node_id = (ctx.role == Role::Broker).then(|| broker.node_id());
         let resource = self.resource(node_id)?;
         if node_id.is_some() && resource.kind == ResourceKind::Broker {
-            self.check_listeners(broker)?;
+            self.check_local_configs(broker)?;
         }
         Ok(resource)
     }
 
-    /// Refuses listeners and stores of certificates that this broker cannot have.
-    fn check_listeners(&self, broker: &Broker) -> Result<(), Refusal> {
-        let is_of_listener = |(name, _): &(&str, Value<'_>)| {
-            name.starts_with("listener") || name.starts_with("ssl.")
+    /// Refuses listeners, stores of certificates and cordoned directories that this broker cannot have.
+    fn check_local_configs(&self, broker: &Broker) -> Result<(), Refusal> {
+        let is_local = |(name, _): &(&str, Value<'_>)| {
+            name.starts_with("listener") || name.starts_with("ssl.") || *name == CORDONED_LOG_DIRS
         };
-        if self.name.is_empty() || !self.configs.iter().any(is_of_listener) {
+        if self.name.is_empty() || !self.configs.iter().any(is_local) {
             return Ok(());
         }
         let mut configs = Vec::new();
@@ -213,7 +213,7 @@ impl<'a, T> Change<'a, T> {
             let value = match *value {
                 Value::Set(value) => value.map(str::to_owned),
                 Value::None => None,
-                Value::Part(kind, Some(part)) if is_of_listener(config) => {
+                Value::Part(kind, Some(part)) if is_local(config) => {
                     Some(changed_list(&own_list(broker, name)?, kind, part))
                 }
                 Value::Part(..) => continue,
@@ -221,7 +221,7 @@ impl<'a, T> Change<'a, T> {
             configs.push((*name, value));
         }
         // Reading files takes a while, and others are served meanwhile.
-        let checked = block_in_place(|| broker.check_listeners(configs.into_iter()));
+        let checked = block_in_place(|| broker.check_local_configs(configs.into_iter()));
         checked.or_else(|refused| match refused {
             ConfigRefusal::InvalidRequest(why) | ConfigRefusal::InvalidConfig(why) => invalid(&why),
         })
@@ -264,12 +264,13 @@ impl<'a, T> Change<'a, T> {
 }
 
 /// The list of this broker that the controller would append to. The controller of another node has not read this broker's file,
-/// and would begin with its own listeners.
+/// and would begin with its own listeners. A list of cordoned directories always begins empty.
 fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
     let image = broker.image();
     let own = image.config(ResourceKind::Broker, &broker.node_id().to_string());
     match own.and_then(|own| own.get(name)) {
         Some(list) => Ok(list.clone()),
+        None if name == CORDONED_LOG_DIRS => Ok(String::new()),
         None if broker.link().is_alone() => {
             let mut entries = broker.config().describe_broker().into_iter();
             let entry = entries.find(|entry| entry.name == name);

@@ -133,9 +133,9 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
     let config = file.and_then(|it| it.config.as_ref());
     let single = Config::single_node(&[]).ok();
     let ignored = config.or(single.as_ref()).map(|it| it.following(&all, &own).1);
-    let can_judge_listeners = config.is_some() && hidden.is_empty();
+    let is_fully_known = config.is_some() && hidden.is_empty();
     for it in ignored.unwrap_or_default() {
-        if can_judge_listeners || !it.is_of_listeners() {
+        if is_fully_known || !it.is_judged_by_broker() {
             let fact = format!("sordini would ignore the dynamic setting {it}.");
             found.push(Obstacle.of(
                 Some(id),
