@@ -140,7 +140,6 @@ fn a_running_broker_keeps_the_logs_that_a_recovered_voter_does_not_know() {
     assert_eq!(reader.read, ["0", "1"]);
 }
 
-/// What the command prints if it succeeds, or else why it has failed.
 /// Only node 1 has kept its metadata, and all three voters go on from that. None may run.
 pub(crate) fn recover_from_first_node(cluster: &Nodes) {
     let backup = back_up(cluster, 1);
@@ -152,6 +151,7 @@ pub(crate) fn recover_from_first_node(cluster: &Nodes) {
     }
 }
 
+/// What the command prints if it succeeds, or else why it has failed.
 fn recover(cluster: &Nodes, id: i32, arguments: &[&str]) -> Result<String, String> {
     recover_with(cluster, id, &cluster.quorum(true), arguments)
 }
