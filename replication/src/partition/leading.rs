@@ -305,7 +305,6 @@ impl Partition {
     /// Lets the leader serve requests, although the log's end may be unconfirmed.
     pub fn release_hold(&self) {
         self.tiered_end.release();
-        self.seal_unless_sealed(clock::now());
     }
 
     /// Records that remote storage reaches no further than the log, and lets the leader serve requests.

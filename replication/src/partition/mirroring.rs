@@ -231,10 +231,11 @@ impl Partition {
         }
     }
 
-    /// Works like [`Self::seal_unless_sealed`] under the lock. A held log waits, because remote storage may have its next offsets.
+    /// Works like [`Self::seal_unless_sealed`] under the lock. An unconfirmed log waits, because remote storage may have its next
+    /// offsets.
     pub(super) fn seal_as_leader(&self, role: &mut RoleGuard<'_>, now: i64) {
         if !role.is_follower()
-            && !self.tiered_end.is_held_for_remote_check()
+            && !self.tiered_end.is_unconfirmed()
             && let Err(err) = self.write_due_seal(role, now)
         {
             error!(partition = %self.name, %err, "cannot seal the copy of a stopped mirror; writes and retention try again");

@@ -220,16 +220,22 @@ fn a_new_configuration_does_not_make_a_mirror_remember_producers() {
 
 /// Remote storage may have records at the offsets that the seal would take.
 #[test]
-fn a_held_log_is_sealed_only_when_it_serves() {
-    let releases: [fn(&Partition); 3] =
-        [Partition::release_hold, Partition::confirm_tiered_end, |it| configure(it, None)];
-    for release in releases {
+fn a_tiered_log_is_sealed_only_when_its_end_is_confirmed_or_a_producer_writes() {
+    let events: [fn(&Partition); 3] = [
+        Partition::confirm_tiered_end,
+        |it| configure(it, None),
+        |it| assert!(produce(it).is_ok()),
+    ];
+    for event in events {
         let dir = tempdir().unwrap();
         let partition = held(dir.path());
         stop(&partition, STOP_EPOCH);
+        partition.release_hold();
+        partition.apply_retention(0).unwrap();
         assert_eq!((partition.is_sealed(), partition.log().end_offset()), (false, 0));
-        release(&partition);
-        assert_eq!((partition.is_sealed(), partition.log().end_offset()), (true, 1));
+        event(&partition);
+        assert!(partition.is_sealed());
+        assert_eq!(describe(&partition)[0], "0..1 Seal");
     }
 }
 
