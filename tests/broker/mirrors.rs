@@ -53,7 +53,9 @@ fn later_topics_and_partitions_are_copied_with_their_settings_unless_they_are_ex
     let mut client = source.client();
     client.create_topic("other", 1);
     client.create_topic("app-local", 1);
-    client.create_topic_with("app-orders", 1, &[("max.message.bytes", "4000000")]);
+    let settings =
+        [("max.message.bytes", "4000000"), ("errors.deadletterqueue.group.enable", "true")];
+    client.create_topic_with("app-orders", 1, &settings);
     source.write("app-orders", &[&"x".repeat(3_000_000)]);
     copy.until_copied(&source, "app-orders", 0);
 
@@ -62,6 +64,7 @@ fn later_topics_and_partitions_are_copied_with_their_settings_unless_they_are_ex
     copy.until_copied(&source, "app-orders", 1);
     let described = copy.run("topics", "--describe --topic app-orders").unwrap();
     assert_has(&described, "max.message.bytes=4000000");
+    assert_has(&described, "errors.deadletterqueue.group.enable=true");
     assert_has(&described, "retention.bytes=123456789");
     assert_eq!(copy.run("topics", "--list --exclude-internal").unwrap(), "app-orders\n");
 }

@@ -103,6 +103,27 @@ fn two_clusters_tier_a_topic_and_its_copy_into_one_bucket() {
 }
 
 #[test]
+#[cfg(feature = "tiered")]
+fn a_tiered_copy_stops_deleting_when_its_source_is_only_compacted() {
+    use crate::common::wait::until;
+    const TOPIC: i8 = 2;
+
+    let bucket = tempfile::tempdir().expect("a directory");
+    let root = format!("rsm.config.storage.root={}", bucket.path().display());
+    let mut copy = Site::with(&["remote.log.storage.system.enable=true", &root]);
+    let source = source_with(&[]);
+    copy.copy(&source, "t");
+    copy.until_copied(&source, "t", 0);
+    copy.client().configure(TOPIC, "t", &[("remote.storage.enable", "true")]);
+
+    // The first round after a start copies the settings.
+    copy.nodes.stop(1);
+    source.client().configure(TOPIC, "t", &[("cleanup.policy", "compact")]);
+    copy.start(1);
+    until(|| copy.run("topics", "--describe --topic t").is_ok_and(|it| it.contains("policy=,")));
+}
+
+#[test]
 fn a_deleted_copy_comes_back_as_a_stopped_one_with_its_seal() {
     let (source, copy) = (source_with(&[]), Site::with(&[KEEPS_DELETED_TOPICS]));
     Transactions::begin(&source.bootstrap(), "shop", "t").write_record();

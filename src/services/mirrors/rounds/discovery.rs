@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 
 use super::{
     reader::Reader,
+    settings::without_compaction,
     topology::{Copies, Differences},
 };
 use crate::{controller::internal_topics, host::Host};
@@ -55,6 +56,9 @@ pub(super) async fn configure(
     let mut changes = Vec::new();
     for ((name, topic), theirs) in copies.topics.iter().zip(settings.into_values()) {
         let ours = image.config(ResourceKind::Topic, name);
+        let is_tiered =
+            ours.is_some_and(|it| host.config().topic_settings(it).log.tiering.is_some());
+        let theirs = if is_tiered { theirs.map(without_compaction) } else { theirs };
         let is_applied = |theirs: &Configs| {
             theirs.iter().all(|(key, value)| ours.and_then(|it| it.get(key)) == Some(value))
         };

@@ -4,6 +4,7 @@
 
 use cluster::Configs;
 
+const POLICY: &str = "cleanup.policy";
 const SEGMENT_BYTES: &str = "segment.bytes";
 
 /// Apache Kafka before 4.0 allows smaller segments than we do.
@@ -15,10 +16,11 @@ const TIMESTAMP_LIMITS: [&str; 2] =
     ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
 
 /// The keys that are read from the source.
-pub(super) const KEYS: [&str; 15] = [
-    "cleanup.policy",
+pub(super) const KEYS: [&str; 16] = [
+    POLICY,
     "compression.type",
     "delete.retention.ms",
+    "errors.deadletterqueue.group.enable",
     "max.compaction.lag.ms",
     "max.message.bytes",
     "message.timestamp.type",
@@ -52,6 +54,15 @@ pub(super) fn of_copy<'a>(described: impl Iterator<Item = (&'a str, &'a str)>) -
     raise(&mut settings, SEGMENT_BYTES, SEGMENT_BYTES_MIN);
     // A broker's `log.retention.ms` may be any negative number, and a topic's only -1.
     raise(&mut settings, "retention.ms", -1);
+    settings
+}
+
+/// A tiered topic cannot be compacted. The controller would refuse that policy, and the copy would go on deleting by its old one.
+pub(super) fn without_compaction(mut settings: Configs) -> Configs {
+    if let Some(policy) = settings.get_mut(POLICY) {
+        let others = policy.split(',').map(str::trim).filter(|it| *it != "compact");
+        *policy = Vec::from_iter(others).join(",");
+    }
     settings
 }
 
