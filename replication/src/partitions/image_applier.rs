@@ -393,9 +393,15 @@ impl<'a> ImageApplication<'a> {
                 topic.partitions.iter().filter(|(_, it)| it.replicas.contains(node_id))
             {
                 let state = local.and_then(|local| local.state(index));
+                let was_postponed = matches!(state, Some(ReplicaState::Postponed));
+                // A postponed replica has confirmed no record, so its empty log can mislead no election.
+                let may_begin_empty = || {
+                    was_postponed && directories.is_assigned_offline(info)
+                        || directories.may_replace_lost_log(image, info)
+                };
                 match state {
                     None => (),
-                    Some(ReplicaState::Lost) if directories.may_replace_lost_log(image, info) => {
+                    Some(state) if state.is_lost() && may_begin_empty() => {
                         self.set_aside_offline_log(&log_name(topic, index));
                     }
                     Some(_) => continue,
@@ -423,6 +429,7 @@ impl<'a> ImageApplication<'a> {
                         && found_in.is_empty()
                         && info.leader_epoch == 0
                         && info.isr.contains(node_id),
+                    was_postponed,
                     found_in,
                     new_directory,
                     settings: settings.clone(),

@@ -30,6 +30,8 @@ pub(super) struct LogOpening {
     pub(super) mirror_phase: MirrorPhase,
     /// This broker has seen the partition's creation, so the partition has no earlier records.
     pub(super) is_new: bool,
+    /// The partition was new at an earlier attempt, which found no room.
+    pub(super) was_postponed: bool,
     pub(super) ended_transactions: Vec<EndedTransaction>,
     /// This broker can serve tiered topics.
     pub(super) has_remote_storage: bool,
@@ -96,7 +98,11 @@ impl LogOpening {
             }
             Err(err) if err.kind() == ErrorClass::NoRoom => {
                 warn!(target: LOG, partition = %name, "the new replica is offline until its disk has room for a log");
-                ReplicaState::Lost
+                if is_new || self.was_postponed {
+                    ReplicaState::Postponed
+                } else {
+                    ReplicaState::Lost
+                }
             }
             Err(err @ Error::NotOurs { .. }) => {
                 error!(target: LOG,

@@ -37,8 +37,10 @@ pub(super) enum ReplicaState {
     Online(Arc<Partition>),
     /// The log could not be opened, or its directory has failed.
     Offline,
-    /// The log was missing at startup, and no empty log may replace it yet. Or the replica is new, and the disk has no room for its log.
+    /// The log was missing at startup, and no empty log may replace it yet. Or the disk has no room for that empty log.
     Lost,
+    /// The partition is new, and the disk has no room for its log. The controller counts the log as lost, although it has never existed.
+    Postponed,
     /// The topic is [tiered](super::tiered), and this broker has no tiered storage. These directories have a log with the replica's name.
     Tiered(Vec<Arc<Directory>>),
 }
@@ -200,18 +202,18 @@ impl ReplicaState {
     pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
         match self {
             Self::Online(partition) => Some(partition),
-            Self::Offline | Self::Lost | Self::Tiered(_) => None,
+            Self::Offline | Self::Lost | Self::Postponed | Self::Tiered(_) => None,
         }
     }
 
     pub(super) fn is_lost(&self) -> bool {
-        matches!(self, Self::Lost)
+        matches!(self, Self::Lost | Self::Postponed)
     }
 
     /// Whether the replica may have files that this broker has not recovered.
     pub(super) fn has_unopened_log(&self) -> bool {
         match self {
-            Self::Online(_) | Self::Lost => false,
+            Self::Online(_) | Self::Lost | Self::Postponed => false,
             Self::Offline => true,
             Self::Tiered(directories) => !directories.is_empty(),
         }

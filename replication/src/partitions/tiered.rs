@@ -31,7 +31,7 @@ pub(super) fn take_offline(
         let name = log_name(topic, index);
         let directories = match replicas.state(topic.id, index) {
             Some(ReplicaState::Offline | ReplicaState::Tiered(_)) => continue,
-            Some(ReplicaState::Lost) => Vec::new(),
+            Some(ReplicaState::Lost | ReplicaState::Postponed) => Vec::new(),
             Some(ReplicaState::Online(partition)) => {
                 partition.close();
                 fetchers.follow([partition]);

@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{DeleteTopicsRequest, ProduceRequest};
+use kafka_protocol::messages::{
+    DeleteTopicsRequest, ProduceRequest, create_topics_request::CreatableReplicaAssignment,
+};
 use protocol::error::ErrorCode;
 
 use super::{
     check_within,
     cluster::{Cluster, THREE, connect},
-    simulate,
+    is_logged, simulate, until_logged,
 };
 use crate::{
     common::{
-        batch, produce_request,
+        Client, batch,
+        nodes::brokers,
+        produce_request,
         roaming::{Producer, leader},
         topic_name,
         wait::{until, until_equal},
@@ -145,6 +149,33 @@ fn writes_to_full_disks_resume_soon_after_a_deletion() {
             .with_timeout_ms(30_000);
         assert_eq!(connect(1).call(5, &request).responses[0].error_code, 0);
         check_within(RESUMPTION_MAX, || producer.write());
+    });
+}
+
+/// The third replica has the only log at first, and is not known to have every committed record.
+#[test]
+fn a_new_partition_gets_a_leader_when_the_disks_of_its_isr_have_room() {
+    simulate(|| {
+        let mut cluster = Cluster::start(Roles { brokers: &[1, 2, 3], controllers: &[4] });
+        let set_free = |cluster: &Cluster, free_bytes| {
+            let disks = [1, 2].into_iter().flat_map(|id| &cluster.nodes[&id].disks.0);
+            disks.for_each(|it| it.state().free_bytes = free_bytes);
+        };
+        set_free(&cluster, 100_000);
+        cluster.nodes[&3].power_off();
+        until(|| brokers(&mut connect(1)) == [1, 2] && is_logged(&[1, 2], "the disk is full"));
+        let mut request = Client::new_topic("t", -1, &[("min.insync.replicas", "2")]);
+        request.topics[0].replication_factor = -1;
+        let replicas = [1, 2, 3].map(Into::into).to_vec();
+        request.topics[0].assignments =
+            vec![CreatableReplicaAssignment::default().with_broker_ids(replicas)];
+        assert_eq!(connect(1).call(7, &request).topics[0].error_code, 0);
+        until_logged(&[1, 2], "the new replica is offline");
+        cluster.nodes.get_mut(&3).unwrap().start();
+        until(|| brokers(&mut connect(1)) == [1, 2, 3]);
+
+        set_free(&cluster, SIZE_BYTES / 2);
+        check_within(RESUMPTION_MAX, || Producer::new(&cluster.bootstrap(), "t").write());
     });
 }
 
