@@ -118,8 +118,16 @@ async fn write_some(
     };
     let originals = originals.unwrap_or_default();
     let (batch, end) = letters.batch(next, &originals, max_message_bytes, clock::now());
-    leader.produce(&batch).await?;
-    Ok(end)
+    match leader.produce(&batch).await {
+        Ok(()) => Ok(end),
+        // A copy refuses records until its leader has learned of the stop. After a failover, that can come later than the queue's own stop.
+        Err(code @ ErrorCode::InvalidRequest)
+            if shares.host.image().mirrored_topic(leader.topic_id).is_some() =>
+        {
+            Err(Problem::Retriable(code))
+        }
+        Err(code) => Err(code.into()),
+    }
 }
 
 /// Finds the leader of the queue's partition and its `max.message.bytes`. Creates the topic if that is allowed.

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use super::{
     mirrored,
     site::{Site, assert_has, assert_refused},
-    with_topic,
+    source_with, with_topic,
 };
 use crate::common::{
     http::{Http, REGISTRY},
     roaming::{Producer, Transactions},
-    share::{ACCEPT, Member, RELEASE, group},
+    share::{ACCEPT, Member, REJECT, RELEASE, group},
     wait::{until, until_equal, until_ok},
 };
 
@@ -181,6 +181,26 @@ fn a_share_group_goes_on_after_the_records_that_it_has_accepted() {
     copy.mirror("--stop --topics t");
     let acquired = Member::open_on(copy.client(), "second").records();
     assert_eq!(acquired[0].0, 2, "{acquired:?}");
+}
+
+/// An operator may stop a queue before its dead letter topic.
+#[test]
+fn dead_letters_wait_until_their_topic_is_no_longer_copied() {
+    const GROUP: i8 = 32;
+    let (source, copy) = (Site::new(), source_with(&[]));
+    let settings = [("errors.deadletterqueue.group.enable", "true")];
+    source.client().create_topic_with("dlq.t", 1, &settings);
+    copy.copy(&source, "dlq.t");
+    copy.until_recovery_point();
+
+    let settings =
+        [("share.auto.offset.reset", "earliest"), ("errors.deadletterqueue.topic.name", "dlq.t")];
+    copy.client().configure(GROUP, "g", &settings);
+    let mut member = Member::open_on(copy.client(), "first");
+    assert_eq!(member.records(), [(0, 2, 1)]);
+    assert_eq!(member.tell(0, &[(0, 0, REJECT)]), 0);
+    copy.mirror("--stop --topics dlq.t");
+    until(|| copy.batches("dlq.t", 0).iter().any(|it| !it.header().is_control()));
 }
 
 #[track_caller]
