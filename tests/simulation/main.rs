@@ -44,7 +44,7 @@ use self::seeds::Kind;
 /// Any change to the product can give a seed another course. A fault that a seed has found therefore gets a test of its own.
 #[test]
 fn fixed_seeds_keep_all_promises() {
-    let counts = seeds::run_all(Kind::Cluster, 0..12, "");
+    let counts = seeds::run_all(Kind::Cluster, 2..12, "");
     assert!(1000 < counts["acknowledged records"] && 100 < counts["commits"]);
 }
 
@@ -56,8 +56,11 @@ fn fixed_seeds_keep_the_promises_of_a_mirror() {
 
 #[test]
 fn a_seed_has_one_trace() {
-    let [first, again, other] =
-        [1, 1, 2].map(|seed| seeds::run(Kind::Cluster, seed, "", None).trace);
+    let [first, again, other] = [1, 1, 0].map(|seed| {
+        let run = seeds::run(Kind::Cluster, seed, "", None);
+        assert_eq!(run.failure, None);
+        run.trace
+    });
     let difference = first.lines().zip(again.lines()).find(|(a, b)| a != b);
     assert_eq!(difference, None);
     assert!(first == again && first != other && first.contains("digest"));
