@@ -13,6 +13,7 @@ use common::{
     Client, TestBroker, batch, fetch_request, produce_request,
     requests::{self, Random, Schema},
     resident_bytes, topic_name,
+    wait::{until_ok, until_within},
 };
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, ApiVersionsRequest, ApiVersionsResponse,
@@ -242,16 +243,15 @@ fn group_id(group: &str) -> GroupId {
 
 /// Waits until the groups have a coordinator that answers.
 fn find_coordinator(client: &mut Client) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    until_ok(|| {
         let request = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
         let found = client.call(4, &request).coordinators.remove(0);
         let mut answers = || client.call(9, &fetch_offsets(&["g"], 1)).groups[0].error_code == 0;
         if found.error_code == 0 && answers() {
-            return;
+            return Ok(());
         }
-        assert!(Instant::now() < deadline, "no coordinator: {found:?}");
-    }
+        Err(format!("no coordinator: {found:?}"))
+    });
 }
 
 #[test]
@@ -424,11 +424,13 @@ fn a_client_that_does_not_read_is_cut_off() {
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
     client.send(12, &request);
-    let deadline = Instant::now() + PATIENCE;
-    while broker.metric(EXPIRED) < 1.0 {
-        assert!(Instant::now() < deadline, "it is still waited for");
-        assert_serves(&broker);
-    }
+    until_within(PATIENCE, "the client is cut off", || {
+        let is_cut_off = 1.0 <= broker.metric(EXPIRED);
+        if !is_cut_off {
+            assert_serves(&broker);
+        }
+        is_cut_off
+    });
     let ended = client.receive_frame().expect_err("a part of the answer");
     let ends = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
     assert!(ends.contains(&ended.kind()), "{ended}");
@@ -459,15 +461,11 @@ fn a_client_that_has_gone_is_not_waited_for() {
     // Something that is never read lies before the end of the stream.
     client.send(0, &ApiVersionsRequest::default());
     drop(client);
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let answer = Client::try_connect(broker.address)
-            .and_then(|mut client| client.try_call(0, &ApiVersionsRequest::default()));
-        match answer {
-            Ok(_) => return,
-            Err(err) => assert!(Instant::now() < deadline, "still refused: {err}"),
-        }
-    }
+    until_ok(|| {
+        Client::try_connect(broker.address)
+            .and_then(|mut client| client.try_call(0, &ApiVersionsRequest::default()))
+            .map_err(|err| format!("still refused: {err}"))
+    });
 }
 
 /// Neither who never pauses nor who waits for ever holds it up, and what was acknowledged is there.

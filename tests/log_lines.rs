@@ -9,10 +9,15 @@ use std::{
     net::SocketAddr,
     os::unix::fs::FileExt,
     sync::{Mutex, MutexGuard, OnceLock, PoisonError},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use common::{TestBroker, batch, produce_request, topic_name};
+use common::{
+    TestBroker, batch,
+    nodes::PATIENCE,
+    produce_request, topic_name,
+    wait::{poll, until_ok, until_within},
+};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FindCoordinatorRequest, InitProducerIdRequest,
     ListOffsetsRequest, MetadataRequest, ProducerId, TransactionalId,
@@ -67,15 +72,12 @@ fn a_crowd_that_comes_back_as_often_as_it_is_closed_is_told_of_once() {
     let of_faults: Vec<String> = addresses.into_iter().flat_map(said_of).collect();
     assert!(of_faults.iter().filter(|line| line.contains("HTTP")).count() == 1, "{of_faults:#?}");
 
-    let mut first = broker.client();
-    while first
-        .try_call(0, &ApiVersionsRequest::default())
-        .map(|_: ApiVersionsResponse| ())
-        .is_err()
-    {
-        // The last of the crowd may still have been counted.
-        first = broker.client();
-    }
+    // The last of the crowd may still have been counted.
+    let _first = until_ok(|| {
+        let mut client = broker.client();
+        let answer = client.try_call(0, &ApiVersionsRequest::default());
+        answer.map(|_: ApiVersionsResponse| client)
+    });
     forget_lines();
     let mut addresses = BTreeSet::new();
     for _ in 0..COUNT {
@@ -161,11 +163,7 @@ fn a_partition_that_retention_cannot_clear_is_named() {
         let lines = all_lines().into_iter();
         lines.filter(|line| line.contains("partition=from-the-future-0")).collect()
     };
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while said().is_empty() {
-        assert!(Instant::now() < deadline, "nothing was said");
-        std::thread::yield_now();
-    }
+    until_within(PATIENCE, "the partition is in the log", || !said().is_empty());
     drop(broker);
     let said = said();
     assert!(
@@ -257,17 +255,17 @@ fn it_is_said_who_has_fenced_the_producers_of_a_transactional_id() {
         .with_transaction_timeout_ms(60_000)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let begin = Instant::now();
     for epoch in [0, 1] {
-        loop {
+        let given = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
             let answer = client.call(4, &init);
             if answer.error_code == 0 {
-                assert_eq!(answer.producer_epoch, epoch);
-                break;
+                return Ok(answer.producer_epoch);
             }
-            assert!(Instant::now() < deadline, "{answer:?}");
             let _ = client.call(4, &find);
-        }
+            Err(format!("{answer:?}"))
+        });
+        assert_eq!(given, Ok(epoch));
         let said = said_with("payments");
         let last = said.last().expect("it is said");
         for word in [&*format!("producer_epoch={epoch}"), r#"client_id="test""#, "INFO"] {

@@ -14,16 +14,14 @@ mod process;
 #[path = "memory/turns.rs"]
 mod turns;
 
-use std::{
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::{sync::Mutex, time::Duration};
 
 use common::{
     Client, TestBroker, batch,
     nodes::store,
     peers::{heartbeat, register},
     produce_request, resident_bytes,
+    wait::poll,
 };
 use kafka_protocol::messages::ProduceRequest;
 
@@ -53,10 +51,11 @@ fn silent_producers_keep_no_buffers() {
         let answer = producer.call(9, &request);
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     }
-    let deadline = Instant::now() + PATIENCE;
-    while let grown @ GROWTH_MAX.. = resident_bytes().saturating_sub(before) {
-        assert!(Instant::now() < deadline, "they keep {grown} bytes");
-    }
+    let released = poll(PATIENCE, || match resident_bytes().saturating_sub(before) {
+        grown @ GROWTH_MAX.. => Err(grown),
+        _ => Ok(()),
+    });
+    released.unwrap_or_else(|grown| panic!("they keep {grown} bytes"));
 }
 
 #[test]

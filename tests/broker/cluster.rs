@@ -28,7 +28,9 @@ use protocol::{
     error::ErrorCode,
 };
 
-use crate::common::{self, Client, TestBroker, batch, produce_request, topic_name};
+use crate::common::{
+    self, Client, TestBroker, batch, produce_request, topic_name, wait::until_equal,
+};
 
 fn api_versions(client: &mut Client, version: i16) -> ApiVersionsResponse {
     let request = ApiVersionsRequest::default()
@@ -514,9 +516,7 @@ fn a_replica_moves_to_another_directory_with_what_is_in_it() {
     assert_eq!(moved(&mut client, "/nope", "nope", 0), 57, "the directory is looked at first");
     assert_eq!(moved(&mut client, to, "nope", 0), 3);
     assert_eq!(moved(&mut client, to, "t", 9), 3);
-    while home(&mut client) != *to {
-        // The move goes on behind; each look is a round trip to the broker.
-    }
+    until_equal(|| home(&mut client), to.clone());
     client.produce("t", 0, batch(&["and more"]));
     let fetched = client.fetch("t", 0, 0);
     let records = fetched.responses[0].partitions[0].records.clone().expect("records");

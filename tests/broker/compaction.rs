@@ -26,7 +26,10 @@ use protocol::{
     extensions::tag,
 };
 
-use crate::common::{Client, TestBroker, batch, fetch_request, topic_name, wait::until_equal};
+use crate::common::{
+    Client, TestBroker, batch, fetch_request, topic_name,
+    wait::{poll, until_equal, until_within},
+};
 
 /// A segment has this many batches: [`Producer`]'s are a millisecond apart.
 const SEGMENT: usize = 40;
@@ -146,8 +149,7 @@ impl Producer {
 
     /// Waits until of each key one record is left, but for the newest, which are not looked at yet.
     fn compacted(&self, client: &mut Client, topic: &str) -> Vec<Record> {
-        let begin = Instant::now();
-        loop {
+        let compacted = poll(LIMIT, || {
             let records = self.read(client, topic);
             // What is in the active segment, and a batch that began before it.
             let settled = records.len().saturating_sub(5 * (SEGMENT + 2));
@@ -155,10 +157,11 @@ impl Producer {
             keys.sort();
             keys.dedup();
             if keys.len() == settled && records.len() < self.sent.len() {
-                return records;
+                return Ok(records);
             }
-            assert!(begin.elapsed() < LIMIT, "{topic} is not compacted");
-        }
+            Err(records.len())
+        });
+        compacted.unwrap_or_else(|count| panic!("{topic} is not compacted: {count} records"))
     }
 }
 
@@ -477,9 +480,9 @@ fn a_topic_may_be_deleted_while_it_is_compacted_and_come_again() {
     let mut producer = Producer::new(6);
     producer.random(client, "t", 300, 20);
     producer.read(client, "t");
-    while files(&data).iter().any(|file| file.ends_with("-delete")) {
-        assert!(begin.elapsed() < LIMIT, "the files stay");
-    }
+    until_within(LIMIT.saturating_sub(begin.elapsed()), "the files are removed", || {
+        !files(&data).iter().any(|file| file.ends_with("-delete"))
+    });
     configure(client, "log.cleaner.io.max.bytes.per.second", "100000000");
     producer.compacted(client, "t");
     assert_eq!(broker.metric("kafka_log_logmanager_offlinelogdirectorycount "), 0.0);
@@ -509,9 +512,7 @@ fn a_log_that_cannot_be_compacted_is_shown_and_the_others_go_on() {
     let count = "kafka_log_logcleanermanager_uncleanable_partitions_count";
     let bytes = "kafka_log_logcleanermanager_uncleanable_bytes";
     let begin = Instant::now();
-    while broker.metric(count) != 1.0 {
-        assert!(begin.elapsed() < LIMIT, "the damage is not found");
-    }
+    until_within(LIMIT, "the damage is found", || broker.metric(count) == 1.0);
     assert!(broker.metric(bytes) > 0.0);
     producer.random(client, "good", 200, 20);
     producer.compacted(client, "good");
@@ -520,9 +521,9 @@ fn a_log_that_cannot_be_compacted_is_shown_and_the_others_go_on() {
         .with_topic_names(vec![topic_name("bad")])
         .with_timeout_ms(10_000);
     assert_eq!(client.call(5, &delete).responses[0].error_code, 0);
-    while broker.metric(count) != 0.0 {
-        assert!(begin.elapsed() < LIMIT, "it is remembered");
-    }
+    until_within(LIMIT.saturating_sub(begin.elapsed()), "the damage is forgotten", || {
+        broker.metric(count) == 0.0
+    });
 }
 
 #[test]
@@ -544,15 +545,14 @@ fn a_log_that_moves_takes_along_how_far_it_is_compacted() {
         .with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
     assert_eq!(client.call(2, &request).results[0].partitions[0].error_code, 0);
-    let begin = Instant::now();
     let position = || {
         let text = fs::read_to_string(to.join("cleaner-offset-checkpoint")).unwrap_or_default();
         let line = text.lines().find_map(|line| line.strip_prefix("t 0 "));
         line.and_then(|offset| offset.parse::<i64>().ok())
     };
-    while position().is_none_or(|offset| offset == 0) {
-        assert!(begin.elapsed() < LIMIT, "it does not move");
-    }
+    until_within(LIMIT, "the checkpoint has moved", || {
+        position().is_some_and(|offset| offset != 0)
+    });
     producer.random(client, "t", 300, 20);
     producer.compacted(client, "t");
 }

@@ -26,7 +26,10 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
-use crate::common::{Client, TestBroker, topic_name};
+use crate::common::{
+    Client, TestBroker, topic_name,
+    wait::{until_ok, until_within},
+};
 
 /// Assignments at once, and sessions as short as a group wants them.
 const SETTINGS: [(&str, &str); 4] = [
@@ -88,17 +91,16 @@ impl World {
     /// Waits until the group has a coordinator that answers.
     fn find_coordinator(&mut self) {
         let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]);
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        until_ok(|| {
             let found = self.client.call(4, &request).coordinators.remove(0);
             // A group that is not there is an answer.
             let answers = [0, ErrorCode::GroupIdNotFound.code()];
             if found.error_code == 0 && answers.contains(&self.describe().error_code) {
-                return;
+                return Ok(());
             }
             let described = self.describe();
-            assert!(Instant::now() < deadline, "no coordinator: {found:?} {described:?}");
-        }
+            Err(format!("no coordinator: {found:?} {described:?}"))
+        });
     }
 
     /// `A 0 reads=t`, `A 2 owns=t0,t1`, `A -1`; `regex=`, `instance=`, `assignor=` and `timeout=` besides. The answer is
@@ -152,14 +154,10 @@ impl World {
     /// Says it again until it is answered as wanted.
     #[track_caller]
     fn say_until(&mut self, words: &str, want: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        until_ok(|| {
             let got = self.say(words);
-            if got == want {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{words}: {got} instead of {want}");
-        }
+            if got == want { Ok(()) } else { Err(format!("{words}: {got} instead of {want}")) }
+        });
     }
 
     /// `t0,t1` by topic.
@@ -455,16 +453,15 @@ fn an_expression_is_resolved_by_the_broker() {
     assert_eq!(world.say("A 2 regex=u"), "2 []");
     let described = world.describe();
     assert_eq!(described.members[0].subscribed_topic_regex.as_deref(), Some("u"));
-    let deadline = Instant::now() + PATIENCE;
     let mut epoch = "2".to_owned();
-    loop {
+    until_ok(|| {
         let answer = world.say(&format!("A {epoch} owns="));
         if answer.ends_with("[u0]") {
-            return;
+            return Ok(());
         }
-        assert!(Instant::now() < deadline, "{answer}");
-        epoch = answer;
-    }
+        epoch.clone_from(&answer);
+        Err(answer)
+    });
 }
 
 #[test]
@@ -512,10 +509,9 @@ fn a_classic_group_becomes_one_of_the_consumer_protocol_and_a_classic_one_again(
     assert_eq!(world.say("B -1"), "-1");
     assert_eq!(world.shown(), "GroupIdNotFound");
     // A real broker calls the others in the same breath; here it is the next thing that is done.
-    let deadline = Instant::now() + PATIENCE;
-    while world.classic_heartbeat(&id, 2) != "RebalanceInProgress" {
-        assert!(Instant::now() < deadline);
-    }
+    until_within(PATIENCE, "the classic member is told of the rebalance", || {
+        world.classic_heartbeat(&id, 2) == "RebalanceInProgress"
+    });
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text("g"))]);
     let described = world.client.call(6, &request).groups.remove(0);
     assert_eq!(&*described.group_state, "PreparingRebalance");

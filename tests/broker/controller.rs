@@ -30,7 +30,7 @@ use crate::common::{
     produce_request,
     roaming::leader,
     topic_name,
-    wait::until,
+    wait::{until, until_equal},
 };
 
 const METADATA: Uuid = Uuid::from_u128(1);
@@ -197,7 +197,7 @@ fn a_silent_broker_is_fenced_and_its_partitions_have_no_leader() {
     let mut client = broker.controller_client();
     let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
     heartbeat(&mut client, 2, epoch, 1000, |it| it);
-    while serving(&broker) != [1] {}
+    until_equal(|| serving(&broker), vec![1]);
     // A process that comes after it need not wait any more.
     assert_eq!(register(&mut client, &broker, 2, 2).error_code, 0);
 }
@@ -219,7 +219,7 @@ fn a_broker_whose_process_has_ended_is_fenced_at_once() {
     let mut client = broker.controller_client();
     heartbeat(&mut client, 2, epoch, 1000, |it| it);
     drop((listener, client));
-    while serving(&broker) != [1] {}
+    until_equal(|| serving(&broker), vec![1]);
 }
 
 #[test]

@@ -42,8 +42,11 @@ use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMo
 
 use crate::{
     common::{
-        Client, TestBroker, batch, fetch_request, http::CONSOLE, ports::free_address,
+        Client, TestBroker, batch, fetch_request,
+        http::CONSOLE,
+        ports::free_address,
         produce_request, topic_name, values,
+        wait::{until, until_within},
     },
     console::until_shown,
 };
@@ -128,9 +131,9 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
 
     machine.faulty.fail_in(0, Fault::Die);
     let fails = || produce(&mut broker.client(), bad[0], "lost") == KAFKA_STORAGE_ERROR;
-    until("the disk fails", fails);
+    until_within(PATIENCE, "the disk fails", fails);
     // The other partition on it has not been written to, and is told of all the same.
-    until("the directory is given up", || {
+    until_within(PATIENCE, "the directory is given up", || {
         leaders(&mut client, "orders")[&bad[1]].error_code == LEADER_NOT_AVAILABLE
     });
     for (index, partition) in leaders(&mut client, "orders") {
@@ -295,25 +298,25 @@ fn a_cordoned_directory_takes_nothing_new_and_keeps_what_it_has() {
 
     // The other way round, while it runs.
     assert_eq!(cordon(&mut client, &first), 0);
-    until("it is told", || cordoned(&mut client) == [true, false]);
+    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [true, false]);
     client.create_topic("others", 1);
     assert_eq!(in_directory(&mut client, FAULTY), [0]);
     assert_eq!(produce(&mut client, 1, "where it is"), 0);
     assert_eq!(moved(&mut client, FAULTY, 0), 0);
     // Its copy is shown beside it until it has.
-    until("it has moved", || {
+    until_within(PATIENCE, "it has moved", || {
         in_directory(&mut client, FAULTY) == [0, 0] && in_directory(&mut client, &first) == [1, 2]
     });
     assert_eq!(moved(&mut client, &first, 0), INVALID_REPLICA_ASSIGNMENT);
 
     assert_eq!(cordon(&mut client, "/elsewhere"), INVALID_REQUEST);
     assert_eq!(cordon(&mut client, "*"), 0);
-    until("it is told", || cordoned(&mut client) == [true, true]);
+    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [true, true]);
     let answer: CreateTopicsResponse = client.call(7, &Client::new_topic("more", 1, &[]));
     assert_eq!(answer.topics[0].error_code, INVALID_REPLICATION_FACTOR);
     assert_eq!(produce(&mut client, 1, "still there"), 0);
     assert_eq!(cordon(&mut client, ""), 0);
-    until("it is told", || cordoned(&mut client) == [false, false]);
+    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [false, false]);
     client.create_topic("more", 1);
 }
 
@@ -363,7 +366,7 @@ fn replicas_move_no_faster_than_they_may() {
     };
     let begun = Instant::now();
     assert_eq!(moved(&mut client, to, 0), 0);
-    until("it has moved", || in_directory(&mut client, from).is_empty());
+    until_within(PATIENCE, "it has moved", || in_directory(&mut client, from).is_empty());
     assert!(Duration::from_secs(COUNT as u64 - 1) <= begun.elapsed());
 }
 
@@ -375,7 +378,7 @@ fn the_console_of_another_node_tells_why_a_node_has_stopped_and_keeps_its_events
         machine.start(&Vec::from_iter(own.iter().map(|(key, value)| (*key, &**value))));
     let mut client = first.client();
     client.create_topic_replicated("photos", &[2], &[("max.message.bytes", "70")]);
-    crate::common::wait::until(|| {
+    until(|| {
         let response = second.client().produce("photos", 0, batch(&["a record that is too large"]));
         response.responses[0].partition_responses[0].error_code == ErrorCode::MessageTooLarge.code()
     });
@@ -558,7 +561,7 @@ fn a_partition_in_two_directories_goes_on_in_one() {
         };
         let there = &places[home];
         assert_eq!(moved(&mut client, &dirs[1 - home], index), 0);
-        until("it has moved", || !there.exists());
+        until_within(PATIENCE, "it has moved", || !there.exists());
         assert_eq!(records(&mut client, index), ["before", "after"]);
     }
 }
@@ -584,7 +587,7 @@ fn a_deleted_topic_gives_its_space_back() {
         let path = path.strip_prefix(&data).unwrap_or(Path::new(""));
         path.to_string_lossy().starts_with("orders-")
     };
-    until("the files are removed", || {
+    until_within(PATIENCE, "the files are removed", || {
         let mut files = std::fs::read_dir(&data).expect("it is there");
         !files.any(|file| is_of_topic(&file.expect("a file").path()))
     });
@@ -687,7 +690,7 @@ fn without_the_journal_of_the_controller_the_broker_cannot_go_on() {
     });
     let created = created.count();
     assert!((1..100).contains(&created), "{created}");
-    until("it has ended", || process.0.try_wait().is_ok_and(|it| it.is_some()));
+    until_within(PATIENCE, "it has ended", || process.0.try_wait().is_ok_and(|it| it.is_some()));
     let said = std::fs::read_to_string(said).expect("what it said");
     let why = said
         .lines()
@@ -728,7 +731,7 @@ impl Process {
             .spawn()
             .expect("the program runs");
         let process = Process(child);
-        until("it listens", || TcpStream::connect(address).is_ok());
+        until_within(PATIENCE, "it listens", || TcpStream::connect(address).is_ok());
         process
     }
 
@@ -931,14 +934,6 @@ fn moved(client: &mut Client, path: &str, index: i32) -> i16 {
         AlterReplicaLogDir::default().with_path(path.to_owned().into()).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
     client.call(2, &request).results[0].partitions[0].error_code
-}
-
-/// Asks again until it is so; each look is a round trip to the broker.
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-    }
 }
 
 fn scrape(address: SocketAddr) -> String {

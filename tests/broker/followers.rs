@@ -15,6 +15,7 @@ use crate::common::{
     Client, TestBroker, batch, fetch_request,
     peers::{heartbeat, register},
     produce_request, topic_name, values,
+    wait::until_equal,
 };
 
 const NEVER: (&str, &str) = ("broker.session.timeout.ms", "3600000");
@@ -57,13 +58,12 @@ impl Cluster {
     /// Returns when these are the in-sync replicas that clients are told of.
     fn until_in_sync(&self, ids: &[i32]) {
         let mut client = self.broker.client();
-        loop {
+        let isr = || -> Vec<i32> {
             let metadata = client.call(12, &metadata_request());
             let isr = &metadata.topics[0].partitions[0].isr_nodes;
-            if isr.iter().map(|id| id.0).eq(ids.iter().copied()) {
-                return;
-            }
-        }
+            isr.iter().map(|id| id.0).collect()
+        };
+        until_equal(isr, ids.to_vec());
     }
 }
 
@@ -133,7 +133,7 @@ fn a_follower_that_lags_leaves_the_in_sync_set_and_returns() {
     cluster.until_in_sync(&[1]);
     let metric = |name| cluster.broker.metric(&format!("kafka_server_replicamanager_{name}"));
     // Clients may hear of the change before the leader has its answer, and counts it.
-    while metric("isrshrinks_total") != 1.0 {}
+    until_equal(|| metric("isrshrinks_total"), 1.0);
     assert_eq!(metric("underreplicatedpartitions"), 1.0);
     assert_eq!(metric("underminisrpartitioncount"), 1.0);
     client.send(9, &produce_request("t", 0, batch(&["b"])));
@@ -206,7 +206,7 @@ fn a_replica_that_is_being_added_is_not_missing() {
     let answer = client.call(1, &request);
     assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
     let replicas = "kafka_topic_partition_replicas{topic=\"grows\"";
-    while cluster.broker.metric(replicas) != 2.0 {}
+    until_equal(|| cluster.broker.metric(replicas), 2.0);
     let under_replicated = "kafka_server_replicamanager_underreplicatedpartitions";
     assert_eq!(cluster.broker.metric(under_replicated), 0.0);
 }

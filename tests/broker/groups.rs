@@ -8,7 +8,7 @@ use std::{
     io::{Read, Write},
     net::{Ipv4Addr, TcpStream},
     path::Path,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use kafka_protocol::messages::{
@@ -31,7 +31,10 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
-use crate::common::{Client, TestBroker, batch, receive_of, topic_name};
+use crate::common::{
+    Client, TestBroker, batch, receive_of, topic_name,
+    wait::{until_ok, until_within},
+};
 
 /// Two partitions, and members that need not wait for one another.
 const SETTINGS: [(&str, &str); 2] =
@@ -51,21 +54,18 @@ fn find_coordinator(client: &mut Client, group: &str) {
     let request = FindCoordinatorRequest::default()
         .with_key_type(0)
         .with_coordinator_keys(vec![group.to_owned().into()]);
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    until_ok(|| {
         let found = client.call(4, &request).coordinators.remove(0);
-        if found.error_code == 0 {
-            assert_eq!(&*found.key, group);
-            let code = fetch(client, group, &[]).groups[0].error_code;
-            if code == 0 {
-                return;
-            }
-            assert!(Instant::now() < deadline, "the coordinator still answers {code}");
-        } else {
+        if found.error_code != 0 {
             assert_eq!(found.error_code, ErrorCode::CoordinatorNotAvailable.code(), "{found:?}");
+            return Err(format!("no coordinator: {found:?}"));
         }
-        assert!(Instant::now() < deadline, "no coordinator: {found:?}");
-    }
+        assert_eq!(&*found.key, group);
+        match fetch(client, group, &[]).groups[0].error_code {
+            0 => Ok(()),
+            code => Err(format!("the coordinator still answers {code}")),
+        }
+    });
 }
 
 /// A broker with the topics `t` (3 partitions) and `u` (1), and a coordinator for each group.
@@ -697,10 +697,9 @@ fn offsets_of_a_deleted_topic_are_gone_also_when_its_name_is_used_again() {
     assert_eq!(client.call(5, &request).responses[0].error_code, 0);
     client.create_topic("u", 1);
     client.produce("u", 0, batch(&["new"]));
-    let deadline = Instant::now() + PATIENCE;
-    while committed(&mut client, "g").len() != 1 {
-        assert!(Instant::now() < deadline, "the offset of a deleted topic stays");
-    }
+    until_within(PATIENCE, "the offset of the deleted topic is gone", || {
+        committed(&mut client, "g").len() == 1
+    });
     assert_eq!(committed(&mut client, "g"), ["t-0=1:"]);
     let broker = broker.restart(&SETTINGS);
     let mut client = broker.client();
@@ -738,11 +737,10 @@ fn the_lag_is_shown_of_a_partition_that_the_coordinator_does_not_have() {
     find_coordinator(&mut client, "g");
     let second = first.join(&[]);
     client.create_topic_on("t", &[2]);
-    let deadline = Instant::now() + Duration::from_secs(30);
     let write = || second.client().produce("t", 0, batch(&["a", "b", "c"]));
-    while write().responses[0].partition_responses[0].error_code != 0 {
-        assert!(Instant::now() < deadline);
-    }
+    until_within(Duration::from_secs(30), "the second broker takes records", || {
+        write().responses[0].partition_responses[0].error_code == 0
+    });
     assert_eq!(commit(&mut client, "g", NOBODY, &[("t", 0, 1, "")]), [0]);
     assert_eq!(first.metric("kafka_consumergroup_lag_sum{"), 2.0);
 }

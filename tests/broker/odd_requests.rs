@@ -1,7 +1,5 @@
 //! Requests that few clients send, and what Apache Kafka 4.4.0 was seen to answer to each of them.
 
-use std::time::{Duration, Instant};
-
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::{
     BrokerId, DeleteTopicsRequest, DescribeTransactionsRequest, FetchRequest, FetchResponse,
@@ -24,7 +22,8 @@ use protocol::{
 use uuid::Uuid;
 
 use crate::common::{
-    Client, TestBroker, batch, fetch_request, produce_request, receive_of, topic_name, values,
+    Client, TestBroker, batch, fetch_request, nodes::PATIENCE, produce_request, receive_of,
+    topic_name, values, wait::until_within,
 };
 
 fn built(builder: BatchBuilder, values: &[&str]) -> Bytes {
@@ -117,17 +116,15 @@ fn acks_that_do_not_exist_are_told_to_partitions_that_do() {
 
 /// Waits until somebody keeps this transactional id.
 fn coordinated(client: &mut Client, id: &'static str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
     let request = DescribeTransactionsRequest::default()
         .with_transactional_ids(vec![TransactionalId(id.into())]);
     let find =
         FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![id.into()]);
     let there = ErrorCode::TransactionalIdNotFound.code();
-    while client.call(4, &find).coordinators[0].error_code != 0
-        || client.call(0, &request).transaction_states[0].error_code != there
-    {
-        assert!(Instant::now() < deadline, "no coordinator");
-    }
+    until_within(PATIENCE, "the id has a coordinator", || {
+        client.call(4, &find).coordinators[0].error_code == 0
+            && client.call(0, &request).transaction_states[0].error_code == there
+    });
 }
 
 #[test]

@@ -1,9 +1,6 @@
 //! One partition on several brokers of this process: its replicas, and transactions whose coordinator is any broker.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
 use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, MetadataRequest,
@@ -16,6 +13,7 @@ use crate::common::{
     self, Client, TestBroker, batch, fetch_request,
     roaming::{Reader, Transactions},
     topic_name, values,
+    wait::{poll, until_within},
 };
 
 /// How long a test waits for what must happen.
@@ -133,10 +131,9 @@ fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() 
     assert_eq!(client.call(1, &request).responses[0].error_code, 0);
 
     let second = first.rejoin(second, 2);
-    let deadline = Instant::now() + PATIENCE;
-    while second.metric("kafka_server_replicafetchermanager_maxlag") < 1.0 {
-        assert!(Instant::now() < deadline, "the follower shows no lag");
-    }
+    until_within(PATIENCE, "the follower shows a lag", || {
+        1.0 <= second.metric("kafka_server_replicafetchermanager_maxlag")
+    });
     let active = "kafka_controller_kafkacontroller_activecontrollercount";
     assert_eq!([first.metric(active), second.metric(active)], [1.0, 0.0]);
 }
@@ -240,8 +237,7 @@ fn log(broker: &TestBroker) -> Vec<u8> {
 fn until(client: &mut Client, expected: (i32, &[i32])) {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    let told = poll(PATIENCE, || {
         let metadata = client.call(12, &request);
         let partition = metadata.topics[0].partitions.first();
         let state = partition.map(|it| {
@@ -252,10 +248,11 @@ fn until(client: &mut Client, expected: (i32, &[i32])) {
         if let Some((leader, isr)) = &state
             && (*leader, &isr[..]) == expected
         {
-            return;
+            return Ok(());
         }
-        assert!(Instant::now() < deadline, "{state:?}, not {expected:?}");
-    }
+        Err(state)
+    });
+    told.unwrap_or_else(|state| panic!("{state:?}, not {expected:?}"));
 }
 
 /// The leader holds a Fetch back for longer than the producer waits.

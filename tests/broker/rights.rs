@@ -13,7 +13,7 @@ use std::{
     collections::BTreeSet,
     env, fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use kafka_protocol::messages::{
@@ -32,7 +32,9 @@ use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
-use crate::common::{Client, TestBroker, batch, fetch_request, topic_name};
+use crate::common::{Client, TestBroker, batch, fetch_request, topic_name, wait::until_within};
+
+const PATIENCE: Duration = Duration::from_secs(30);
 
 const AUTHORIZER: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -130,10 +132,7 @@ impl Site {
 
     /// Apache Kafka answers before its broker decides by what was changed.
     fn wait_for(&mut self, count: usize) {
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while self.count() != count {
-            assert!(Instant::now() < deadline, "the change does not arrive");
-        }
+        until_within(Duration::from_secs(20), "the change arrives", || self.count() == count);
     }
 
     fn count(&mut self) -> usize {
@@ -154,7 +153,7 @@ impl Site {
     fn prepare(&mut self) -> uuid::Uuid {
         let administrator = &mut self.administrator;
         administrator.create_topic(TOPIC, 1);
-        until(|| {
+        until_within(PATIENCE, "the topic takes a record", || {
             administrator.produce(TOPIC, 0, batch(&["a"])).responses[0].partition_responses[0]
                 .error_code
                 == 0
@@ -171,15 +170,21 @@ impl Site {
             let find = kafka_protocol::messages::FindCoordinatorRequest::default()
                 .with_key("any".into())
                 .with_key_type(key_type);
-            until(|| administrator.call(3, &find).error_code == 0);
+            until_within(PATIENCE, "there is a coordinator", || {
+                administrator.call(3, &find).error_code == 0
+            });
         }
-        until(|| administrator.call(8, &commit).topics[0].partitions[0].error_code == 0);
+        until_within(PATIENCE, "the offset is committed", || {
+            administrator.call(8, &commit).topics[0].partitions[0].error_code == 0
+        });
         let init = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(TRANSACTIONAL_ID.into())))
             .with_transaction_timeout_ms(10_000)
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
-        until(|| administrator.call(4, &init).error_code == 0);
+        until_within(PATIENCE, "there is a producer id", || {
+            administrator.call(4, &init).error_code == 0
+        });
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
         let metadata = MetadataRequest::default().with_topics(Some(vec![topic]));
         administrator.call(12, &metadata).topics[0].topic_id
@@ -312,13 +317,6 @@ impl Site {
         }
         lines.extend(self.odd_entries());
         lines.join("\n") + "\n"
-    }
-}
-
-fn until(mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !done() {
-        assert!(Instant::now() < deadline, "it never happens");
     }
 }
 
@@ -472,7 +470,9 @@ fn a_topic_is_created_by_asking_for_it_only_with_the_right_to_create_it() {
     allow(Operation::DESCRIBE);
     assert_eq!(client.call(12, &metadata).topics[0].error_code, 29);
     allow(Operation::CREATE);
-    until(|| client.call(12, &metadata).topics[0].error_code == 0);
+    until_within(PATIENCE, "the topic is created", || {
+        client.call(12, &metadata).topics[0].error_code == 0
+    });
 }
 
 /// The controller decides by who the client is, and not by who the broker is that passes the request on.

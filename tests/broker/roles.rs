@@ -2,13 +2,7 @@
 
 mod new_cluster;
 
-use std::{
-    fs,
-    os::unix::fs::FileExt,
-    path::Path,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, os::unix::fs::FileExt, path::Path, process::Command, time::Duration};
 
 use kafka_protocol::{
     messages::{
@@ -22,6 +16,7 @@ use kafka_protocol::{
 
 use crate::common::{
     self, Client, TestBroker, batch, fetch_request, produce_request, topic_name, values,
+    wait::until_within,
 };
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -64,7 +59,9 @@ fn a_client_that_asks_the_wrong_broker_is_told_where_the_leader_is() {
     let second = first.join(&[]);
     create(&mut second.client(), 2);
     let mut client = first.client();
-    until(|| !metadata(&mut client, "orders").topics[0].partitions.is_empty());
+    until_within(PATIENCE, "the first broker knows the topic", || {
+        !metadata(&mut client, "orders").topics[0].partitions.is_empty()
+    });
     let port = second.address.port();
 
     let request = produce_request("orders", 0, batch(&["one"]));
@@ -140,7 +137,9 @@ fn configs_that_one_broker_is_told_hold_on_all() {
         .with_configuration_keys(Some(vec!["retention.ms".into()]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     for broker in [&first, &second] {
-        until(|| value(&mut broker.client(), &request).as_deref() == Some("3600000"));
+        until_within(PATIENCE, "the broker has the config", || {
+            value(&mut broker.client(), &request).as_deref() == Some("3600000")
+        });
     }
 }
 
@@ -164,7 +163,9 @@ fn a_broker_alone_has_configs_of_its_own() {
         .with_resource_name("2".into())
         .with_configuration_keys(Some(vec![KEY.into()]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    until(|| value(&mut second.client(), &request).as_deref() == Some("1000000"));
+    until_within(PATIENCE, "the second broker has its config", || {
+        value(&mut second.client(), &request).as_deref() == Some("1000000")
+    });
 }
 
 #[test]
@@ -177,13 +178,15 @@ fn a_broker_that_stops_leaves_the_cluster_and_returns_with_its_records() {
 
     let mut second = second;
     second.stop();
-    until(|| brokers(&mut first.client()) == [BrokerId(1)]);
+    until_within(PATIENCE, "the second broker has left", || {
+        brokers(&mut first.client()) == [BrokerId(1)]
+    });
 
     let properties = first.properties_of_second();
     let properties: Vec<(&str, &str)> =
         properties.iter().map(|(key, value)| (*key, &**value)).collect();
     let second = second.restart(&properties);
-    until(|| {
+    until_within(PATIENCE, "the second broker leads again", || {
         let known = metadata(&mut second.client(), "orders");
         let partition = known.topics[0].partitions.first();
         partition.is_some_and(|it| it.leader_id == BrokerId(2))
@@ -231,12 +234,14 @@ fn a_broker_whose_directories_are_cordoned_gets_no_new_partitions() {
         // The cordon of the controller's node must not become part of another broker's list.
         assert_eq!(cordon_at(&first, "1", SET, &of_controller), 0);
         assert_eq!(cordon(operation, dirs), 0, "{dirs}");
-        until(|| code(1) == INVALID_REPLICATION_FACTOR);
+        until_within(PATIENCE, "both brokers are cordoned", || {
+            code(1) == INVALID_REPLICATION_FACTOR
+        });
         assert_eq!(cordon_at(&first, "1", SUBTRACT, &of_controller), 0);
-        until(|| code(1) == 0);
+        until_within(PATIENCE, "one broker takes replicas", || code(1) == 0);
         assert_eq!(code(2), INVALID_REPLICATION_FACTOR);
         assert_eq!(cordon(SUBTRACT, dirs), 0, "{dirs}");
-        until(|| code(2) == 0);
+        until_within(PATIENCE, "both brokers take replicas", || code(2) == 0);
     }
 }
 
@@ -250,7 +255,7 @@ fn a_new_broker_gets_a_snapshot_if_the_metadata_log_has_lost_its_start() {
     create(&mut first.client(), 1);
     let starts = first.dir.path().join("data/log-start-offset-checkpoint");
     let mut names = (0..).map(|count| format!("t{count}"));
-    until(|| {
+    until_within(PATIENCE, "the metadata log has lost its start", || {
         first.client().create_topic(&names.next().expect("a name"), 1);
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("__cluster_metadata"))
     });
@@ -277,7 +282,7 @@ fn a_broker_starts_although_a_metadata_file_of_the_controller_is_damaged() {
         };
         // A checkpoint is skipped while another one is being written, and each topic asks for one more.
         let mut names = (0..).map(|count| format!("t{count}"));
-        until(|| {
+        until_within(PATIENCE, "a checkpoint has the topic", || {
             let is_written = newest().is_some_and(|path| name_at(&path).is_some());
             if !is_written {
                 let name = names.next().expect("a name");
@@ -317,7 +322,9 @@ fn internal_topics_wait_for_the_brokers_that_the_first_node_expects() {
     };
     assert_eq!(topics.map(&mut replicas), [None; 3]);
     let _others = ["2", "3"].map(|id| first.join(&[("node.id", id)]));
-    until(|| topics.map(&mut replicas).iter().all(Option::is_some));
+    until_within(PATIENCE, "the internal topics are created", || {
+        topics.map(&mut replicas).iter().all(Option::is_some)
+    });
     assert_eq!(topics.map(&mut replicas), [Some(3); 3]);
 }
 
@@ -359,7 +366,7 @@ fn a_topic_that_a_client_names_is_created_as_its_broker_is_configured() {
     let second = first.join(&[("num.partitions", "3"), ("default.replication.factor", "2")]);
     let mut client = second.client();
     let mut partitions = || metadata(&mut client, "named").topics.remove(0).partitions;
-    until(|| !partitions().is_empty());
+    until_within(PATIENCE, "the topic is created", || !partitions().is_empty());
     let replicas = partitions().into_iter().map(|it| it.replica_nodes.len());
     assert_eq!(replicas.collect::<Vec<_>>(), [2, 2, 2]);
 }
@@ -369,7 +376,7 @@ fn brokers_are_shown_as_observers_of_the_quorum() {
     let first = TestBroker::start_with_controller(&[]);
     let _second = first.join(&[]);
     let mut client = first.client();
-    until(|| {
+    until_within(PATIENCE, "the observer has caught up", || {
         let quorum = common::nodes::quorum(&mut client);
         let [observer] = &quorum.observers[..] else {
             panic!("{quorum:?}");
@@ -400,7 +407,9 @@ fn a_controller_alone_holds_no_partitions_and_serves_no_clients() {
 /// Creates the topic `orders` with its only replica on this broker.
 fn create(client: &mut Client, broker: i32) {
     client.create_topic_on("orders", &[broker]);
-    until(|| !metadata(client, "orders").topics[0].partitions.is_empty());
+    until_within(PATIENCE, "the broker knows the topic", || {
+        !metadata(client, "orders").topics[0].partitions.is_empty()
+    });
 }
 
 fn metadata(client: &mut Client, topic: &str) -> MetadataResponse {
@@ -419,11 +428,4 @@ fn value(client: &mut Client, request: &DescribeConfigsRequest) -> Option<StrByt
 fn brokers(client: &mut Client) -> Vec<BrokerId> {
     let cluster = client.call(2, &DescribeClusterRequest::default());
     cluster.brokers.iter().map(|it| it.broker_id).collect()
-}
-
-fn until(mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it does not happen");
-    }
 }

@@ -1,6 +1,6 @@
 //! Topics whose records are checked against the schema registry. The crate `registry` tests the verdicts on single records.
 
-use std::{thread, time::Instant};
+use std::thread;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -22,6 +22,7 @@ use crate::common::{
     produce_request,
     roaming::{Bootstrap, Link, Wanted},
     topic_name,
+    wait::until_within,
 };
 use crate::registry::{
     cluster::until,
@@ -93,10 +94,9 @@ fn until_led(client: &mut Client, topic: &str) {
     let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(b"key"), None, &[]);
     let batch = builder.build().expect("a batch").bytes().clone();
-    let deadline = Instant::now() + PATIENCE;
-    while partition(client.produce(topic, 0, batch.clone())).error_code != 0 {
-        assert!(Instant::now() < deadline, "the broker does not lead {topic}");
-    }
+    until_within(PATIENCE, &format!("the broker leads {topic}"), || {
+        partition(client.produce(topic, 0, batch.clone())).error_code == 0
+    });
 }
 
 #[test]
@@ -170,10 +170,7 @@ fn keys_are_checked_from_the_moment_the_topic_is_altered() {
         ("redpanda.key.subject.name.strategy", "RecordNameStrategy"),
     ];
     assert_eq!(alter(&mut client, "t", &configs), 0);
-    let deadline = Instant::now() + PATIENCE;
-    while produce(b"other") != INVALID_RECORD {
-        assert!(Instant::now() < deadline, "the key is not checked");
-    }
+    until("the key is checked", || produce(b"other") == INVALID_RECORD);
     assert_eq!(produce(b"__key_schema_id"), 0);
 }
 

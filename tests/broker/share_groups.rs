@@ -37,6 +37,7 @@ use crate::common::{
     self, Client, TestBroker, batch, produce_request,
     share::{ACCEPT, Member, RELEASE, RENEW, acquired, group},
     topic_name,
+    wait::{poll, until_within},
 };
 
 /// How long a busy machine may take.
@@ -247,9 +248,8 @@ type Letter = (Option<String>, Vec<(String, String)>);
 /// Waits until the dead letter queue has so many records.
 fn dead_letters(broker: &TestBroker, topic: &str, count: usize) -> Vec<Letter> {
     let mut client = broker.client();
-    let deadline = Instant::now() + PATIENCE;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    loop {
+    let letters = poll(PATIENCE, || {
         let mut answer = client.fetch(topic, 0, 0);
         let partition = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
         let records = partition.and_then(|partition| partition.records).unwrap_or_default();
@@ -265,11 +265,9 @@ fn dead_letters(broker: &TestBroker, topic: &str, count: usize) -> Vec<Letter> {
             (record.value.as_deref().map(text), headers.collect())
         });
         let letters: Vec<Letter> = letters.collect();
-        if count <= letters.len() {
-            return letters;
-        }
-        assert!(Instant::now() < deadline, "{letters:?}");
-    }
+        if count <= letters.len() { Ok(letters) } else { Err(letters) }
+    });
+    letters.expect("too few dead letters")
 }
 
 fn letter(value: Option<&str>, offset: &str, delivery_count: &str, message: &str) -> Letter {
@@ -303,15 +301,12 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
         .with_transaction_timeout_ms(60_000);
-    let deadline = Instant::now() + PATIENCE;
-    let producer = loop {
+    let producer = poll(PATIENCE, || {
         client.call(4, &find);
         let producer = client.call(4, &init);
-        if producer.error_code == 0 {
-            break producer;
-        }
-        assert!(Instant::now() < deadline, "{producer:?}");
-    };
+        if producer.error_code == 0 { Ok(producer) } else { Err(format!("{producer:?}")) }
+    });
+    let producer = producer.expect("no producer id");
     let (producer_id, epoch) = (producer.producer_id, producer.producer_epoch);
     let mut gone = BatchBuilder::new().producer(producer_id.0, epoch, 0).transactional();
     for _ in 0..500 {
@@ -352,19 +347,19 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     let second = letter(Some("1"), "1", "2", too_often);
     assert_eq!(dead_letters(&broker, "dlq.t", 2), [first, second]);
     let there = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_count";
-    let deadline = Instant::now() + PATIENCE;
-    while broker.metric(there) < 2.0 || 0.0 < broker.metric("sordini_sharegroup_lag") {
-        assert!(Instant::now() < deadline, "the records are not finished");
-    }
+    let begin = Instant::now();
+    let time_left = || PATIENCE.saturating_sub(begin.elapsed());
+    until_within(time_left(), "the records are finished", || {
+        2.0 <= broker.metric(there) && broker.metric("sordini_sharegroup_lag") <= 0.0
+    });
 
     // A topic that may not be used takes nothing, and holds up nobody.
     configure(&broker, TOPIC, "dlq.t", &[("errors.deadletterqueue.group.enable", "false")]);
     produce(&broker, &["2"]);
     assert_eq!(a.records(), [(2, 2, 1)]);
     assert_eq!(a.fetch(0, &[(2, 2, 3)]).acknowledge_error_code, 0);
-    while broker.metric("sordini_sharegroup_dead_letters_lost_total") < 1.0 {
-        assert!(Instant::now() < deadline, "nothing is lost");
-    }
+    let lost = || broker.metric("sordini_sharegroup_dead_letters_lost_total");
+    until_within(time_left(), "a dead letter is lost", || 1.0 <= lost());
     // A dead letter would evade the topic's validation.
     let validated = [
         ("errors.deadletterqueue.group.enable", "true"),
@@ -374,9 +369,7 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     produce(&broker, &["3"]);
     assert_eq!(a.records(), [(3, 3, 1)]);
     assert_eq!(a.fetch(0, &[(3, 3, 3)]).acknowledge_error_code, 0);
-    while broker.metric("sordini_sharegroup_dead_letters_lost_total") < 2.0 {
-        assert!(Instant::now() < deadline, "the topic has taken it");
-    }
+    until_within(time_left(), "the topic refuses the dead letter", || 2.0 <= lost());
     assert_eq!(broker.metric(there), 2.0);
 }
 
@@ -718,10 +711,9 @@ fn the_end_of_a_connection_ends_all_of_its_sessions() {
             .with_group_id(Some(group()))
             .with_member_id(Some(id.into()))
             .with_max_wait_ms(10);
-        let deadline = Instant::now() + PATIENCE;
-        while client.call(1, &request).error_code != 0 {
-            assert!(Instant::now() < deadline, "no session for {id}");
-        }
+        until_within(PATIENCE, &format!("{id} has a session"), || {
+            client.call(1, &request).error_code == 0
+        });
     };
     let mut stays = Member::join(&broker, "stays");
     for ids in [["a", "b"], ["c", "d"]] {
@@ -887,12 +879,11 @@ fn coordinator_and_leader() -> (TestBroker, TestBroker) {
     }
     let leader = coordinator.join(&[]);
     coordinator.client().create_topic_on("t", &[2]);
-    let deadline = Instant::now() + PATIENCE;
     let (mut client, probe) =
         (leader.client(), common::fetch_request("t", 0, 0).with_max_wait_ms(0));
-    while client.call(12, &probe).responses[0].partitions[0].error_code != 0 {
-        assert!(Instant::now() < deadline, "the second broker does not lead");
-    }
+    until_within(PATIENCE, "the second broker leads", || {
+        client.call(12, &probe).responses[0].partitions[0].error_code == 0
+    });
     (coordinator, leader)
 }
 

@@ -22,7 +22,10 @@ use protocol::{
     },
 };
 
-use crate::common::{self, Client, TestBroker};
+use crate::common::{
+    self, Client, TestBroker,
+    wait::{poll, until_within},
+};
 
 /// How long a busy machine may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -58,11 +61,11 @@ pub(crate) fn join(
     client: &mut Client,
     topology: StreamsGroupTopologyValue,
 ) -> StreamsGroupHeartbeatResponse {
-    let deadline = Instant::now() + PATIENCE;
+    let begin = Instant::now();
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
-    while client.call(4, &find).coordinators[0].error_code != 0 {
-        assert!(Instant::now() < deadline, "no coordinator");
-    }
+    until_within(PATIENCE, "the group has a coordinator", || {
+        client.call(4, &find).coordinators[0].error_code == 0
+    });
     let join = StreamsGroupHeartbeatRequest {
         rebalance_timeout_ms: 60_000,
         topology: Some(topology),
@@ -72,16 +75,17 @@ pub(crate) fn join(
         process_id: Some("process".into()),
         ..member()
     };
-    loop {
+    let joined = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
         let joined = heartbeat(client, &join);
         // The coordinator has just been found, and may still be loading.
         match ErrorCode::try_from_code(joined.error_code) {
             Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator) => {
-                assert!(Instant::now() < deadline, "no coordinator");
+                Err(joined.error_code)
             }
-            _ => break joined,
+            _ => Ok(joined),
         }
-    }
+    });
+    joined.expect("no coordinator")
 }
 
 fn status(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
@@ -148,24 +152,22 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let broker = start();
     let mut client = broker.client();
     client.create_topic("lines", 2);
-    let deadline = Instant::now() + PATIENCE;
+    let begin = Instant::now();
+    let time_left = || PATIENCE.saturating_sub(begin.elapsed());
     let member = member();
     let joined = join(&mut client, words());
     assert_eq!(joined.error_code, 0, "{:?}", joined.error_message);
     assert_eq!(status(&joined), [MISSING_INTERNAL_TOPICS]);
 
     let mut epoch = joined.member_epoch;
-    let active = loop {
-        assert!(Instant::now() < deadline, "no tasks");
+    let active = poll(time_left(), || {
         let next = StreamsGroupHeartbeatRequest { member_epoch: epoch, ..member.clone() };
         let next = heartbeat(&mut client, &next);
         assert_eq!(next.error_code, 0, "{:?}", next.error_message);
         epoch = next.member_epoch;
-        match next.active_tasks {
-            Some(tasks) if !tasks.is_empty() => break tasks,
-            _ => (),
-        }
-    };
+        next.active_tasks.filter(|tasks| !tasks.is_empty()).ok_or(epoch)
+    });
+    let active = active.unwrap_or_else(|epoch| panic!("no tasks in epoch {epoch}"));
     assert_eq!(active, [tasks("0", &[0, 1]), tasks("1", &[0, 1])]);
 
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
@@ -186,23 +188,19 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     assert_eq!(code(&mut client, &fenced), 113);
 
     // A list needs all partitions of the coordinator, and not only that of this group.
-    let listed = loop {
-        assert!(Instant::now() < deadline, "the coordinator is not loaded");
+    let listed = poll(time_left(), || {
         let listed = client.call(5, &ListGroupsRequest::default());
-        if listed.error_code == 0 {
-            break listed;
-        }
-    };
+        if listed.error_code == 0 { Ok(listed) } else { Err(listed.error_code) }
+    });
+    let listed = listed.expect("the coordinator is not loaded");
     assert_eq!(&*listed.groups[0].group_type, "streams");
     let broker = broker.restart(&[]);
     let mut client = broker.client();
-    let described = loop {
-        assert!(Instant::now() < deadline, "the group is not loaded");
+    let described = poll(time_left(), || {
         let described = describe(&mut client, "words");
-        if described.error_code == 0 {
-            break described;
-        }
-    };
+        if described.error_code == 0 { Ok(described) } else { Err(described.error_code) }
+    });
+    let described = described.expect("the group is not loaded");
     assert_eq!(&*described.group_state, "Stable");
     assert_eq!(described.members[0].assignment.active_tasks, active);
 

@@ -44,6 +44,7 @@ use regex::regex;
 use crate::common::{
     self, TestBroker,
     peers::{heartbeat, register},
+    wait::{poll, until_ok, until_within},
 };
 
 /// One partition to load, and members that need not wait for one another.
@@ -267,17 +268,16 @@ fn limits_are_taken_off_when_all_moves_are_done() {
         let topic = run(&["configs", "--describe", "--topic", "orders"]);
         topic + &run(&["configs", "--describe", "--broker", "2"])
     };
-    let since = Instant::now();
-    loop {
+    until_ok(|| {
         let has_limits = limits().contains("throttled.r");
         let status = reassign(&["--verify"]);
         if status.contains("Reassignment of partition orders-0 is completed.") {
             assert!(status.contains("Clearing topic-level throttles on topic orders"));
             assert!(has_limits && !limits().contains("throttled.r"));
-            return;
+            return Ok(());
         }
-        assert!(since.elapsed() < PATIENCE, "{status}");
-    }
+        Err(status)
+    });
 }
 
 #[test]
@@ -557,14 +557,12 @@ fn a_group_of_the_newer_protocol_is_shown_with_its_epochs() {
     let (out, _, _) = run(&[&["groups", "--describe", "--group", "new"][..], &at].concat(), "");
     assert!(out.contains("GroupIdNotFoundException"), "{out}");
 
-    let since = Instant::now();
     let mut epoch = 0;
     let mut owned: Option<Vec<heartbeat::TopicPartitions>> = None;
-    loop {
-        assert!(since.elapsed() < PATIENCE, "the member gets no partitions");
+    until_within(PATIENCE, "the member gets its partitions", || {
         let answer = client.call(1, &beat(epoch, owned.as_deref()));
         if answer.error_code != 0 {
-            continue;
+            return false;
         }
         epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
@@ -578,10 +576,11 @@ fn a_group_of_the_newer_protocol_is_shown_with_its_epochs() {
             owned = Some(assigned);
             if has_all {
                 client.call(1, &beat(epoch, owned.as_deref()));
-                break;
+                return true;
             }
         }
-    }
+        false
+    });
 
     let (out, _, _) = run(&[&list[..], &at].concat(), "");
     let row = out.lines().nth(1).unwrap_or_default();
@@ -784,12 +783,10 @@ fn check_with(file: &str, asked: Asked) {
         {
             writeln!(wanted, "{line}").expect("memory");
         }
-        let since = Instant::now();
-        let outcome = || outcome(command, &input, &asked, dir.path());
-        let mut last = outcome();
-        while last != wanted && !beside.0.is_empty() && since.elapsed() < PATIENCE {
-            last = outcome();
-        }
+        let (Ok(last) | Err(last)) = poll(PATIENCE, || {
+            let last = outcome(command, &input, &asked, dir.path());
+            if last == wanted || beside.0.is_empty() { Ok(last) } else { Err(last) }
+        });
         got += &last;
     }
     if got != expected {

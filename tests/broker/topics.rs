@@ -1,8 +1,6 @@
 //! Topics over the wire: creating, growing, cutting and deleting them. What is asserted here was answered
 //! by Apache Kafka 4.4.0 too, unless a comment says otherwise.
 
-use std::time::{Duration, Instant};
-
 use kafka_protocol::{
     messages::{
         BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
@@ -21,7 +19,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
-use crate::common::{Client, TestBroker, batch, topic_name};
+use crate::common::{Client, TestBroker, batch, nodes::PATIENCE, topic_name, wait::until_within};
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic::default()
@@ -509,10 +507,9 @@ fn what_is_not_to_be_created_by_asking_is_not() {
         (answer.error_code, answer.is_internal)
     };
     let wait_for = |client: &mut Client, name: &str, is_internal: bool| {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while asked(client, name, false) != (0, is_internal) {
-            assert!(Instant::now() < deadline, "{name} is not created");
-        }
+        until_within(PATIENCE, &format!("{name} is created"), || {
+            asked(client, name, false) == (0, is_internal)
+        });
     };
     let broker = TestBroker::start_with(&[("auto.create.topics.enable", "false")]);
     let client = &mut broker.client();

@@ -13,7 +13,12 @@ use kafka_protocol::{
 use protocol::{api::ApiKey, share as v2};
 use uuid::Uuid;
 
-use super::{Client, TestBroker, nodes::PATIENCE, topic_name};
+use super::{
+    Client, TestBroker,
+    nodes::PATIENCE,
+    topic_name,
+    wait::{poll, until_within},
+};
 
 /// What members say of records.
 pub(crate) const ACCEPT: i8 = 1;
@@ -59,24 +64,22 @@ impl Member {
 
     pub(crate) fn open_on(client: Client, id: &'static str) -> Member {
         let mut member = Self::resume_on(client, id);
-        let deadline = Instant::now() + PATIENCE;
+        let begin = Instant::now();
         // The first question has the coordinators' topic made.
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
-        while member.client.call(4, &find).coordinators[0].error_code != 0 {
-            assert!(Instant::now() < deadline, "no coordinator");
-        }
-        loop {
+        until_within(PATIENCE, "the group has a coordinator", || {
+            member.client.call(4, &find).coordinators[0].error_code == 0
+        });
+        let assigned = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
             let request = ShareGroupHeartbeatRequest::default()
                 .with_group_id(group())
                 .with_member_id(member.id.clone())
                 .with_subscribed_topic_names(Some(vec![topic_name("t")]));
             let answer = member.client.call(1, &request);
             let assignment = answer.assignment.unwrap_or_default();
-            if !assignment.topic_partitions.is_empty() {
-                break;
-            }
-            assert!(Instant::now() < deadline, "no partitions: {}", answer.error_code);
-        }
+            if assignment.topic_partitions.is_empty() { Err(answer.error_code) } else { Ok(()) }
+        });
+        assigned.expect("no partitions");
         member
     }
 

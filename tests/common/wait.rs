@@ -9,7 +9,7 @@ use std::{
 use super::nodes::PATIENCE;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
-const INTERVAL_MAX: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 #[track_caller]
 pub(crate) fn until(condition: impl FnMut() -> bool) {

@@ -1,16 +1,15 @@
 //! `sordini transactions`, with transactions that really hang: they have records in a partition, and no coordinator will end them.
 
-use std::time::Instant;
-
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId,
     TransactionalId, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
 };
 use protocol::batch::BatchBuilder;
 
-use super::{Asked, PATIENCE, check_with, run};
+use super::{Asked, check_with, run};
 use crate::common::{
     Client, TestBroker, batch, fetch_request, produce_request, read_committed, topic_name,
+    wait::until_ok,
 };
 
 /// Without verification a partition takes records of a transaction that its coordinator does not know.
@@ -89,15 +88,14 @@ pub(super) fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(name.into())))
         .with_transaction_timeout_ms(900_000);
-    let since = Instant::now();
-    loop {
+    until_ok(|| {
         client.call(4, &find);
         let response = client.call(4, &init);
         if response.error_code == 0 {
-            return (response.producer_id.0, response.producer_epoch);
+            return Ok((response.producer_id.0, response.producer_epoch));
         }
-        assert!(since.elapsed() < PATIENCE, "{response:?}");
-    }
+        Err(format!("{response:?}"))
+    })
 }
 
 /// Writes an old transactional record to a partition of `orders`.
