@@ -22,7 +22,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use cluster::ClusterImage;
+use cluster::{ClusterImage, Topic};
 use config::Config;
 use network::clock;
 use protocol::api::ApiKey;
@@ -136,6 +136,29 @@ impl Host {
     pub(crate) fn applied_image(&self) -> Arc<ClusterImage> {
         let applied = self.partitions.applied_image();
         applied.unwrap_or_else(|| self.image())
+    }
+
+    /// The applied image, after a short wait if only the newest one has all partitions of the `requested` topics. A follower confirms
+    /// records before it has applied their image completely, so a client may already have written to such a partition.
+    pub(crate) async fn image_to_describe<T>(
+        &self,
+        requested: &[T],
+        find: impl for<'a> Fn(&'a ClusterImage, &T) -> Option<&'a Arc<Topic>>,
+    ) -> Arc<ClusterImage> {
+        let (applied, newest) = (self.applied_image(), self.image());
+        let is_being_opened = |topic: &Arc<Topic>| {
+            applied
+                .topic_by_id(topic.id)
+                .is_none_or(|it| it.partitions.len() < topic.partitions.len())
+        };
+        if newest.offset <= applied.offset
+            || !requested.iter().filter_map(|it| find(&newest, it)).any(is_being_opened)
+        {
+            return applied;
+        }
+        let opened = self.partitions.wait_for_metadata_offset(newest.offset);
+        let _ = Box::pin(tokio::time::timeout(topics::CREATION_TIMEOUT, opened)).await;
+        self.applied_image()
     }
 
     pub(crate) fn link(&self) -> &Link {

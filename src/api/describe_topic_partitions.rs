@@ -25,7 +25,7 @@ use security::acl::Operation;
 use super::common::operations;
 use crate::{broker::Broker, request::Context};
 
-pub(crate) fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
     req: DescribeTopicPartitionsRequest,
@@ -33,7 +33,8 @@ pub(crate) fn handle(
     let limit = usize::try_from(req.response_partition_limit)
         .unwrap_or(0)
         .clamp(1, broker.config().max_request_partition_size_limit.max(1));
-    let image = broker.applied_image();
+    let image =
+        broker.image_to_describe(&req.topics, |image, topic| image.topic(&topic.name)).await;
     let everything = req.topics.is_empty();
     let start = req.cursor.as_ref();
     let names = if everything {

@@ -54,7 +54,8 @@ pub(crate) async fn handle(
         return refuse_all(req, &err);
     }
     broker.elections().await;
-    let mut image = broker.applied_image();
+    let mut image =
+        broker.image_to_describe(req.topics.as_deref().unwrap_or_default(), look_up).await;
     let creates = broker.config().auto_create_topics_enable
         && (ctx.version < MAY_FORBID_CREATION || req.allow_auto_topic_creation);
     let mut missing = Vec::new();
@@ -181,6 +182,17 @@ fn refuse_all(req: MetadataRequest, err: &Error) -> MetadataResponse {
             .with_topic_id(requested.topic_id)
     });
     MetadataResponse::default().with_topics(topics.collect()).with_error_code(err.code().code())
+}
+
+fn look_up<'a>(
+    image: &'a ClusterImage,
+    requested: &MetadataRequestTopic,
+) -> Option<&'a Arc<Topic>> {
+    if requested.topic_id.is_nil() {
+        image.topic(requested.name.as_ref()?)
+    } else {
+        image.topic_by_id(requested.topic_id)
+    }
 }
 
 fn find<'a>(

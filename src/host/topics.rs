@@ -23,8 +23,8 @@ use crate::{
 
 const LOG: &str = "sordini::broker::missing_topics";
 
-/// How long a request waits for the topics that it creates. The connection's next requests wait too.
-const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for topics that are being created. The connection's next requests wait too.
+pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
     /// Creates topics that `caller` needs and has not explicitly requested, and writes the audit log.

@@ -170,7 +170,7 @@ table! {
         Codec(Req::GetTelemetrySubscriptions(req)) => get_telemetry_subscriptions::handle(broker, ctx, activity, req),
         Codec(Req::PushTelemetry(req)) => push_telemetry::handle(broker, ctx, activity, req).await,
         Codec(Req::ListConfigResources(req)) => list_config_resources::handle(broker, ctx, req),
-        Codec(Req::DescribeTopicPartitions(req)) => describe_topic_partitions::handle(broker, ctx, req),
+        Codec(Req::DescribeTopicPartitions(req)) => describe_topic_partitions::handle(broker, ctx, req).await,
         Codec(Req::ShareGroupHeartbeat(req)) => share_group_heartbeat::handle(broker, ctx, req).await,
         Codec(Req::ShareGroupDescribe(req)) => share_group_describe::handle(broker, ctx, req).await,
         RequestBody::ShareFetch(req) => share_fetch::handle(broker, ctx, req).await,

@@ -1,16 +1,19 @@
 //! Topics over the wire: creating, growing, cutting and deleting them. What is asserted here was answered
 //! by Apache Kafka 4.4.0 too, unless a comment says otherwise.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::{
     messages::{
         BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
-        DeleteTopicsRequest, DescribeTopicPartitionsRequest, FindCoordinatorRequest,
-        MetadataRequest,
+        DeleteTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
+        FindCoordinatorRequest, MetadataRequest,
         create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic},
         create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
         create_topics_response::CreatableTopicResult,
         delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
         delete_topics_request::DeleteTopicState,
+        describe_configs_request::DescribeConfigsResource,
         describe_topic_partitions_request::{Cursor, TopicRequest},
         metadata_request::MetadataRequestTopic,
     },
@@ -86,6 +89,45 @@ fn a_topic_that_is_shown_can_be_written_to() {
     let response = client.produce("t", 299, batch(&["at once"]));
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     creation.join().expect("the topic is created");
+}
+
+/// A follower confirms records as soon as its log is open. A client that has written them does not expect that broker to deny the topic.
+fn assert_described_while_logs_are_opened(
+    count_partitions: fn(&mut Client, &str) -> Option<usize>,
+) {
+    const BROKERS_TIMEOUT: Duration = Duration::from_secs(2);
+    let broker = TestBroker::start();
+    let (mut creator, mut client) = (broker.client(), broker.client());
+    let creation = std::thread::spawn(move || creator.create_topic("t", 200));
+    // DescribeConfigs does not wait for the logs.
+    let resource =
+        DescribeConfigsResource::default().with_resource_type(2).with_resource_name("t".into());
+    let configs = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    until_within(PATIENCE, "the broker knows the topic", || {
+        client.call(4, &configs).results[0].error_code == 0
+    });
+
+    let began = Instant::now();
+    let count = count_partitions(&mut client, "t");
+
+    let took = began.elapsed();
+    assert!(count == Some(200) || BROKERS_TIMEOUT <= took, "{count:?} after {took:?}");
+    creation.join().expect("the topic is created");
+}
+
+#[test]
+fn metadata_waits_for_the_logs_of_a_new_topic() {
+    assert_described_while_logs_are_opened(partition_count);
+}
+
+#[test]
+fn describe_topic_partitions_waits_for_the_logs_of_a_new_topic() {
+    assert_described_while_logs_are_opened(|client, name| {
+        let request = DescribeTopicPartitionsRequest::default()
+            .with_topics(vec![TopicRequest::default().with_name(topic_name(name))]);
+        let topic = client.call(0, &request).topics.remove(0);
+        (topic.error_code == 0).then_some(topic.partitions.len())
+    });
 }
 
 #[test]
