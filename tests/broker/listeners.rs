@@ -72,6 +72,12 @@ fn connect(broker: &TestBroker, listener: &str) -> Option<Client> {
     Some(Client::connect(running.address(listener)?))
 }
 
+/// Waits until a listener accepts connections. It has its address a moment earlier, because the port is bound before it listens.
+fn wait_until_open(broker: &TestBroker, listener: &str) {
+    let running = broker.running.as_ref().expect("it runs");
+    until(|| running.address(listener).is_some_and(|it| Client::try_connect(it).is_ok()));
+}
+
 /// The ports that a client is told there.
 fn ports(client: &mut Client) -> Vec<i32> {
     let metadata = client.call(13, &MetadataRequest::default());
@@ -198,9 +204,7 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
     ];
     alter(&second, "2", &configs).expect("a new listener");
     // It hears of the change a moment after the controller has answered.
-    let running = second.running.as_ref().expect("it runs");
-    // The port is bound before it listens.
-    until(|| running.address("NEW").is_some_and(|it| Client::try_connect(it).is_ok()));
+    wait_until_open(&second, "NEW");
     let mut client = connect(&second, "NEW").expect("it is open");
     until(|| ports(&mut client).len() == 1);
     assert_eq!(ports(&mut first.client()).len(), 2);
@@ -276,7 +280,7 @@ fn a_broker_is_not_given_the_listeners_of_the_controller() {
     let refused = alter_list(&second, "2", APPEND, "SIDE://127.0.0.1:0");
     assert!(refused.is_err_and(|why| why.contains("SET the whole list")));
     alter(&second, "2", &[("listeners", Some(FIRST))]).expect("a whole list");
-    until(|| connect(&second, "SIDE").is_some());
+    wait_until_open(&second, "SIDE");
     alter_list(&second, "2", SUBTRACT, "SIDE://127.0.0.1:0").expect("the list is known");
     // A connection would be refused if the listener closed just after its address was read.
     let running = second.running.as_ref().expect("it runs");
