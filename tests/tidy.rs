@@ -149,7 +149,7 @@ fn every_served_key_has_its_file_and_its_line_in_dispatch() {
     let dispatch = read(&root().join("src/server/dispatch.rs"));
     for (key, _) in protocol::api::versions::SERVED {
         let name = format!("{key:?}");
-        let name = name.strip_suffix("Key").unwrap_or(&name);
+        let name = name.trim_suffix("Key");
         let file = root().join(format!("src/api/{}.rs", snake(name)));
         assert!(file.exists(), "{name} is served but {} is missing", file.display());
         assert!(
@@ -201,7 +201,7 @@ fn every_api_asks_for_a_right() {
     let of_brokers = protocol::api::versions::OF_CONTROLLERS_ALONE;
     for key in served.filter(|key| !of_brokers.contains(key)) {
         let name = format!("{key:?}");
-        let name = name.strip_suffix("Key").unwrap_or(&name);
+        let name = name.trim_suffix("Key");
         let file = format!("src/api/{}.rs", snake(name));
         let code = code(&root().join(&file));
         let asks = [
@@ -646,7 +646,7 @@ fn the_page_on_compatibility_lists_the_apis_that_are_served() {
     let listed: Vec<String> = page.lines().filter_map(row).collect();
     let served = protocol::api::versions::SERVED.iter().map(|(key, range)| {
         let name = format!("{key:?}");
-        let name = name.strip_suffix("Key").unwrap_or(&name).to_owned();
+        let name = name.trim_suffix("Key").to_owned();
         let versions = match range.min == range.max {
             true => range.min.to_string(),
             false => format!("{}-{}", range.min, range.max),

@@ -24,8 +24,8 @@ pub fn cordoned_log_dirs(request: &messages::BrokerHeartbeatRequest) -> Option<V
     // The count is compact: 0 is null, and any other number is the count plus one.
     let count = varint::unsigned(next).ok()?.checked_sub(1)?;
     let ids: Vec<u8> = bytes.collect();
-    let ids = ids.chunks_exact(ID_SIZE).map(Uuid::from_slice);
-    ids.take(count as usize).collect::<Result<_, _>>().ok()
+    let (ids, _) = ids.as_chunks::<ID_SIZE>();
+    Some(ids.iter().take(count as usize).map(|id| Uuid::from_bytes(*id)).collect())
 }
 
 /// Adds the directories that take no new partitions to a heartbeat.

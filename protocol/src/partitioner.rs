@@ -14,10 +14,9 @@ fn murmur2(data: &[u8]) -> u32 {
     // Kafka's lengths are 32 bits, and so is the hash.
     #[allow(clippy::cast_possible_truncation, reason = "the length is mixed in modulo 2^32")]
     let mut hash = SEED ^ data.len() as u32;
-    let chunks = data.chunks_exact(4);
-    let rest = chunks.remainder();
+    let (chunks, rest) = data.as_chunks();
     for chunk in chunks {
-        let mut k = u32::from_le_bytes([chunk[0], chunk[1], chunk[2], chunk[3]]);
+        let mut k = u32::from_le_bytes(*chunk);
         k = k.wrapping_mul(M);
         k ^= k >> 24;
         k = k.wrapping_mul(M);

@@ -253,7 +253,7 @@ impl MemoryBudget {
     fn take(&self, class: ChargeClass, size: usize, max: usize) -> bool {
         let add = |held: usize| held.checked_add(size).filter(|sum| *sum <= max || held == 0);
         let held = &self.held[class as usize];
-        held.fetch_update(SeqCst, SeqCst, add).is_ok()
+        held.try_update(SeqCst, SeqCst, add).is_ok()
     }
 
     fn grant(self: &Arc<Self>, class: ChargeClass, size: usize) -> MemoryGrant {

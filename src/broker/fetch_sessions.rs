@@ -254,7 +254,7 @@ impl FetchSessions {
         let add = |count: usize| {
             Some(count + request.positions.len()).filter(|sum| *sum <= self.partitions_max)
         };
-        self.partitions.fetch_update(Relaxed, Relaxed, add).ok()?;
+        self.partitions.try_update(Relaxed, Relaxed, add).ok()?;
         let session = Arc::new(Mutex::new(FetchSession::new(request, now)));
         let Some(id) = self.insert(&session, random) else {
             self.partitions.fetch_sub(request.positions.len(), Relaxed);

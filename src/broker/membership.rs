@@ -13,7 +13,6 @@ mod shutdown;
 pub(crate) mod witness;
 
 use std::{
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{
@@ -405,10 +404,8 @@ impl Broker {
 
     /// Extends the lease while no other leader can be elected without this node's knowing: it is part of every majority of the
     /// controllers, or a majority is down. Only a node that is a controller can tell.
-    async fn extend_lease_without_controllers(&self) -> Infallible {
-        let Some(controller) = self.link().own() else {
-            return std::future::pending().await;
-        };
+    async fn extend_lease_without_controllers(&self) -> ! {
+        let Some(controller) = self.link().own() else { std::future::pending().await };
         loop {
             self.lease_is_short().await;
             let sent = clock::steady_now();

@@ -1,6 +1,6 @@
 //! The routes for monitoring: `/metrics` for Prometheus, and the probes, which need no credentials.
 
-use std::{convert::Infallible, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use axum::{
     Router,
@@ -105,7 +105,7 @@ async fn scrape(
     let size: usize = parts.iter().map(String::len).sum();
     let last = with_permit(parts.pop().unwrap_or_default(), permit);
     let parts = parts.into_iter().map(Bytes::from).chain([last]);
-    let body = Body::from_stream(stream::iter(parts.map(Ok::<_, Infallible>)));
+    let body = Body::from_stream(stream::iter(parts.map(Ok::<_, !>)));
     Ok(([(header::CONTENT_LENGTH, size)], body).into_response())
 }
 

@@ -3,7 +3,7 @@
 //! The service is ready when the node serves, however long its logs take to recover. It also counts as ready once the node has waited
 //! for other machines for a while. Otherwise `systemctl start` on the first node would wait for the second, which is started after it.
 
-use std::{convert::Infallible, env, process, sync::LazyLock, time::Duration};
+use std::{env, process, sync::LazyLock, time::Duration};
 
 use sd_notify::NotifyState;
 use tokio::{sync::watch, time::timeout};
@@ -34,7 +34,7 @@ pub fn is_service() -> bool {
 }
 
 /// Reports the steps of the start, until it is dropped.
-pub async fn report_start() -> Infallible {
+pub async fn report_start() -> ! {
     let mut steps = STEP.subscribe();
     loop {
         let step = *steps.borrow_and_update();

@@ -171,8 +171,8 @@ pub(crate) fn word(text: &str) -> String {
 }
 
 fn cut(text: &str, size_max: usize) -> String {
-    match (0..=size_max).rfind(|at| text.is_char_boundary(*at)) {
-        Some(end) if end < text.len() => format!("{}…", &text[..end]),
+    match text.floor_char_boundary(size_max) {
+        end if end < text.len() => format!("{}…", &text[..end]),
         _ => text.to_owned(),
     }
 }

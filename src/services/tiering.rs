@@ -213,7 +213,7 @@ impl Tiering {
         });
         self.host.spawn(self.clone().retain_locally());
         self.host.spawn(self.clone().follow_images());
-        for round in 1.. {
+        for round in 1..u64::MAX {
             self.remote.pending.forget_unclaimed();
             self.forget_stats();
             self.spawn(Task::ReadMetadata, Self::sweep);

@@ -134,10 +134,11 @@ pub(crate) fn checksum(entry: &[u8]) -> [u8; CHECKSUM_SIZE] {
 
 /// Returns the index of the first entry that fails its checksum, or that is missing although it has a checksum.
 pub(crate) fn first_damaged(entries: &[u8], checksums: &[u8]) -> Option<usize> {
-    let mut entries = entries.chunks_exact(ENTRY_SIZE);
+    let mut entries = entries.as_chunks::<ENTRY_SIZE>().0.iter();
     let (checksums, _) = checksums.as_chunks();
     checksums.iter().position(|stored| {
-        entries.next().map(checksum) != Some(*stored) && *stored != [0; CHECKSUM_SIZE]
+        entries.next().map(|entry| checksum(entry)) != Some(*stored)
+            && *stored != [0; CHECKSUM_SIZE]
     })
 }
 

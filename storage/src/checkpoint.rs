@@ -52,9 +52,7 @@ pub(crate) fn replace_unsynced(disk: &dyn Disk, path: &Path, content: &[u8]) -> 
 }
 
 fn temporary_path(path: &Path) -> PathBuf {
-    let mut tmp = path.as_os_str().to_owned();
-    tmp.push(".tmp");
-    PathBuf::from(tmp)
+    path.with_added_extension("tmp")
 }
 
 /// Offsets by partition directory name (`topic-partition`).

@@ -429,7 +429,7 @@ impl Cluster {
                 );
                 voters.is_some_and(|it| it.contains(&voter))
             };
-            ids.iter().all(is_listed).then_some(()).ok_or(status)
+            ids.iter().all(is_listed).ok_or(status)
         });
         if let Err(status) = listed {
             panic!("{status}\n{}", self.nodes.log(at));

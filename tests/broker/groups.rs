@@ -141,7 +141,7 @@ fn committed(client: &mut Client, group: &str) -> Vec<String> {
             assert_eq!(it.error_code, 0);
             let (index, offset) = (it.partition_index, it.committed_offset);
             let metadata = it.metadata.as_deref().unwrap_or_default();
-            format!("{}-{index}={offset}:{metadata}", &*topic.name)
+            format!("{}-{index}={offset}:{metadata}", *topic.name)
         }));
     }
     shown.sort();

@@ -377,6 +377,6 @@ fn until(broker: &TestBroker, mut is_so: impl FnMut(&MetadataResponsePartition) 
     until_ok(|| {
         let metadata = client.call(12, &MetadataRequest::default().with_topics(None));
         let partition = &metadata.topics[0].partitions[0];
-        is_so(partition).then_some(()).ok_or_else(|| format!("{partition:?}"))
+        is_so(partition).ok_or_else(|| format!("{partition:?}"))
     });
 }

@@ -40,7 +40,7 @@ pub(crate) fn until_ok<T, E: Display>(check: impl FnMut() -> Result<T, E>) -> T 
 
 #[must_use]
 pub(crate) fn becomes_true(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    poll(timeout, || condition().then_some(()).ok_or(())).is_ok()
+    poll(timeout, || condition().ok_or(())).is_ok()
 }
 
 /// Returns the first success of `check`, or its first error after the timeout.

@@ -19,7 +19,7 @@ use crate::{
 /// What is read when every transaction has had its time.
 pub(crate) fn settled(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -> World {
     // A partition does not show a transaction that has added it and written nothing. It gets a marker all the same.
-    let have_ended = || link.shared.have_transactions_ended().then_some(()).ok_or(());
+    let have_ended = || link.shared.have_transactions_ended().ok_or(());
     // One reading of a long run outlasts any timeout here, so it must not begin while transactions still have time.
     let _ = poll(TRANSACTION_TIMEOUT + PATIENCE / 4, have_ended);
     let polled = poll(PATIENCE / 4, || {

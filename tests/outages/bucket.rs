@@ -100,7 +100,7 @@ impl Bucket {
     /// Returns when the bucket has got more records.
     pub(crate) fn until_grown(&self) {
         let count = self.records().len();
-        eventually(|| (count < self.records().len()).then_some(()).ok_or("no segment is copied"));
+        eventually(|| (count < self.records().len()).ok_or("no segment is copied"));
     }
 
     pub(crate) fn run_tools(&self, cluster: &Cluster) {
@@ -137,7 +137,7 @@ impl Bucket {
         }
         eventually(|| {
             let acknowledged = self.acknowledged.lock().unwrap().len();
-            (0 < acknowledged).then_some(()).ok_or("the producer does not go on")
+            (0 < acknowledged).ok_or("the producer does not go on")
         });
         self.until_grown();
         let acknowledged = self.acknowledged.lock().unwrap().clone();

@@ -67,7 +67,7 @@ pub(crate) fn elect_others(cluster: &Cluster) -> Result<(), String> {
             }
         }
     }
-    waiting.is_empty().then_some(()).ok_or(format!("{waiting:?}"))
+    waiting.is_empty().ok_or(format!("{waiting:?}"))
 }
 
 fn elect_best(
@@ -94,7 +94,7 @@ pub(crate) fn leader_election(cluster: &Cluster, arguments: &str) -> Result<Stri
 pub(crate) fn recover(cluster: &mut Cluster) {
     let started = cluster.started();
     let is_named = || started.iter().any(|id| cluster.has_logged(*id, "docs/recovery.md"));
-    eventually(|| is_named().then_some(()).ok_or("no message names the next step"));
+    eventually(|| is_named().ok_or("no message names the next step"));
     started.into_iter().for_each(|id| cluster.kill(id));
 
     let case = cluster.case.clone();

@@ -126,7 +126,7 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
     let until_shown = |text: &str| {
         eventually(|| {
             let shown = leader_election(&cluster, "--dry-run")?;
-            shown.contains(text).then_some(()).ok_or(shown)
+            shown.contains(text).ok_or(shown)
         })
     };
     until_shown("Each of 1001 partitions waits for a broker of [3]");

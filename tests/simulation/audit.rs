@@ -172,9 +172,7 @@ impl Auditor {
                 let is_done = progress
                     .as_ref()
                     .is_some_and(|it| !it.is_running && it.damaged.is_empty() && !call.begins);
-                is_done
-                    .then_some(())
-                    .ok_or(format!("node {broker} does not repair {topic}: {progress:?}"))
+                is_done.ok_or(format!("node {broker} does not repair {topic}: {progress:?}"))
             });
         }
     }

@@ -61,7 +61,7 @@ fn simulate(body: fn()) {
 /// Returns when one of these nodes has logged the text.
 #[track_caller]
 fn until_logged(ids: &[i32], text: &str) {
-    until_ok(|| is_logged(ids, text).then_some(()).ok_or(format!("none of {ids:?} logs {text:?}")));
+    until_ok(|| is_logged(ids, text).ok_or(format!("none of {ids:?} logs {text:?}")));
 }
 
 fn is_logged(ids: &[i32], text: &str) -> bool {

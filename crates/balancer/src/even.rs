@@ -230,7 +230,7 @@ impl Field {
                     break;
                 }
                 spreads_worse =
-                    spreads_worse.or(Some(place).filter(|_| is_allowed && kind != Kind::Replicas));
+                    spreads_worse.or((is_allowed && kind != Kind::Replicas).then_some(place));
             }
             shift(
                 model,

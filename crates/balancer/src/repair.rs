@@ -34,7 +34,7 @@ pub(crate) fn lower_factors(model: &mut Model<'_>) {
             staying.retain(|it| Some(*it) != surplus);
         }
         let are_in_sync = staying.iter().all(|it| is_in_sync(*it));
-        match check_idle(model, at).and(are_in_sync.then_some(()).ok_or(Cause::OutOfSync)) {
+        match check_idle(model, at).and(are_in_sync.ok_or(Cause::OutOfSync)) {
             Ok(()) => model.assign(at, staying, Reason::ReplicationFactor),
             Err(cause) => model.block(Goal::Factor(factor), cause, at),
         }

@@ -32,7 +32,7 @@ pub fn duration_ms(text: &str) -> Option<i64> {
 }
 
 fn whole_ns(number: &str, unit_seconds: i128) -> Option<i128> {
-    let digits = number.strip_prefix(['+', '-']).unwrap_or(number);
+    let digits = number.trim_prefix(['+', '-']);
     let sign = if number.starts_with('-') { -1 } else { 1 };
     let count = is_number(digits).then(|| digits.parse().unwrap_or(i64::MAX))?;
     Some(sign * i128::from(count) * unit_seconds * SECOND_NS)

@@ -98,7 +98,7 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
     const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
     const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
     let validator = read.text(VALIDATOR);
-    let validator = validator.strip_prefix(PACKAGE).unwrap_or(&validator);
+    let validator = validator.trim_prefix(PACKAGE);
     if !VALIDATORS.contains(&validator) {
         read.refuse(
             VALIDATOR,

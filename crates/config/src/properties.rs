@@ -54,7 +54,7 @@ fn separate(line: &str) -> (&str, &str) {
         .unwrap_or(line.len());
     let (key, rest) = line.split_at(end);
     let rest = rest.trim_start_matches(BLANKS);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest);
+    let value = rest.trim_prefix(['=', ':']);
     (key, value.trim_start_matches(BLANKS))
 }
 

@@ -228,7 +228,7 @@ fn has_repeated_keys(members: &[(String, Json)]) -> bool {
     }
     let mut keys: Vec<&str> = members.iter().map(|(key, _)| key.as_str()).collect();
     keys.sort_unstable();
-    keys.windows(2).any(|pair| pair[0] == pair[1])
+    keys.array_windows().any(|[key, next]| key == next)
 }
 
 #[cfg(test)]

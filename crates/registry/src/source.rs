@@ -23,8 +23,7 @@ impl Invalid {
     pub fn new(reason: impl fmt::Display) -> Self {
         let mut reason = reason.to_string();
         if Self::SIZE_MAX < reason.len() {
-            let mut ends = (0..=Self::SIZE_MAX).rev();
-            reason.truncate(ends.find(|end| reason.is_char_boundary(*end)).unwrap_or(0));
+            reason.truncate(reason.floor_char_boundary(Self::SIZE_MAX));
             reason.push_str("...");
         }
         Self(reason)

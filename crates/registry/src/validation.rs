@@ -225,7 +225,7 @@ impl<'a> PartValidator<'a> {
         if self.is_contract {
             let is_live = self.state.is_live_version(stored, subject);
             let reason = format_args!("schema {id} is not a live version of the subject {subject}");
-            return is_live.then_some(()).ok_or_else(|| self.unregistered(reason));
+            return is_live.ok_or_else(|| self.unregistered(reason));
         }
         if !self.state.is_registered(stored, subject) {
             let reason = format_args!("schema {id} is not registered under the subject {subject}");

@@ -104,7 +104,8 @@ pub fn chain(history: &History) -> Vec<Link> {
 
 /// The offsets between the links that none has.
 pub fn gaps(chain: &[Link]) -> impl Iterator<Item = Range<i64>> {
-    let between = chain.windows(2).map(|pair| pair[0].next_offset..pair[1].source.start_offset);
+    let between =
+        chain.array_windows().map(|[link, next]| link.next_offset..next.source.start_offset);
     between.filter(|gap| !gap.is_empty())
 }
 

@@ -327,7 +327,7 @@ fn voters(
     }
     voters.sort_by_key(|it| it.voter_id);
     let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
-    if ids.windows(2).any(|it| it[0] == it[1]) {
+    if ids.array_windows().any(|[id, next]| id == next) {
         return refuse("--voters names a node twice.");
     }
     let is_static = ids == configured

@@ -382,7 +382,8 @@ impl SearchStep {
             schemas: &Schemas::new(&look_up).with_decoders(self.decoders),
             is_late: &|| is_stale.get() || deadline <= Instant::now(),
         };
-        Some(scanner.scan(span, bytes, high_watermark)).filter(|_| !is_stale.get())
+        let scanned = scanner.scan(span, bytes, high_watermark);
+        (!is_stale.get()).then_some(scanned)
     }
 
     /// The next batches of the span, and the high watermark. Blocks.

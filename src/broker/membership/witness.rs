@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -70,7 +69,7 @@ struct ConnectedGuard<'a>(&'a Witness, &'a Neighbour);
 
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
-    pub(super) async fn probe_neighbours(self: &Arc<Self>) -> Infallible {
+    pub(super) async fn probe_neighbours(self: &Arc<Self>) -> ! {
         let mut images = self.router().watch_image();
         let mut is_wanted = self.membership.witness.is_wanted.subscribe();
         let mut tasks = JoinSet::new();

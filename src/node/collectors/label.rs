@@ -15,10 +15,7 @@ pub(super) fn shortened(name: &str) -> Cow<'_, str> {
     if name.len() <= SIZE_MAX {
         return name.into();
     }
-    let mut end = SIZE_MAX - HASH_SIZE;
-    while !name.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = name.floor_char_boundary(SIZE_MAX - HASH_SIZE);
     let hash = XxHash3_64::oneshot(name.as_bytes());
     format!("{}~{hash:016x}", &name[..end]).into()
 }

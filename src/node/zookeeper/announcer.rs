@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     mem::{replace, take},
     sync::Arc,
     time::Duration,
@@ -62,7 +61,7 @@ pub(super) async fn run(
     own: Entry,
     voters: Voters,
     health: Arc<Health>,
-) -> Infallible {
+) -> ! {
     let mut announcer = Announcer {
         node_id,
         own,
@@ -90,7 +89,7 @@ pub(super) async fn run(
 }
 
 impl Announcer {
-    async fn session(&mut self, zookeeper: &ZooKeeper) -> Result<Infallible, Error> {
+    async fn session(&mut self, zookeeper: &ZooKeeper) -> Result<!, Error> {
         let mut store = Store::connect(zookeeper).await?;
         if store.has_apache_kafka().await? && !replace(&mut self.logged.apache_kafka, true) {
             error!(target: LOG, "{APACHE_KAFKA}");

@@ -13,7 +13,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -43,7 +42,7 @@ impl Disks {
         damaged_logs: impl Fn() -> BTreeSet<Key>,
         while_hung: impl Fn(),
         resume: impl Fn() + Clone + Send + 'static,
-    ) -> Infallible {
+    ) -> ! {
         let timeout = self.host.fixed_config().log_dir_hang_timeout;
         let directories = self.all_directories();
         let mut stalls: Vec<_> =

@@ -46,7 +46,7 @@ impl Tiering {
             let mut copies = Vec::new();
             index.scan(id, end, |segment| {
                 let extended = lineage.extend(end, &segment);
-                copies.extend(Some(segment).filter(|_| end < extended));
+                copies.extend((end < extended).then_some(segment));
                 end = extended;
                 ControlFlow::Continue(())
             })?;

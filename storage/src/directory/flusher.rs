@@ -136,7 +136,7 @@ impl Volume {
         let mut queue = self.flusher.queue();
         // The checkpoint is dropped once the queue is closed. A clean shutdown flushes all logs itself, and any other shutdown leaves the
         // journal to the next start.
-        queue.checkpoint = Some(checkpoint).filter(|_| !queue.is_closed);
+        queue.checkpoint = (!queue.is_closed).then_some(checkpoint);
         self.flusher.writeback_queued.notify_all();
     }
 

@@ -237,7 +237,7 @@ impl SpaceTracker {
     /// Counts one period of the broker's timer. The broker may measure several times in a period.
     pub fn tick(&self) {
         self.preallocated.expire();
-        let _ = self.ticks_to_wait.fetch_update(Relaxed, Relaxed, |ticks| ticks.checked_sub(1));
+        let _ = self.ticks_to_wait.try_update(Relaxed, Relaxed, |ticks| ticks.checked_sub(1));
     }
 
     /// Keeps `size` bytes of ballast, but at most half of the reserve. The ballast grows only into free space. Blocks.

@@ -19,7 +19,7 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
         Err(err) if err.kind() == io::ErrorKind::NotFound => (),
         _ => return Ok(()),
     }
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let parent = path.parent().filter(|it| !it.is_empty()).unwrap_or(Path::new("."));
     if parent != path {
         create(disk, parent)?;
     }

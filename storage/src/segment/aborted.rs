@@ -70,9 +70,8 @@ impl Segment {
         let mut entries = aborted::decode_all(&bytes);
         let damaged = aborted::first_damaged(&bytes, &checksums);
         entries.truncate(damaged.unwrap_or(usize::MAX));
-        let known = checksums
-            .chunks_exact(CHECKSUM_SIZE)
-            .take_while(|checksum| *checksum != [0; CHECKSUM_SIZE]);
+        let known =
+            checksums.as_chunks().0.iter().take_while(|checksum| **checksum != [0; CHECKSUM_SIZE]);
         Ok(AbortedIndex {
             has_checksums: entries.len() <= known.count(),
             fails_checksum: damaged.is_some(),

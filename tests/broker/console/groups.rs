@@ -465,7 +465,7 @@ fn empty_groups_displace_no_group_with_members() {
         let rows = body.split_once("<tbody>").map_or("", |(_, rows)| rows);
         let first = rows.split_once("id=empty").map_or("", |(first, _)| first);
         let is_first = |group| first.contains(&format!("/group?id={group}\""));
-        live.into_iter().all(is_first).then_some(()).ok_or(body.clone())
+        live.into_iter().all(is_first).ok_or(body.clone())
     });
     assert_eq!(broker.metric("kafka_consumergroup_members{consumergroup=\"h\"}"), 1.0);
 }

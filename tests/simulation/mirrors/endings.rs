@@ -205,7 +205,7 @@ impl Course {
                 .iter()
                 .find(|it| it.topic == partition.topic && it.index == partition.index);
             let is_noticed = copy.is_some_and(is_noticed);
-            is_noticed.then_some(()).ok_or(format!("the mirror sees no divergence: {copy:?}"))
+            is_noticed.ok_or(format!("the mirror sees no divergence: {copy:?}"))
         });
     }
 
@@ -254,7 +254,7 @@ impl Course {
         operator.expect(world, now() + COMMAND_MAX, async |client| {
             client.elect(Election::Unclean, Some(&name)).await;
             let leader = client.metadata.get(&name).map(|it| it.leader_id.0);
-            (leader == Some(replicas[0])).then_some(()).ok_or(format!("{name} has no new leader"))
+            (leader == Some(replicas[0])).ok_or(format!("{name} has no new leader"))
         });
     }
 

@@ -35,7 +35,7 @@ pub(super) fn property(name: &str) -> String {
     let repaired = key.strip_prefix("listener.name.sasl.").and_then(|rest| {
         let mut protocols = ["ssl", "plaintext"].iter();
         let protocol = protocols.find(|it| rest.starts_with(&format!("{it}.")))?;
-        Some(format!("listener.name.sasl_{rest}")).filter(|_| !protocol.is_empty())
+        (!protocol.is_empty()).then(|| format!("listener.name.sasl_{rest}"))
     });
     repaired.unwrap_or(key)
 }

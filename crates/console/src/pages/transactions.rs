@@ -170,7 +170,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     let mut findings = failures(&cx, Some(id), &open.missing).await;
     let has_failed = !findings.is_empty();
     findings.extend(finding.filter(|it| !has_failed || it.level != Level::Good));
-    let start_ms = Some(transaction.start_ms).filter(|_| transaction.is_open);
+    let start_ms = transaction.is_open.then_some(transaction.start_ms);
     let ends_ms = start_ms
         .filter(|_| transaction.state == "Ongoing")
         .map(|ms| ms + i64::from(transaction.timeout_ms));

@@ -3,7 +3,7 @@
 //! The controller registers, keeps its voter entry up to date, and adds itself as a voter if `controller.quorum.auto.join.enable` is set.
 //! It sends none of this to an active controller of Apache Kafka, which would then rely on a log that this node does not write.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use cluster::{ClusterImage, METADATA_VERSION};
 use kafka_protocol::{
@@ -73,7 +73,7 @@ impl Registrar {
         }
     }
 
-    pub(super) async fn run(self) -> Infallible {
+    pub(super) async fn run(self) -> ! {
         let mut images = self.images.watch();
         let mut voter_sets = self.voters.membership.watch();
         let mut backoff = BACKOFF;

@@ -411,7 +411,7 @@ impl<'a> Change<'a> {
         let has_compared =
             partition.isr.is_empty() && compares_logs(self.ctx.image, partition, None);
         // An ISR of fenced brokers has no leader. Its members have every record that the last leader committed.
-        let last = Some(partition.leader).filter(|_| partition.has_leader());
+        let last = partition.has_leader().then_some(partition.leader);
         (is_emptied || has_compared)
             .then(|| Vec::from_iter(last.or(last_synced_isr(partition).first().copied())))
     }

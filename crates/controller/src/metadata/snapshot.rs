@@ -376,7 +376,7 @@ pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
         return Some("its end is missing".to_owned());
     }
     // The CRC covers neither a batch's base offset nor its epoch.
-    let mut pairs = batches.windows(2).map(|it| (it[0].header(), it[1].header()));
+    let mut pairs = batches.array_windows().map(|[batch, next]| (batch.header(), next.header()));
     let are_in_sequence = pairs.all(|(one, next)| {
         let count = i64::from(one.last_offset_delta) + 1;
         one.base_offset.checked_add(count) == Some(next.base_offset)

@@ -367,7 +367,7 @@ impl World {
     }
 
     async fn create_topics(self: Arc<Self>) {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             sleep(Duration::from_millis(self.below(1000))).await;
             let Some((id, controller)) = self.active() else {
                 continue;

@@ -204,7 +204,7 @@ impl Comparison<'_> {
 
     fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
         let is_paid = spend(self.steps, cost);
-        is_paid.then_some(()).ok_or_else(|| Invalid::new("the comparison takes too many steps"))
+        is_paid.ok_or_else(|| Invalid::new("the comparison takes too many steps"))
     }
 }
 

@@ -197,8 +197,6 @@ impl<'a> Defaults<'a> {
 
     fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid
-            .then_some(())
-            .ok_or_else(|| Invalid::new("the schema's defaults take too many steps to check"))
+        is_paid.ok_or_else(|| Invalid::new("the schema's defaults take too many steps to check"))
     }
 }

@@ -230,7 +230,7 @@ impl Encoder<'_> {
 
     fn spend(&mut self, cost: usize) -> Result<(), Fault> {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid.then_some(()).ok_or_else(|| Fault::new("the value takes too many steps to encode"))
+        is_paid.ok_or_else(|| Fault::new("the value takes too many steps to encode"))
     }
 }
 

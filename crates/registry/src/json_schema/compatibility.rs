@@ -196,9 +196,8 @@ impl<'a> Comparison<'a> {
 }
 
 fn shortened(path: String) -> String {
-    let mut starts = path.len().saturating_sub(PATH_SIZE_MAX)..;
-    match starts.find(|start| path.is_char_boundary(*start)) {
-        Some(0) | None => path,
-        Some(start) => format!("/...{}", &path[start..]),
+    match path.ceil_char_boundary(path.len().saturating_sub(PATH_SIZE_MAX)) {
+        0 => path,
+        start => format!("/...{}", &path[start..]),
     }
 }

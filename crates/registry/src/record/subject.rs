@@ -40,7 +40,7 @@ pub(crate) fn qualify<'a>(context: &str, subject: &'a str) -> Cow<'a, str> {
 /// `:.ctx:` for `.ctx` or `ctx`.
 pub(crate) fn context_named(name: &str) -> String {
     let name = name.trim_matches(':');
-    canonical(&format!(":.{}:", name.strip_prefix('.').unwrap_or(name))).to_owned()
+    canonical(&format!(":.{}:", name.trim_prefix('.'))).to_owned()
 }
 
 /// `.ctx` for `:.ctx:`, and `.` for the default context.

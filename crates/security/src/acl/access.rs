@@ -187,23 +187,23 @@ impl Access {
 
     pub fn topic(&self, operation: Operation, name: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::TOPIC, name);
-        may.then_some(()).ok_or(Forbidden(ErrorCode::TopicAuthorizationFailed))
+        may.ok_or(Forbidden(ErrorCode::TopicAuthorizationFailed))
     }
 
     pub fn group(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::GROUP, id);
-        may.then_some(()).ok_or(Forbidden(ErrorCode::GroupAuthorizationFailed))
+        may.ok_or(Forbidden(ErrorCode::GroupAuthorizationFailed))
     }
 
     pub fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let kind = ResourceType::TRANSACTIONAL_ID;
         let may = self.may(Aim::Access, operation, kind, id);
-        may.then_some(()).ok_or(Forbidden(ErrorCode::TransactionalIdAuthorizationFailed))
+        may.ok_or(Forbidden(ErrorCode::TransactionalIdAuthorizationFailed))
     }
 
     pub fn cluster(&self, operation: Operation) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::CLUSTER, CLUSTER_NAME);
-        may.then_some(()).ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
+        may.ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
     }
 
     /// Like [`Self::cluster`], where another permission would do as well: a denial is neither an error nor audited as one.

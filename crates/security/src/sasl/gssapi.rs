@@ -270,7 +270,7 @@ impl Error {
     #[doc(hidden)]
     pub fn keytab(&self) -> Option<&std::path::Path> {
         let name = self.keytab.as_deref()?;
-        Some(name.strip_prefix("FILE:").unwrap_or(name).as_ref())
+        Some(name.trim_prefix("FILE:").as_ref())
     }
     fn new(reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), is_temporary: false, keytab: None }

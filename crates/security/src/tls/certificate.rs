@@ -401,7 +401,7 @@ fn text(value: Element<'_>) -> Option<String> {
         UTF8 | PRINTABLE | IA5 => Some(String::from_utf8_lossy(bytes).into_owned()),
         TELETEX => Some(bytes.iter().copied().map(char::from).collect()),
         BMP => {
-            let units = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = bytes.as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair));
             Some(
                 char::decode_utf16(units)
                     .map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER))

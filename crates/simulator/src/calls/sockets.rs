@@ -99,11 +99,13 @@ replace! {
         })
     };
 
-    fn read(fd: c_int, buffer: *mut u8, size: usize) -> isize where is_simulated(fd) => Ok(recv(fd, buffer, size, 0));
+    fn read(fd: c_int, buffer: *mut c_void, size: usize) -> isize where is_simulated(fd) => Ok(recv(fd, buffer.cast(), size, 0));
 
-    fn send(fd: c_int, bytes: *const u8, size: usize, flags: c_int) -> isize where is_simulated(fd) => Ok(write(fd, bytes, size));
+    fn send(fd: c_int, bytes: *const c_void, size: usize, flags: c_int) -> isize where is_simulated(fd) => Ok(write(fd, bytes, size));
 
-    fn write(fd: c_int, bytes: *const u8, size: usize) -> isize where is_simulated(fd) => put(fd, slice::from_raw_parts(bytes, size));
+    fn write(fd: c_int, bytes: *const c_void, size: usize) -> isize where is_simulated(fd) => {
+        put(fd, slice::from_raw_parts(bytes.cast(), size))
+    };
 
     fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isize where is_simulated(fd) => {
         let parts = slice::from_raw_parts(parts, count.unsigned_abs() as usize).iter();

@@ -273,7 +273,7 @@ impl ListedSegment {
 impl fmt::Display for ListedSegment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let log = self.names.log.to_string();
-        write!(f, "{}*", log.strip_suffix("log").unwrap_or(&log))
+        write!(f, "{}*", log.trim_suffix("log"))
     }
 }
 

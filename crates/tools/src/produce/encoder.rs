@@ -93,7 +93,7 @@ impl Encoder {
         line: &[u8],
         number: u64,
     ) -> Result<Option<Record>, String> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        let line = line.trim_prefix(BYTE_ORDER_MARK);
         if line.trim_ascii().is_empty() && !format.is_null(line) {
             return Ok(None);
         }

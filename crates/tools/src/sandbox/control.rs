@@ -1,7 +1,6 @@
 //! The lines by which a test controls a sandbox.
 
 use std::{
-    convert::Infallible,
     fs,
     io::{self, BufRead, IsTerminal},
     os::unix::fs::FileTypeExt,
@@ -64,7 +63,7 @@ pub(super) async fn serve(
     }
 }
 
-pub(super) async fn serve_socket(cluster: &mut Cluster, socket: &mut Socket) -> Infallible {
+pub(super) async fn serve_socket(cluster: &mut Cluster, socket: &mut Socket) -> ! {
     loop {
         let (line, caller) = socket.next().await;
         // The caller may have gone.

@@ -124,7 +124,7 @@ pub(super) async fn leader(nodes: &[&Node], topic: &str, partition: i32) -> Resu
 }
 
 pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), NotReady> {
-    condition.then_some(()).ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
+    condition.ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
 }
 
 /// The first request for a coordinator creates its topic, so all are sent before one counts as failed.

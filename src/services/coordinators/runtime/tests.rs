@@ -1,9 +1,6 @@
 //! Tests of the runtime on an in-process broker, with a state machine whose loading can be paused.
 
-use std::{
-    convert::Infallible,
-    sync::mpsc::{Receiver, Sender, channel},
-};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use bytes::Bytes;
 use config::Config;
@@ -45,7 +42,7 @@ impl Machine for Counter {
     type Request = Call;
     type Response = usize;
     type Record = ();
-    type Task = Infallible;
+    type Task = !;
 
     // Any record that can be encoded will do.
     fn encode((): &(), out: &mut EncodedRecord) -> Result<(), EncodeError> {

@@ -180,7 +180,7 @@ fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
 /// Whether the change shortens the retention, adds a cleanup policy, or ends tiering. `None` is a default whose value is unknown.
 fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.parse::<u64>().ok();
-    match key.strip_prefix("log.").unwrap_or(key) {
+    match key.trim_prefix("log.") {
         "retention.ms" if new.is_none() => true,
         "retention.ms" | "retention.bytes" => {
             limit(new).is_some_and(|new| limit(old).is_none_or(|old| new < old))

@@ -90,7 +90,7 @@ fn charts(lines: &Lines) -> Markup {
         return Markup::default();
     };
     // What arrives is either consumed or added to the lag. Both lines have the same times.
-    let growths = lag.values.windows(2).map(|pair| Some(pair[1]? - pair[0]?));
+    let growths = lag.values.array_windows().map(|&[before, after]| Some(after? - before?));
     let values = growths.zip(consumed.values.iter().skip(1));
     let values = values.map(|(growth, out)| Some((growth? / STEP_SECONDS + (*out)?).max(0.0)));
     let produced = Line { end_ms: lag.end_ms, values: values.collect() };

@@ -102,8 +102,7 @@ mod tests {
         let coverage = Coverage([(1, first), (2, NodeTimes { since_ms, fenced_ms })].into());
         let steady = line(6, &[1.0; 6]);
         let second = line(end, values);
-        let sum =
-            coverage.sum([(1, Some(&steady)), (2, Some(&second).filter(|_| !values.is_empty()))]);
+        let sum = coverage.sum([(1, Some(&steady)), (2, (!values.is_empty()).then_some(&second))]);
         sum.values.into_iter().map(|it| it.unwrap_or(-1.0)).collect()
     }
 

@@ -2,8 +2,6 @@
 //!
 //! An export that lacks records ends with a line `{"incomplete": ...}`, because the status of the response is long gone by then.
 
-use std::convert::Infallible;
-
 use axum::{body::Body, response::Response};
 use futures_util::stream;
 use registry::json::Quoted;
@@ -32,7 +30,7 @@ pub(super) async fn serve(cx: Cx) -> Result<Response, Failure> {
         let (mut search, slot) = state?;
         let (lines, goes_on) = step(&mut search).await;
         let next = goes_on.then_some((search, slot));
-        Some((Ok::<_, Infallible>(lines), next))
+        Some((Ok::<_, !>(lines), next))
     });
     Ok(record::attachment(&name, Body::from_stream(lines)))
 }

@@ -2,10 +2,7 @@
 //!
 //! A step runs only when the browser takes the next event, so a closed page searches no further.
 
-use std::{
-    convert::Infallible,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use axum::{
     http::HeaderMap,
@@ -47,7 +44,7 @@ pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
         // A browser shows nothing of a stream's refusal, so the reason is an event too.
         Err(failure) => {
             let end = event("end", html! { p.error { (failure.message) } });
-            let events = Sse::new(stream::iter([Ok::<_, Infallible>(end)]));
+            let events = Sse::new(stream::iter([Ok::<_, !>(end)]));
             return events.into_response();
         }
     };
@@ -56,7 +53,7 @@ pub(super) async fn serve(cx: Cx, headers: HeaderMap) -> Response {
         let (events, goes_on) = stream.step().await;
         Some((stream::iter(events), goes_on.then_some(stream)))
     });
-    Sse::new(steps.flatten().map(Ok::<_, Infallible>)).into_response()
+    Sse::new(steps.flatten().map(Ok::<_, !>)).into_response()
 }
 
 impl Stream {

@@ -107,7 +107,7 @@ fn part(label: &str, data: Option<&Data>, download: &str) -> Markup {
 }
 
 fn indented(data: &Data) -> Option<String> {
-    let text = Some(&data.text).filter(|_| data.format.is_json() && !data.is_cut)?;
+    let text = (data.format.is_json() && !data.is_cut).then_some(&data.text)?;
     let indented = format!("{:#}", Json::parse(text).ok()?);
     Some(indented).filter(|it| it.len() <= INDENTED_SIZE_MAX)
 }

@@ -103,7 +103,7 @@ impl Proposer {
         let own = voter_records::own_node(&self.config);
         let voter_set = voters.membership.voter_set();
         // The other voters have reached this node at its configured address, whatever it advertises.
-        let own = Some(&own).filter(|_| voters.node.settings.voters.len() < 2);
+        let own = (voters.node.settings.voters.len() < 2).then_some(&own);
         let updated = own.into_iter().chain(node);
         let updated =
             updated.filter_map(|it| Some((it.voter_id, address_of(it, &voters.node.settings)?)));

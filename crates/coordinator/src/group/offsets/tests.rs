@@ -527,7 +527,7 @@ fn shown(outcome: Result<Response, ErrorCode>) -> String {
         Response::FetchOffsets(outcome) => {
             for topic in &outcome.topics {
                 for it in &topic.partitions {
-                    let mut text = format!("{}-{}=", &*topic.name, it.partition_index);
+                    let mut text = format!("{}-{}=", *topic.name, it.partition_index);
                     match it.error_code {
                         0 => text += &it.committed_offset.to_string(),
                         refused => text += &code(refused),

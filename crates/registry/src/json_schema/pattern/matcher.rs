@@ -295,7 +295,6 @@ impl Matcher<'_> {
     /// The start of the character that ends at `at`.
     #[inline(always)]
     fn before(&self, at: usize) -> usize {
-        let mut starts = (0..at).rev();
-        starts.find(|it| self.text.is_char_boundary(*it)).unwrap_or(0)
+        self.text.floor_char_boundary(at.saturating_sub(1))
     }
 }

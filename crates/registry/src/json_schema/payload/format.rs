@@ -106,7 +106,7 @@ fn is_hostname(text: &str) -> bool {
             && label.trim_matches('-') == label
             && label.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
     };
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     name.len() <= 253 && name.split('.').all(is_label)
 }
 

@@ -238,7 +238,7 @@ fn identifier(name: String) -> Result<String, Invalid> {
 }
 
 fn dotted(name: String) -> Result<String, Invalid> {
-    let is_valid = name.strip_prefix('.').unwrap_or(&name).split('.').all(is_identifier);
+    let is_valid = name.trim_prefix('.').split('.').all(is_identifier);
     if is_valid { Ok(name) } else { Err(not_a_name(&name)) }
 }
 

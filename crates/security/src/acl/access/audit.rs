@@ -131,6 +131,5 @@ fn shortened(text: &str) -> String {
     if text.len() <= TEXT_MAX {
         return text.to_owned();
     }
-    let end = (0..=TEXT_MAX).rfind(|at| text.is_char_boundary(*at));
-    format!("{}... ({} bytes)", &text[..end.unwrap_or(0)], text.len())
+    format!("{}... ({} bytes)", &text[..text.floor_char_boundary(TEXT_MAX)], text.len())
 }

@@ -270,7 +270,7 @@ mod tests {
             let bytes = number(&jwk, member);
             for written in [
                 URL_SAFE_NO_PAD.encode([&[0], &bytes[..]].concat()),
-                URL_SAFE_NO_PAD.encode(bytes.strip_prefix(&[0]).unwrap_or(&bytes)),
+                URL_SAFE_NO_PAD.encode(bytes.trim_prefix(&[0])),
                 URL_SAFE.encode(&bytes),
                 STANDARD.encode(&bytes),
             ] {

@@ -380,7 +380,7 @@ impl Explainer {
     /// Keeps only the code and the message of an XML body: the rest may repeat the request's headers.
     fn cause(&self, err: &object_store::Error) -> String {
         let cause = innermost(err);
-        let cause = cause.strip_prefix(STATUS).unwrap_or(&cause);
+        let cause = cause.trim_prefix(STATUS);
         let cause = match (cause.split_once(": "), element(cause, "Code")) {
             (Some((status, body)), Some(code)) => {
                 let message = element(body, "Message").and_then(|it| it.lines().next());

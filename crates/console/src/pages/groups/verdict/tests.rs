@@ -60,7 +60,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
     let mut partitions = vec![Partition {
         commit: scene.commit,
         leader: scene.leader,
-        log: Some(scene.log).filter(|_| 0 <= scene.leader),
+        log: (0 <= scene.leader).then_some(scene.log),
         newest_ms: Some(NOW - 60_000),
         owner: Some(0),
         is_unassigned: scene.is_unassigned,

@@ -218,10 +218,7 @@ pub(super) fn flag(body: &mut Bytes) -> Result<bool, Malformed> {
 
 /// Truncates a string that is too long for its field.
 pub(super) fn put_text(out: &mut BytesMut, text: &str) {
-    let mut size = text.len().min(usize::from(i16::MAX.unsigned_abs()));
-    while !text.is_char_boundary(size) {
-        size -= 1;
-    }
+    let size = text.floor_char_boundary(usize::from(i16::MAX.unsigned_abs()));
     out.put_u16(u16::try_from(size).unwrap_or(0));
     out.put_slice(&text.as_bytes()[..size]);
 }

@@ -3,7 +3,6 @@
 //! The library's client does not show how much of a body it has sent, so these requests have a client of their own.
 
 use std::{
-    convert::Infallible,
     io,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
@@ -74,7 +73,7 @@ impl Sender {
                 taken.size += piece.len() as u64;
                 taken.at = Instant::now();
                 call.allow(buffer_time(taken.size, timeout));
-                Ok::<_, Infallible>(piece)
+                Ok::<_, !>(piece)
             }
         });
         let request = client.request(head.method, head.uri.to_string());
