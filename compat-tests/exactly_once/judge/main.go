@@ -44,7 +44,7 @@ func main() {
 	startQueue()
 	compacted := startCompactedLog()
 	var clients []*client
-	for _, name := range strings.Fields(os.Getenv("CLIENTS")) {
+	for name := range strings.FieldsSeq(os.Getenv("CLIENTS")) {
 		clients = append(clients, newClient(name))
 	}
 	startClients(os.Args[1], clients)
