@@ -13,7 +13,6 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import AnyStr, TypeVar
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", "~/.cache/sordini/target")).expanduser()
@@ -23,8 +22,6 @@ PATIENCE_S = 60
 
 UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
 BWRAP = ["bwrap", "--unshare-user", "--uid", "1000", "--gid", "1000", "--cap-drop", "ALL", "--unshare-uts", "--unshare-pid", "--as-pid-1"]
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -73,7 +70,7 @@ def passes(name: str) -> bool:
     return not failed
 
 
-def network(names: Iterable[str]) -> list["Host"]:
+def network(names: Iterable[str]) -> list[Host]:
     """Hosts that know each other by name. The test reaches them by address."""
     # `ip netns` keeps its files in /run.
     run("mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/run")
@@ -133,7 +130,7 @@ class Host:
         with open(reading) as info:
             self.pid = json.load(info)["child-pid"]
 
-    def wait_for(self, step: Callable[[], T]) -> T:
+    def wait_for[T](self, step: Callable[[], T]) -> T:
         """Repeats the step until it succeeds, as long as the main program runs."""
         deadline = time.monotonic() + PATIENCE_S
         while self.process.poll() is None:
@@ -166,11 +163,11 @@ def output(command: Iterable[str], done: subprocess.CompletedProcess[str]) -> st
     return done.stdout
 
 
-def same(got: T, wanted: T) -> None:
+def same[T](got: T, wanted: T) -> None:
     if got != wanted:
         raise Failure(f"got {got!r}, wanted {wanted!r}")
 
 
-def holds(text: AnyStr, part: AnyStr) -> None:
+def holds[Text: (bytes, str)](text: Text, part: Text) -> None:
     if part not in text:
         raise Failure(f"no {part!r} in {text!r}")

@@ -2,20 +2,23 @@
 
 .PHONY: help java-producer java-consumer java-pipeline java-failover python-producer python-consumer go-producer go-consumer node-producer node-consumer
 
+# The client's codecs are native libraries.
+java = java --enable-native-access=ALL-UNNAMED -cp 'java/target/dependency/*'
+
 help:
 	@echo "make {java,python,go,node}-{producer,consumer}, or make java-{pipeline,failover}"
 
 java-producer: java/target/installed
-	java -cp 'java/target/dependency/*' java/Producer.java
+	$(java) java/Producer.java
 
 java-consumer: java/target/installed
-	java -cp 'java/target/dependency/*' java/Consumer.java
+	$(java) java/Consumer.java
 
 java-pipeline: java/target/installed
-	java -cp 'java/target/dependency/*' java/Pipeline.java
+	$(java) java/Pipeline.java
 
 java-failover: java/target/installed
-	java -cp 'java/target/dependency/*' java/Failover.java
+	$(java) java/Failover.java
 
 python-producer python-consumer: python-%: python/.venv/installed
 	python/.venv/bin/python python/$*.py

@@ -2,18 +2,15 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from nodes import run
-
-T = TypeVar("T")
 
 
 class NotYet(Exception):
     """A step has failed, and may succeed when it is repeated."""
 
 
-def until(step: Callable[[], T]) -> T:
+def until[T](step: Callable[[], T]) -> T:
     deadline = time.monotonic() + run.WAIT_TIMEOUT
     while True:
         try:

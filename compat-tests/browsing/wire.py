@@ -72,7 +72,7 @@ class Client:
                 raise run.Failure(f"{name} is not created: {message}")
 
     def produce(self, topic: str, records: bytes, *, transactional_id: str | None = None, error: int = 0,
-                metadata_from: "Client | None" = None) -> None:
+                metadata_from: Client | None = None) -> None:
         """Sends the batch to partition 0, until it responds with `error`. A client that may not describe the topic needs
         `metadata_from`, to find the leader."""
         data = array([string(topic) + array([pack("i", 0) + blob(records)])])

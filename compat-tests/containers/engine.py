@@ -12,7 +12,6 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from hosts import PATIENCE_S, ROOT, SORDINI, Failure, attempt, holds, run
 
@@ -22,8 +21,6 @@ RUST_IMAGE = "rust:1-bookworm"
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 BASE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CONTROL_GROUP = "sordini-compat"
-
-T = TypeVar("T")
 
 
 def why_no_engine() -> str:
@@ -94,7 +91,7 @@ class Container:
     def __init__(self, *options: str, command: tuple[str, ...] = ()) -> None:
         self.id = docker("run", "-d", *options, IMAGE, *command).strip()
 
-    def serving(self) -> "Container":
+    def serving(self) -> Container:
         self.wait_for_log("Kafka Server started")
         return self
 
@@ -129,7 +126,7 @@ class Ended(Failure):
     """Waiting longer does not help."""
 
 
-def wait_for(step: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
+def wait_for[T](step: Callable[[], T], timeout_s: float = PATIENCE_S) -> T:
     deadline = time.monotonic() + timeout_s
     while True:
         try:

@@ -70,7 +70,7 @@ class Library:
     consume: Callable[[], None]
     new_sender: Callable[[], contextlib.AbstractContextManager[Sender]]
     # It yields the offsets and values of COMPACTED_TOPIC, from the first record on.
-    read_compacted: Callable[[], Generator[tuple[int, bytes], None, None]]
+    read_compacted: Callable[[], Generator[tuple[int, bytes]]]
     # The base class of the exceptions that a sender raises.
     error: type[Exception]
 

@@ -6,7 +6,7 @@ import threading
 import time
 import traceback
 from collections.abc import Coroutine, Generator, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # type: ignore[import-untyped]
 from aiokafka.errors import KafkaConnectionError, KafkaError  # type: ignore[import-untyped]
@@ -14,7 +14,6 @@ from aiokafka.errors import KafkaConnectionError, KafkaError  # type: ignore[imp
 import harness
 from harness import BOOTSTRAP, Application, Record, Sender, log
 
-T = TypeVar("T")
 loop = asyncio.new_event_loop()
 
 
@@ -107,7 +106,7 @@ async def consume() -> None:
                 harness.report(f"consumed {record.topic} {record.partition} {record.offset} {record.offset + 1}")
 
 
-def read_compacted() -> Generator[tuple[int, bytes], None, None]:
+def read_compacted() -> Generator[tuple[int, bytes]]:
     reader = wait(start(AIOKafkaConsumer, harness.COMPACTED_TOPIC, auto_offset_reset="earliest"))
     try:
         while True:
@@ -123,7 +122,7 @@ async def start(kind: type, *topics: str, **settings: object) -> Any:
     return client
 
 
-def wait(coroutine: Coroutine[Any, Any, T]) -> T:
+def wait[T](coroutine: Coroutine[Any, Any, T]) -> T:
     return asyncio.run_coroutine_threadsafe(coroutine, loop).result()
 
 

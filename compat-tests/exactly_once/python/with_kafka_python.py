@@ -80,7 +80,7 @@ def consume() -> None:
             log.warning("the member goes on after an error: %r", error)
 
 
-def read_compacted() -> Generator[tuple[int, bytes], None, None]:
+def read_compacted() -> Generator[tuple[int, bytes]]:
     with contextlib.closing(KafkaConsumer(**SETTINGS, auto_offset_reset="earliest")) as reader:
         # kafka-python can miss the metadata of a subscription without a group, and then waits five minutes for the next.
         reader.assign([TopicPartition(harness.COMPACTED_TOPIC, 0)])

@@ -190,7 +190,7 @@ def share(group: str) -> None:
             report(f"shared {record.partition()} {record.offset()}")
 
 
-def read_compacted() -> Generator[tuple[int, bytes], None, None]:
+def read_compacted() -> Generator[tuple[int, bytes]]:
     # The binding demands a group, although this consumer joins none.
     with contextlib.closing(Consumer(SETTINGS | {"group.id": "unused", "enable.auto.commit": False})) as reader:
         reader.assign([TopicPartition(harness.COMPACTED_TOPIC, 0, 0)])
