@@ -178,10 +178,10 @@ fn build(settings: &Settings, access: &Access) -> object_store::Result<Box<dyn C
             Box::new(builder.build()?)
         }};
     }
+    // Not every look-alike of S3 or GCS has the request that deletes many objects.
     Ok(match settings.kind {
-        Kind::Gcs => configured!(GoogleCloudStorageBuilder::new()),
+        Kind::Gcs => configured!(GoogleCloudStorageBuilder::new().with_disable_bulk_delete(true)),
         Kind::Azure => configured!(MicrosoftAzureBuilder::new()),
-        // Not every look-alike has the request that deletes many objects.
         _ => configured!(AmazonS3Builder::new().with_disable_bulk_delete(true)),
     })
 }
