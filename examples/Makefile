@@ -26,8 +26,9 @@ python-producer python-consumer: python-%: python/.venv/installed
 go-producer go-consumer: go-%:
 	go run -C go ./$*
 
+# KafkaJS 2.2.4 sets a harmless negative timeout, of which Node warns.
 node-producer node-consumer: node-%: node/node_modules/.package-lock.json
-	node node/$*.js
+	node --disable-warning=TimeoutNegativeWarning node/$*.js
 
 java/target/installed: java/pom.xml
 	rm -rf java/target
