@@ -11,7 +11,7 @@ import time
 import pytest
 
 RUNNER = """
-import sordini, sys, threading
+import select, sordini, sys, threading
 if sys.argv[1] == "starting":
     # The group coordinator waits for a second broker, so the start does not end.
     config = {"offsets.topic.replication.factor": 2}
@@ -21,6 +21,9 @@ else:
     if sys.argv[1] == "frozen":
         cluster.freeze(1)
 print(flush=True)
+# A SIGINT that arrives just before `input` blocks is handled only when the read returns.
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    pass
 assert input() == "success"
 """
 
