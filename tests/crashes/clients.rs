@@ -44,6 +44,13 @@ const SESSION_TIMEOUT_MS: i32 = 1500;
 /// transaction would always outlast its session.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// A member copies a few records of each fetch, and sends no heartbeat while it fetches. On a slow network, a large part of its backlog
+/// would take longer than its session.
+const MEMBER_FETCH_BYTES: i32 = 8 << 10;
+
+/// The default of `max.partition.fetch.bytes`.
+pub(crate) const FETCH_BYTES: i32 = 1 << 20;
+
 /// Which protocol a client of transactions speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Generation {
@@ -501,8 +508,8 @@ impl Copier<'_> {
             }
             let index = indexes[random.below(indexes.len())];
             let position = positions[&index];
-            let (records, next_offset) =
-                read_committed(&fetch(link, &(INPUT.to_owned(), index), position, 1)?);
+            let fetched = fetch(link, &(INPUT.to_owned(), index), position, 1, MEMBER_FETCH_BYTES)?;
+            let (records, next_offset) = read_committed(&fetched);
             let Some(mut next_offset) = next_offset.filter(|next| position < *next) else {
                 rest();
                 continue;
@@ -539,18 +546,20 @@ impl Copier<'_> {
     }
 }
 
-/// What is committed of a partition from this offset on, as much as the leader sends at once.
+/// What is committed of a partition from this offset on.
 pub(crate) fn fetch(
     link: &mut Link<'_>,
     place: &Place,
     offset: i64,
     isolation_level: i8,
+    max_bytes: i32,
 ) -> Result<PartitionData, Halt> {
     let leader = Wanted::Leader(place.clone());
     loop {
         let mut request = fetch_request(&place.0, place.1, offset)
             .with_isolation_level(isolation_level)
-            .with_max_wait_ms(0);
+            .with_max_wait_ms(0)
+            .with_max_bytes(max_bytes);
         // A leader of an earlier epoch may not have what others have committed meanwhile.
         request.topics[0].partitions[0].current_leader_epoch = link.leader_epoch(place);
         let mut answer = link.call(&leader, 12, &request)?;

@@ -12,7 +12,7 @@ use protocol::{
 
 use crate::{
     check::{Outcome, Place},
-    clients::fetch,
+    clients::{FETCH_BYTES, fetch},
     common::{produce_request, requests::Random},
     link::{Halt, Link, Shared, Wanted, rest},
     replicas::{Shown, checksum},
@@ -119,7 +119,7 @@ pub(crate) fn read_along(shared: &Shared, places: &[Place], seed: u64) -> Vec<Sh
     loop {
         let mut is_new = false;
         for (place, position) in places.iter().zip(&mut positions) {
-            let partition = match fetch(&mut link, place, *position, 0) {
+            let partition = match fetch(&mut link, place, *position, 0, FETCH_BYTES) {
                 Ok(partition) => partition,
                 Err(Halt::Stopped) => return all_shown,
                 Err(halt) => panic!("{halt:?} to who reads"),

@@ -82,7 +82,8 @@ fn read_partition(link: &mut Link<'_>, place: &Place) -> Reading {
         false => 0,
     };
     while position < last_stable_offset {
-        let partition = clients::fetch(link, place, position, 1).expect("records");
+        let partition =
+            clients::fetch(link, place, position, 1, clients::FETCH_BYTES).expect("records");
         let (shown, next_offset) = read_committed(&partition);
         records.extend(shown);
         // A follower that has just become the leader may not know yet that all is committed.
