@@ -104,7 +104,7 @@ spec:
       containers:
         - name: sordini
           # Replace this with the name under which you have pushed the image. The domain .invalid never resolves.
-          image: registry.invalid/sordini:0.4.0
+          image: registry.invalid/sordini:0.5.0
           env:
             - name: POD_NAME
               valueFrom:
