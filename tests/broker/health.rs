@@ -10,7 +10,10 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::{
-    common::{TestBroker, http::CONSOLE, nodes::store, ports::free_address, wait::until_ok},
+    common::{
+        CONTROLLER, TestBroker, http::CONSOLE, nodes::store, ports::free_address, roomy::roomy_dir,
+        wait::until_ok,
+    },
     console::until_shown,
     tools::run,
 };
@@ -19,8 +22,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
 
 #[test]
 fn the_command_says_what_the_overview_says() {
-    let first = TestBroker::start_with_controller(&[CONSOLE]);
-    let mut second = first.join(&[]);
+    let first = start(&[&CONTROLLER[..], &[CONSOLE]].concat());
+    let properties = first.properties_of_second();
+    let mut second = start(&Vec::from_iter(properties.iter().map(|(key, value)| (*key, &**value))));
     first.client().create_topic_replicated("orders", &[1, 2], &[("min.insync.replicas", "2")]);
     // The second broker serves no console.
     let (code, report) = health(second.address, "--wait");
@@ -41,7 +45,7 @@ fn the_command_says_what_the_overview_says() {
 
 #[test]
 fn a_refused_client_makes_the_cluster_unhealthy_unless_clients_are_ignored() {
-    let broker = TestBroker::start();
+    let broker = start(&[]);
     broker.client().create_topic("orders", 1);
     let address = broker.address;
     let typo = format!("configs -b {address} --topic orders --alter --add-config retention.ms=abc");
@@ -63,14 +67,14 @@ fn a_cluster_that_is_not_there_is_unknown_and_is_waited_for() {
     let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut errors = BufReader::new(waiting.stderr.take().unwrap()).lines();
     assert!(errors.next().unwrap().unwrap().starts_with("Waiting for up to 60000 ms."));
-    let _broker = TestBroker::start_with(&[("listeners", &format!("PLAINTEXT://{address}"))]);
+    let _broker = start(&[("listeners", &format!("PLAINTEXT://{address}"))]);
     assert!(waiting.wait().unwrap().success());
 }
 
 #[test]
 fn a_cluster_is_healthy_only_for_a_caller_who_may_see_all_of_it() {
     let keystore = store("server-all.pem");
-    let broker = TestBroker::start_with(&[
+    let broker = start(&[
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         (
@@ -109,6 +113,10 @@ fn a_cluster_is_healthy_only_for_a_caller_who_may_see_all_of_it() {
     until_reported(0, "The cluster is healthy");
     add("--deny-principal User:alice --group billing");
     until_reported(1, "This needs DESCRIBE on all groups.");
+}
+
+fn start(properties: &[(&str, &str)]) -> TestBroker {
+    TestBroker::start_in(roomy_dir(), properties)
 }
 
 /// The exit code and the JSON document.

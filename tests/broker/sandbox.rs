@@ -24,6 +24,7 @@ use crate::common::{
     Client,
     ports::free_address,
     roaming::{Bootstrap, Producer, Reader, are_in_sync},
+    roomy::roomy_dir,
     small_disk::SmallDisk,
     wait::until,
 };
@@ -335,7 +336,7 @@ impl Drop for Sandbox {
 
 /// Returns the exit code and all output. The sandbox must leave no file.
 fn run(words: &[&str]) -> (i32, String) {
-    let temporary = tempdir().unwrap();
+    let temporary = roomy_dir();
     let output = command(words, temporary.path()).output().unwrap();
     assert!(is_empty(temporary.path()));
     (

@@ -10,6 +10,7 @@ pub(crate) mod ports;
 pub(crate) mod quotas;
 pub(crate) mod requests;
 pub(crate) mod roaming;
+pub(crate) mod roomy;
 pub(crate) mod share;
 mod skip;
 pub(crate) mod small_disk;

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use tempfile::tempdir;
 
-use crate::common::{TestBroker, skip};
+use crate::common::{TestBroker, roomy::roomy_dir, skip};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
 const SERVERS: &str = "KAFKA_BOOTSTRAP_SERVERS";
@@ -90,7 +90,7 @@ fn only_commands_that_change_nothing_try_localhost() {
         "consume --topic orders --command-property group.id=g --timeout-ms 1",
         "share-consume --topic orders --timeout-ms 1",
     ];
-    let dir = tempdir().unwrap();
+    let dir = roomy_dir();
     let isolated = |script: &str| {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--net", "--pid", "--kill-child", "sh", "-ec", script]);
