@@ -573,7 +573,7 @@ pub(crate) fn read_committed(partition: &PartitionData) -> (Vec<(i64, String)>, 
     let mut shown = Vec::new();
     let mut next_offset = None;
     let records = partition.records.clone().unwrap_or_default();
-    for batch in Batch::split(records).expect("batches") {
+    for batch in Batch::whole(records).expect("batches") {
         let header = batch.header();
         next_offset = Some(header.next_offset());
         // Also before a marker: it may be all that is left of its transaction.

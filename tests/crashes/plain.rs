@@ -125,7 +125,7 @@ pub(crate) fn read_along(shared: &Shared, places: &[Place], seed: u64) -> Vec<Sh
                 Err(halt) => panic!("{halt:?} to who reads"),
             };
             let records = partition.records.unwrap_or_default();
-            for batch in Batch::split(records).expect("whole batches") {
+            for batch in Batch::whole(records).expect("batches") {
                 let header = batch.header();
                 if header.next_offset() <= *position {
                     continue;
