@@ -107,12 +107,6 @@ impl Broker {
         self.link().decisions()
     }
 
-    /// Whether this broker's lease has run out, so that other brokers may lead its partitions without its knowledge. See
-    /// [`replication::lease`].
-    pub(crate) fn may_be_replaced(&self) -> bool {
-        !self.link().is_alone() && self.contact().lease_end() <= clock::steady_now()
-    }
-
     /// Returns the group coordinator, which has the groups, their members and their offsets.
     pub(crate) fn groups(&self) -> &Arc<Runtime<GroupCoordinator>> {
         &self.services.groups

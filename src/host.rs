@@ -178,6 +178,12 @@ impl Host {
         !self.link.is_alone() && self.contact.is_lost(clock::steady_now())
     }
 
+    /// Whether this broker's lease has run out, so that other brokers may lead its partitions without its knowledge. See
+    /// [`replication::lease`].
+    pub(crate) fn may_be_replaced(&self) -> bool {
+        !self.link.is_alone() && self.contact.lease_end() <= clock::steady_now()
+    }
+
     pub(crate) fn partitions(&self) -> &Arc<Partitions> {
         &self.partitions
     }

@@ -26,7 +26,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::repeat_budget::{self, RepeatBudget};
-use crate::{broker::Broker, host::leader::Leader, process::lock, request::Context};
+use crate::{broker::Broker, process::lock, request::Context};
 
 /// The first version whose response has a top-level error code.
 const OWN_CODE: i16 = 2;
@@ -210,13 +210,8 @@ async fn fetch_current(
     group_id: &str,
     request: FetchOffsets,
 ) -> Result<OffsetFetchResponseGroup, ErrorCode> {
-    let groups = broker.groups();
-    if broker.may_be_replaced() {
-        let leader =
-            groups.leader_of(group_id).filter(Leader::is_local).ok_or(ErrorCode::NotCoordinator)?;
-        leader.confirm().await.or(Err(ErrorCode::NotCoordinator))?;
-    }
-    groups.call_group(group_id, request).await
+    broker.groups().confirm_leadership(group_id).await?;
+    broker.groups().call_group(group_id, request).await
 }
 
 /// Removes the repeated partitions for which the budget is used up, and returns their error responses.

@@ -173,6 +173,18 @@ impl<M: Machine> Runtime<M> {
         self.host.leader(self.topic, self.partition_of(key)?).ok()
     }
 
+    /// Fails if another broker may coordinate `key` by now. Without a lease, the partition's ISR must confirm that none does.
+    pub(crate) async fn confirm_leadership(&self, key: &str) -> Result<(), ErrorCode> {
+        // The lease comes first, because it resumes only with an image that names the current leader.
+        let may_be_replaced = self.host.may_be_replaced();
+        let leader =
+            self.leader_of(key).filter(Leader::is_local).ok_or(ErrorCode::NotCoordinator)?;
+        if may_be_replaced {
+            leader.confirm().await.or(Err(ErrorCode::NotCoordinator))?;
+        }
+        Ok(())
+    }
+
     /// The partition that owns `key`, a group id or a transactional id. `None` while the topic does not exist.
     pub(crate) fn partition_of(&self, key: &str) -> Option<i32> {
         let image = self.host.image();

@@ -61,6 +61,10 @@ impl Transactions {
             Err(ErrorCode::ConcurrentTransactions) if self.runtime.host().is_cut_off() => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
+            // A broker that was frozen or cut off may have a successor, whose newer state allows the request.
+            response if is_refusal(&response) => {
+                self.runtime.confirm_leadership(transactional_id).await.and(response)
+            }
             response => response,
         }
     }
@@ -87,5 +91,15 @@ impl Transactions {
             // The request is retried after a timeout too.
             let _ = tokio::time::timeout_at(deadline, completed).await;
         }
+    }
+}
+
+/// Whether the response costs the producer its transaction, or ends the producer.
+fn is_refusal(response: &Result<Response, ErrorCode>) -> bool {
+    use ErrorCode::{InvalidProducerIdMapping, InvalidTxnState, ProducerFenced};
+    match response {
+        Ok(Response::Missing(partitions)) => !partitions.is_empty(),
+        Ok(_) => false,
+        Err(code) => matches!(code, InvalidTxnState | ProducerFenced | InvalidProducerIdMapping),
     }
 }

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::FindCoordinatorRequest;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    InitProducerIdResponse, TransactionalId,
+    add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+};
 use protocol::{batch::BatchBuilder, error::ErrorCode};
 use simulator::{Link, now, pause, set_link};
 
@@ -15,7 +19,8 @@ use crate::{
     common::{
         batch, produce_request,
         roaming::Producer,
-        wait::{until, until_equal},
+        topic_name,
+        wait::{until, until_equal, until_ok},
     },
     node::{Roles, host},
     setup::PLAIN,
@@ -34,9 +39,15 @@ fn the_loss_of_the_controllers_alone_stops_no_writes() {
             Cluster::start_with(roles, 1, |_| vec!["broker.session.timeout.ms=9000".to_owned()]);
         create_topic(&cluster, &[1, 2], &[MIN_ISR]);
         let coordinator = create_group();
+        let fenced = init_producer(&[1, 2, 3]);
+        init_producer(&[1, 2, 3]);
         cluster.nodes[&3].terminate();
         check_acks_1();
         assert_eq!(fetch_offset(coordinator), Ok(1));
+        assert_eq!(
+            commit_transaction(transaction_coordinator(), &fenced),
+            Err(ErrorCode::ProducerFenced)
+        );
     });
 }
 
@@ -93,6 +104,23 @@ fn a_coordinator_that_is_cut_off_returns_no_offsets() {
     });
 }
 
+/// In transaction version 2 the partitions' leaders begin a transaction. They can find the new coordinator before the producer does.
+#[test]
+fn a_coordinator_that_is_cut_off_does_not_refuse_what_its_successor_knows() {
+    simulate(|| {
+        let cluster = Cluster::start(THREE);
+        create_topic(&cluster, &[1, 2, 3], &[MIN_ISR]);
+        let first = init_producer(&[1, 2, 3]);
+        let old = transaction_coordinator();
+        cut_off(old);
+        until(|| others(old).into_iter().any(|id| add_partition(id, &first, false).is_ok()));
+        assert_eq!(commit_transaction(old, &first), Err(ErrorCode::NotCoordinator));
+        assert_eq!(add_partition(old, &first, true), Err(ErrorCode::NotCoordinator));
+        let second = init_producer(&others(old));
+        assert_eq!(add_partition(old, &second, false), Err(ErrorCode::NotCoordinator));
+    });
+}
+
 fn cut_off(id: i32) {
     for other in others(id) {
         set_link(host(id), host(other), Link::Cut);
@@ -118,6 +146,67 @@ fn commits(id: i32, offset: i64) -> bool {
 
 pub(super) fn fetch_offset(id: i32) -> Result<i64, ErrorCode> {
     fetched(&connect(id).call(7, &fetch_request("g")))
+}
+
+fn transactional_id() -> TransactionalId {
+    TransactionalId("x".into())
+}
+
+fn transaction_coordinator() -> i32 {
+    let request = FindCoordinatorRequest::default().with_key(transactional_id().0).with_key_type(1);
+    until_ok(|| {
+        let response = connect(1).call(3, &request);
+        outcome(response.error_code).map(|()| response.node_id.0)
+    })
+}
+
+/// Returns when one of these nodes has given the transactional id its next epoch.
+fn init_producer(ids: &[i32]) -> InitProducerIdResponse {
+    // The first search creates the coordinators' topic.
+    transaction_coordinator();
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(Some(transactional_id()))
+        .with_transaction_timeout_ms(60_000);
+    let mut ids = ids.iter().cycle();
+    until_ok(|| {
+        let response = connect(*ids.next().unwrap()).call(4, &request);
+        outcome(response.error_code).map(|()| response)
+    })
+}
+
+/// Sends the request by which the leader of `t-0` adds it to the transaction, or verifies that it was added.
+fn add_partition(
+    id: i32,
+    producer: &InitProducerIdResponse,
+    verify_only: bool,
+) -> Result<(), ErrorCode> {
+    let topic =
+        AddPartitionsToTxnTopic::default().with_name(topic_name("t")).with_partitions(vec![0]);
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(transactional_id())
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_verify_only(verify_only)
+        .with_topics(vec![topic]);
+    let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    let response = connect(id).call(5, &request);
+    outcome(
+        response.results_by_transaction[0].topic_results[0].results_by_partition[0]
+            .partition_error_code,
+    )
+}
+
+fn commit_transaction(id: i32, producer: &InitProducerIdResponse) -> Result<(), ErrorCode> {
+    let request = EndTxnRequest::default()
+        .with_transactional_id(transactional_id())
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_committed(true);
+    outcome(connect(id).call(5, &request).error_code)
+}
+
+fn outcome(code: i16) -> Result<(), ErrorCode> {
+    ErrorCode::try_from_code(code).map_or(Ok(()), Err)
 }
 
 /// Returns when all replicas of `t-0` have a record.
