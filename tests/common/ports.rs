@@ -1,10 +1,13 @@
 //! Ports for servers that a test starts later, or restarts.
 
 use std::{
-    net::{IpAddr, SocketAddr, TcpListener},
+    io,
+    net::{IpAddr, SocketAddr},
     ops::Range,
     sync::atomic::{AtomicU32, Ordering::Relaxed},
 };
+
+use tokio::net::TcpSocket;
 
 /// Below the ephemeral ports. The system gives those to any listener on port 0 and to any client, also while a server is down.
 const PORTS: Range<u32> = 10_000..20_000;
@@ -16,8 +19,16 @@ pub(crate) fn free_address(host: impl Into<IpAddr>) -> SocketAddr {
     let (host, first) = (host.into(), std::process::id().wrapping_mul(3_823));
     let bound = PORTS.into_iter().find_map(|_| {
         let offset = first.wrapping_add(TRIED.fetch_add(1, Relaxed)) % (PORTS.end - PORTS.start);
-        TcpListener::bind((host, u16::try_from(PORTS.start + offset).ok()?)).ok()
+        let address = SocketAddr::new(host, u16::try_from(PORTS.start + offset).ok()?);
+        try_bind(address).is_ok().then_some(address)
     });
-    let listener = bound.expect("a free port");
-    listener.local_addr().expect("its address")
+    bound.expect("a free port")
+}
+
+/// The socket does not listen. A child that another thread forks meanwhile has a copy of it until its exec, and would accept the
+/// server's first client and then reset it.
+fn try_bind(address: SocketAddr) -> io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
