@@ -133,18 +133,18 @@ impl Client {
         loop {
             let node = self.coordinator(group).await?;
             let response = self.at_for(node, newest, request, timeout).await?;
-            let moves = matches!(
-                ErrorCode::try_from_code(code(&response)),
-                Some(
-                    ErrorCode::NotCoordinator
-                        | ErrorCode::CoordinatorNotAvailable
-                        | ErrorCode::CoordinatorLoadInProgress
-                )
-            );
-            if !moves || !self.pause().await {
+            if !self.waits_for_coordinator(code(&response)).await {
                 return Ok(response);
             }
         }
+    }
+
+    /// Whether to send a request again after this error code. It pauses first, so that the coordinator can move or load.
+    pub(super) async fn waits_for_coordinator(&self, code: i16) -> bool {
+        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+        let code = ErrorCode::try_from_code(code);
+        matches!(code, Some(NotCoordinator | CoordinatorNotAvailable | CoordinatorLoadInProgress))
+            && self.pause().await
     }
 
     /// Groups in these states and of these types; empty means all. Each broker knows those it coordinates.

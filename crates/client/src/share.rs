@@ -45,16 +45,21 @@ impl Client {
         &mut self,
         id: &str,
     ) -> Result<BTreeMap<Partition, Progress>, Error> {
-        let coordinator = self.coordinator(id).await?;
         let timeout = self.request_timeout();
         let group = DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group_id(id))
             .with_topics(None);
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-        let peer = self.peer(coordinator).await?;
-        let version = peer.version::<Newest<DescribeShareGroupOffsetsRequest>>(i16::MAX)?;
-        let response = peer.call(version, &Newest(request), timeout).await?;
-        let group = response.groups.into_iter().next().ok_or(no_response())?;
+        let request = Newest(DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]));
+        let group = loop {
+            let coordinator = self.coordinator(id).await?;
+            let peer = self.peer(coordinator).await?;
+            let version = peer.version::<Newest<DescribeShareGroupOffsetsRequest>>(i16::MAX)?;
+            let response = peer.call(version, &request, timeout).await?;
+            let group = response.groups.into_iter().next().ok_or(no_response())?;
+            if !self.waits_for_coordinator(group.error_code).await {
+                break group;
+            }
+        };
         refused(group.error_code, group.error_message.as_ref())?;
         let known = |number: i64| (0 <= number).then_some(number);
         let mut progress = BTreeMap::new();

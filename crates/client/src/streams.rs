@@ -6,16 +6,21 @@ use crate::{Client, Error, groups::no_response, refused};
 
 impl Client {
     pub async fn describe_streams_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
-        let coordinator = self.coordinator(id).await?;
         let timeout = self.request_timeout();
         let request = StreamsGroupDescribeRequest {
             group_ids: vec![id.to_owned().into()],
             ..StreamsGroupDescribeRequest::default()
         };
-        let peer = self.peer(coordinator).await?;
-        let version = peer.version::<StreamsGroupDescribeRequest>(i16::MAX)?;
-        let groups = peer.call(version, &request, timeout).await?.groups;
-        let group = groups.into_iter().next().ok_or(no_response())?;
+        let group = loop {
+            let coordinator = self.coordinator(id).await?;
+            let peer = self.peer(coordinator).await?;
+            let version = peer.version::<StreamsGroupDescribeRequest>(i16::MAX)?;
+            let groups = peer.call(version, &request, timeout).await?.groups;
+            let group = groups.into_iter().next().ok_or(no_response())?;
+            if !self.waits_for_coordinator(group.error_code).await {
+                break group;
+            }
+        };
         refused(group.error_code, group.error_message.as_ref())?;
         Ok(group)
     }
