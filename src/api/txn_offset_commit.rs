@@ -12,10 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use coordinator::{
-    Producer,
-    group::request::{ClientRequest, TypedRequest},
-};
+use coordinator::Producer;
 use protocol::{
     error::ErrorCode,
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse},
@@ -94,11 +91,8 @@ async fn commit(
     } else {
         VerificationGuard::Unverified
     };
-    let request = ctx.sent(req).request();
-    let groups = broker.groups();
-    let response = groups.call_in_transaction(index, request, standing).await?;
-    <ClientRequest<TxnOffsetCommitRequest> as TypedRequest>::response(response)
-        .ok_or(ErrorCode::UnknownServerError)
+    let group_id = req.group_id.clone();
+    broker.groups().call_group_in_transaction(&group_id, ctx.sent(req), standing).await
 }
 
 /// Verifies that the partition that holds the group is part of the transaction.

@@ -2,10 +2,16 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    InitProducerIdResponse, TransactionalId,
-    add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+use kafka_protocol::{
+    messages::{
+        AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest,
+        FindCoordinatorRequest, GroupId, HeartbeatRequest, InitProducerIdRequest,
+        InitProducerIdResponse, JoinGroupRequest, TransactionalId, TxnOffsetCommitRequest,
+        add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+        join_group_request::JoinGroupRequestProtocol,
+        txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
+    },
+    protocol::StrBytes,
 };
 use protocol::{batch::BatchBuilder, error::ErrorCode};
 use simulator::{Link, now, pause, set_link};
@@ -29,6 +35,10 @@ use crate::{
 /// The default of `broker.session.timeout.ms`. No lease lasts longer.
 const SESSION: Duration = Duration::from_secs(9);
 const MIN_ISR: (&str, &str) = ("min.insync.replicas", "2");
+/// The instance id of the static member.
+const INSTANCE: &str = "instance";
+/// The member epoch with which a static member leaves for a restart.
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 #[test]
 fn the_loss_of_the_controllers_alone_stops_no_writes() {
@@ -41,9 +51,14 @@ fn the_loss_of_the_controllers_alone_stops_no_writes() {
         let coordinator = create_group();
         let fenced = init_producer(&[1, 2, 3]);
         init_producer(&[1, 2, 3]);
+        heartbeat_as_consumer(coordinator, "first", 0).unwrap();
         cluster.nodes[&3].terminate();
         check_acks_1();
         assert_eq!(fetch_offset(coordinator), Ok(1));
+        assert_eq!(
+            heartbeat_as_consumer(coordinator, "second", 0),
+            Err(ErrorCode::UnreleasedInstanceId)
+        );
         assert_eq!(
             commit_transaction(transaction_coordinator(), &fenced),
             Err(ErrorCode::ProducerFenced)
@@ -121,6 +136,35 @@ fn a_coordinator_that_is_cut_off_does_not_refuse_what_its_successor_knows() {
     });
 }
 
+/// A static member gets a new member id with each restart. FENCED_INSTANCE_ID would be fatal to it.
+#[test]
+fn a_coordinator_that_is_cut_off_does_not_fence_a_member_of_its_successor() {
+    simulate(|| {
+        // The old coordinator could not verify a transaction, and would never look at the member.
+        let unverified = |_| vec!["transaction.partition.verification.enable=false".to_owned()];
+        let _cluster = Cluster::start_with(THREE, 1, unverified);
+        let old = create_group();
+        join_as_classic_member(old).unwrap();
+        cut_off(old);
+        let restarted = at_any(&others(old), join_as_classic_member);
+        assert_eq!(heartbeat_as_classic_member(old, &restarted), Err(ErrorCode::NotCoordinator));
+        assert_eq!(commit_in_transaction(old, &restarted), Err(ErrorCode::NotCoordinator));
+    });
+}
+
+/// UNRELEASED_INSTANCE_ID would be fatal to the restarted member.
+#[test]
+fn a_coordinator_that_is_cut_off_does_not_reserve_an_instance_id_that_was_released() {
+    simulate(|| {
+        let _cluster = Cluster::start(THREE);
+        let old = create_group();
+        heartbeat_as_consumer(old, "first", 0).unwrap();
+        cut_off(old);
+        at_any(&others(old), |id| heartbeat_as_consumer(id, "first", STATIC_LEAVE_EPOCH));
+        assert_eq!(heartbeat_as_consumer(old, "second", 0), Err(ErrorCode::NotCoordinator));
+    });
+}
+
 fn cut_off(id: i32) {
     for other in others(id) {
         set_link(host(id), host(other), Link::Cut);
@@ -148,6 +192,54 @@ pub(super) fn fetch_offset(id: i32) -> Result<i64, ErrorCode> {
     fetched(&connect(id).call(7, &fetch_request("g")))
 }
 
+/// Returns the new member id.
+fn join_as_classic_member(id: i32) -> Result<StrBytes, ErrorCode> {
+    let request = JoinGroupRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_group_instance_id(Some(INSTANCE.into()))
+        .with_session_timeout_ms(45_000)
+        .with_rebalance_timeout_ms(45_000)
+        .with_protocol_type("simulation".into())
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("range".into())]);
+    let response = connect(id).call(7, &request);
+    outcome(response.error_code).map(|()| response.member_id)
+}
+
+fn heartbeat_as_classic_member(id: i32, member_id: &StrBytes) -> Result<(), ErrorCode> {
+    let request = HeartbeatRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_group_instance_id(Some(INSTANCE.into()))
+        .with_member_id(member_id.clone())
+        .with_generation_id(1);
+    outcome(connect(id).call(4, &request).error_code)
+}
+
+fn commit_in_transaction(id: i32, member_id: &StrBytes) -> Result<(), ErrorCode> {
+    let topic = TxnOffsetCommitRequestTopic::default()
+        .with_name(topic_name(PLAIN))
+        .with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
+    let request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(transactional_id())
+        .with_group_id(GroupId("g".into()))
+        .with_group_instance_id(Some(INSTANCE.into()))
+        .with_member_id(member_id.clone())
+        .with_generation_id(1)
+        .with_topics(vec![topic]);
+    outcome(connect(id).call(3, &request).topics[0].partitions[0].error_code)
+}
+
+fn heartbeat_as_consumer(id: i32, member_id: &'static str, epoch: i32) -> Result<(), ErrorCode> {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_instance_id(Some(INSTANCE.into()))
+        .with_member_id(member_id.into())
+        .with_member_epoch(epoch)
+        .with_rebalance_timeout_ms(45_000)
+        .with_subscribed_topic_names(Some(vec![topic_name(PLAIN)]))
+        .with_topic_partitions(Some(Vec::new()));
+    outcome(connect(id).call(1, &request).error_code)
+}
+
 fn transactional_id() -> TransactionalId {
     TransactionalId("x".into())
 }
@@ -167,11 +259,16 @@ fn init_producer(ids: &[i32]) -> InitProducerIdResponse {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(transactional_id()))
         .with_transaction_timeout_ms(60_000);
-    let mut ids = ids.iter().cycle();
-    until_ok(|| {
-        let response = connect(*ids.next().unwrap()).call(4, &request);
+    at_any(ids, |id| {
+        let response = connect(id).call(4, &request);
         outcome(response.error_code).map(|()| response)
     })
+}
+
+/// Tries these nodes in turn, until one of them is the coordinator.
+fn at_any<T>(ids: &[i32], call: impl Fn(i32) -> Result<T, ErrorCode>) -> T {
+    let mut ids = ids.iter().cycle();
+    until_ok(|| call(*ids.next().unwrap()))
 }
 
 /// Sends the request by which the leader of `t-0` adds it to the transaction, or verifies that it was added.
