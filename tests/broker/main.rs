@@ -46,6 +46,7 @@ mod nearest;
 mod odd_requests;
 mod produce_fetch;
 mod production;
+mod proxy;
 mod public_paths;
 mod quorum;
 mod quotas;

@@ -1,13 +1,11 @@
 //! A cluster in which a broker runs Apache Kafka. Broker 2 plays that part: behind a proxy, it does not tell that it is sordini.
 
 use std::{
-    io::{self, Read, Write},
-    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    thread,
 };
 
 use protocol::api::ApiKey;
@@ -20,10 +18,11 @@ use super::{
 };
 use crate::{
     common::{
-        TestBroker, batch, framed,
+        TestBroker, batch,
         http::CONSOLE,
         roaming::{Bootstrap, Transactions},
     },
+    proxy::{self, has_key},
     registry::security::{AUTHORIZER, SASL},
 };
 
@@ -36,33 +35,12 @@ const SETTINGS: [(&str, &str); 5] = [
 ];
 
 /// Counts the requests that Apache Kafka would not know.
-fn proxy(listener: TcpListener, broker: SocketAddr, unknown: Arc<AtomicUsize>) {
-    let forward = move |mut client: TcpStream| -> io::Result<()> {
-        let mut server = TcpStream::connect(broker)?;
-        let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
-        thread::spawn(move || (io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both)));
-        loop {
-            let mut size = [0; 4];
-            client.read_exact(&mut size)?;
-            let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-            client.read_exact(&mut frame)?;
-            let is = |key: ApiKey| frame.starts_with(&(key as i16).to_be_bytes());
-            unknown.fetch_add(is(ApiKey::Console).into(), Relaxed);
-            // The name of the client's software comes after its client id.
-            if let Some(at) = frame
-                .windows(7)
-                .rposition(|it| it == b"sordini")
-                .filter(|_| is(ApiKey::ApiVersions))
-            {
-                frame[at..at + 7].copy_from_slice(b"another");
-            }
-            server.write_all(&framed(&frame))?;
-        }
-    };
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let forward = forward.clone();
-            thread::spawn(move || forward(client));
+fn disguise(listener: TcpListener, broker: SocketAddr, unknown: Arc<AtomicUsize>) {
+    proxy::start(listener, broker, move |request| {
+        unknown.fetch_add(has_key(request, ApiKey::Console).into(), Relaxed);
+        // The name of the client's software comes after its client id.
+        if has_key(request, ApiKey::ApiVersions) {
+            proxy::replace(request, b"sordini", b"another");
         }
     });
 }
@@ -80,7 +58,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
     let own = [("advertised.listeners", &*advertised), protocols];
     let second = first.join(&[&SASL[..], &SETTINGS, &own].concat());
     let unknown = Arc::default();
-    proxy(listener, second.address, Arc::clone(&unknown));
+    disguise(listener, second.address, Arc::clone(&unknown));
     for topic in ["orders", "payments", "__consumer_offsets"] {
         first.client().create_topic_on(topic, &[2]);
     }
