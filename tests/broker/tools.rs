@@ -17,6 +17,7 @@
 //! ID and HMAC are those of the delegation token that was printed last, in commands and files too. Other ids and ports that differ from run to run are shown as letters. While a command goes on beside it, another is run until it
 //! prints what is expected: what the first one does takes its time.
 
+mod coordinators;
 mod environment;
 mod input;
 mod json;
