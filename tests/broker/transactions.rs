@@ -612,7 +612,6 @@ fn a_partition_whose_transaction_nobody_will_end_is_counted() {
     assert_eq!(late(), 0.0);
 }
 
-/// Comparing each with each takes minutes.
 #[test]
 fn an_idle_producer_expires_at_the_next_check_unless_its_transaction_is_open() {
     let expiration =
@@ -636,6 +635,7 @@ fn an_idle_producer_expires_at_the_next_check_unless_its_transaction_is_open() {
     });
 }
 
+/// Comparing each with each takes minutes.
 #[test]
 fn a_great_many_markers_are_refused_in_no_time() {
     const COUNT: i32 = 50_000;
