@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use nix::sys::resource::{Resource, setrlimit};
 use simulator::Process;
 use sordini::Config;
 use tokio::sync::Notify;
@@ -34,6 +35,12 @@ pub(crate) struct Roles {
 pub(crate) enum Site {
     East = 0,
     West = 20,
+}
+
+/// Gives the simulation the same limit of open files on each machine, because a node sizes its cache of open files and its number of
+/// connections by that limit. With this one, a node accepts 448 connections.
+pub(crate) fn limit_open_files() {
+    setrlimit(Resource::RLIMIT_NOFILE, 1024, 1024).unwrap();
 }
 
 pub(crate) fn host(id: i32) -> Ipv4Addr {

@@ -10,7 +10,7 @@ use std::{
 
 use nix::sys::resource::{Resource, setrlimit};
 
-use crate::{faults::FAULTS, mirrors, trace, world};
+use crate::{faults::FAULTS, mirrors, node, trace, world};
 
 /// The name of the test that calls [`run_here`].
 const TEST: &str = "one_seed";
@@ -65,8 +65,7 @@ pub(crate) fn run_here(kind: Kind, seed: u64, faults: &str) -> ! {
             || names.iter().all(|it| it.strip_prefix('-').is_some_and(|it| it != fault.name))
     }));
     setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX).unwrap();
-    // A node sizes its cache of open files by this, so it must be the same on each machine.
-    setrlimit(Resource::RLIMIT_NOFILE, 1024, 1024).unwrap();
+    node::limit_open_files();
     simulator::run(seed, move || {
         trace::print_logs();
         let counts = match kind {

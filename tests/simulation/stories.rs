@@ -27,7 +27,10 @@ use std::{
 use metrics_exporter_prometheus::PrometheusBuilder;
 use simulator::{Process, now};
 
-use crate::{common::wait::until_ok, node::host};
+use crate::{
+    common::wait::until_ok,
+    node::{host, limit_open_files},
+};
 
 static LINES: Mutex<Vec<(Ipv4Addr, String)>> = Mutex::new(Vec::new());
 
@@ -52,6 +55,7 @@ fn simulate(body: fn()) {
     // The first recorder calibrates a timer: it spins until the clock has advanced, which the simulated clock would never do.
     PrometheusBuilder::new().build_recorder();
     simulator::test(move || {
+        limit_open_files();
         let lines = tracing_subscriber::fmt().with_ansi(false).without_time();
         lines.with_env_filter("info,openraft=off").with_writer(|| Log).init();
         body();

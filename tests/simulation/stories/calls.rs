@@ -1,6 +1,6 @@
 //! The calls between brokers, on a network with delays and firewalls.
 
-use std::{thread, time::Duration};
+use std::{collections::BTreeMap, thread, time::Duration};
 
 use simulator::{Link, connects, now, pause, set_firewall, set_link};
 
@@ -12,8 +12,8 @@ use super::{
 use crate::{
     common::{
         quotas::limit,
-        roaming::{Reader, Transactions, leader},
-        wait::until_equal,
+        roaming::{Reader, Transactions, Wanted, leader},
+        wait::{until_equal, until_ok},
     },
     disk::Health,
     node::{Roles, host},
@@ -28,8 +28,21 @@ const ONE_COORDINATOR: [&str; 2] =
 #[test]
 fn a_warm_cluster_opens_no_connection_for_500_transactional_producers() {
     simulate(|| {
-        let cluster = start(THREE, &[]);
-        let mut producers = producers(&cluster, 500);
+        // No node accepts 500 connections, so each has a topic and a third of the transactions.
+        let cluster = start(THREE, &["transaction.state.log.num.partitions=3"]);
+        let topics = BTreeMap::from([(1, "one"), (2, "two"), (3, "three")]);
+        for (&id, &topic) in &topics {
+            connect(1).create_topic_replicated(topic, &[id], &[]);
+            until_equal(|| leader(&mut connect(id), topic), Some(id));
+        }
+        let begin = |number| {
+            let id: &str = format!("producer-{number}").leak();
+            let find = || Wanted::Transactions(id).ask(&mut connect(1));
+            let coordinator = until_ok(|| find().ok_or("no coordinator"));
+            // The topic is on another node, so that each transaction needs calls between two.
+            Transactions::begin(&cluster.bootstrap(), id, topics[&(coordinator % 3 + 1)])
+        };
+        let mut producers = Vec::from_iter((0..500).map(begin));
         run_at_once(&mut producers, 1);
         let warm = connections();
         assert!(warm < 100, "{warm} connections");
