@@ -48,7 +48,7 @@ Exit codes:
 
 Configuration: server.properties as Apache Kafka reads it, then KAFKA_* variables as its image maps them \
 (KAFKA_LOG_DIRS is log.dirs), then --override. With none of them a single node starts on port 9092 with its data in \
-./data. SORDINI_LOG or RUST_LOG sets what is logged (info, debug, sordini=debug, ...); `sordini configs --broker-logger ID` \
+./data. SORDINI_LOG or RUST_LOG sets what is logged (info, debug, sordini::server=debug, ...); `sordini configs --broker-logger ID` \
 shows and changes it while the broker runs.";
 
 const MALFORMED_OVERRIDE: &str = "\

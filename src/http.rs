@@ -36,8 +36,6 @@ use tokio::{
 
 use crate::{metrics::Metrics, process::log_throttle::LogThrottle};
 
-const LOG: &str = "sordini::metrics::endpoint";
-
 /// The addresses of Kafka clients that have connected here.
 static MISTAKES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
@@ -143,7 +141,7 @@ impl Endpoint {
                     return (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port()));
                 }
                 Err(err) => {
-                    tracing::warn!(target: LOG, %err, "cannot accept an HTTP connection");
+                    tracing::warn!(%err, "cannot accept an HTTP connection");
                     // Most likely no descriptor is free; the next attempt would fail as fast.
                     sleep(Duration::from_millis(100)).await;
                 }
@@ -200,7 +198,6 @@ async fn serve(
     socket.peek(&mut first).await?;
     if first == [0] && MISTAKES.should_log(&address.ip().to_string()) {
         tracing::info!(
-            target: LOG,
             peer = %address,
             port = socket.local_addr()?.port(),
             "a Kafka client has reached a port for HTTP by mistake: check its bootstrap servers, and advertised.listeners"

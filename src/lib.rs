@@ -33,11 +33,9 @@ mod host;
 mod http;
 mod node;
 mod process;
-mod released;
 mod request;
 mod server;
 mod services;
-#[doc(hidden)]
 pub mod version;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
@@ -54,7 +52,6 @@ mod internal {
     pub(crate) mod metrics;
 }
 
-#[doc(hidden)]
 pub use self::process::{paths, systemd};
 pub use self::{
     config::Config,
@@ -70,11 +67,9 @@ pub mod config {
         Entry, Error, FirstTopic, Groups, HttpListener, IgnoredValue, Key, Kind, Layer, Listener,
         MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows,
         RegistryConfig, ReplicaFetchConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source,
-        Sources, StateTopic, StreamsGroupConfig, StreamsGroups, Synonym, Transactions, Update,
-        Users, Value, Voter, is_throttled, java_property,
+        Sources, StreamsGroupConfig, StreamsGroups, Synonym, Transactions, Update, Users, Value,
+        Voter, is_throttled, java_property,
     };
-
-    pub use crate::released::config::*;
 }
 
 #[cfg(feature = "jemalloc")]

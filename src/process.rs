@@ -6,11 +6,9 @@ pub mod descriptors;
 pub(crate) mod log_throttle;
 pub mod logging;
 pub mod memory;
-#[doc(hidden)]
 pub mod paths;
 pub(crate) mod peak;
 pub mod resident;
-#[doc(hidden)]
 pub mod systemd;
 pub mod workers;
 

@@ -258,8 +258,8 @@ fn every_module_that_logs_has_a_logger() {
     let text = read(&root().join(list));
     let listed = text.lines().filter_map(|line| line.trim().strip_prefix('"'));
     let mut listed: Vec<&str> = listed.filter_map(|line| line.strip_suffix("\",")).collect();
-    // Another crate, and a name that clients may set although the authorizer's log goes by Apache Kafka's.
-    listed.retain(|module| !["openraft", "sordini::rights::audit"].contains(module));
+    // Its sources are not in the workspace.
+    listed.retain(|module| *module != "openraft");
     assert_eq!(listed, modules, "{list} should list the second");
 }
 
@@ -374,10 +374,7 @@ fn a_crate_without_doc_tests_has_no_example_in_rust() {
 fn the_console_escapes_all_text() {
     for path in sources("crates/console/src") {
         let text = code(&path);
-        // `render_to` writes into a template's buffer directly.
-        for word in ["PreEscaped", "render_to"] {
-            assert!(!text.contains(word), "{} uses {word}", name(&path));
-        }
+        assert!(!text.contains("already_escaped"), "{} bypasses the escaping", name(&path));
     }
 }
 

@@ -1,6 +1,4 @@
 //! Kafka's APIs by number, and the [`versions`] in which they are served.
-//!
-//! This module is not promised to other programs, so a new API is a new row. They use the frozen [`crate::ApiKey`].
 
 pub mod versions;
 

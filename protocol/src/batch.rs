@@ -34,14 +34,12 @@ use std::io::{self, Write};
 use bytes::{Bytes, BytesMut};
 
 use self::header::{CODEC_MASK, LOG_APPEND_TIME, MAGIC, MESSAGE_LENGTH_MIN, PREFIX_SIZE};
-#[doc(hidden)]
 pub use self::scanner::{BatchScanner, ScannedRecord};
 pub use self::{
     builder::BatchBuilder,
     error::BatchError,
     header::{BatchHeader, HEADER_SIZE, TimestampType, sequence_after},
 };
-pub use crate::released::batch::*;
 use crate::{
     compression::{self, Compression, DecompressError},
     memory,
@@ -230,7 +228,6 @@ impl Batch {
     }
 
     /// Calls `each` for every record, with only one record in memory at a time. Stops at the first error.
-    #[doc(hidden)]
     pub fn for_each_record(
         &self,
         limit: usize,

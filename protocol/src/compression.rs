@@ -22,7 +22,6 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 
 use crate::memory;
-pub use crate::released::compression::*;
 
 /// The compression of a batch's records. The number is the codec's id in the batch's attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -7,8 +7,6 @@ use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-pub use crate::released::frame::*;
-
 const PREFIX_SIZE: usize = 4;
 
 /// The initial capacity, in bytes, of the buffer for an outgoing frame. Most frames never outgrow it.
@@ -31,7 +29,6 @@ const GROWTH_MAX: usize = 1 << 20;
 const SMALL_FRAMES_MAX: u8 = 64;
 
 /// The end of the error message for a peer whose first bytes are a header of the PROXY protocol.
-#[doc(hidden)]
 pub const PROXY_PROTOCOL: &str =
     "the PROXY protocol, which brokers do not speak: turn it off in the load balancer";
 
@@ -118,13 +115,11 @@ impl FrameBuffer {
     }
 
     /// Frees the buffer, and keeps only the bytes that have arrived.
-    #[doc(hidden)]
     pub fn shrink(&mut self) {
         *self = FrameBuffer { bytes: self.arrived().into(), ..FrameBuffer::default() };
     }
 
     /// Allocates a fixed buffer for frames of up to `size` bytes. The caller must reserve again for a larger frame.
-    #[doc(hidden)]
     pub fn reserve(&mut self, size: usize) {
         // The extra space is for the small frames that a read may bring before this frame, and for the start of the next frame.
         let capacity = size + 2 * (PREFIX_SIZE + READ_AHEAD_MAX);
@@ -136,13 +131,11 @@ impl FrameBuffer {
     }
 
     /// Returns the size that was passed to [`Self::reserve`], or 0 if the buffer has shrunk since.
-    #[doc(hidden)]
     pub fn reserved(&self) -> usize {
         self.reserved
     }
 
     /// Returns the bytes that have arrived after the prefix of the next frame.
-    #[doc(hidden)]
     pub fn frame_so_far(&self) -> &[u8] {
         self.bytes.get(PREFIX_SIZE..).unwrap_or_default()
     }
@@ -156,7 +149,6 @@ impl FrameBuffer {
     }
 
     /// Like [`Self::room`], but keeps the first read small. Many connections to a server send one small request and are then idle.
-    #[doc(hidden)]
     pub fn frugal_room(&mut self) -> impl BufMut {
         let is_first = self.largest_frame == 0 && self.is_empty();
         self.room_with(if is_first { FIRST_READ_SIZE } else { READ_AHEAD_MIN })

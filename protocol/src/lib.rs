@@ -3,24 +3,19 @@
 //! Nothing here opens a socket or a file, reads a clock, spawns or locks. All input is validated before it is trusted. Invalid input causes
 //! an error: never a panic, and never an allocation that is larger than the input justifies.
 
-#[doc(hidden)]
 pub mod address;
-#[doc(hidden)]
 pub mod api;
 pub mod batch;
 pub mod between_brokers;
 pub mod codec;
 pub mod compression;
 pub mod error;
-#[doc(hidden)]
 pub mod extensions;
 pub mod fetch;
 pub mod frame;
 pub mod json;
 pub mod kraft;
-#[doc(hidden)]
 pub mod memory;
-#[doc(hidden)]
 pub mod message;
 pub mod messages;
 pub mod partitioner;
@@ -28,7 +23,6 @@ pub mod principal;
 pub mod program;
 pub mod record;
 pub mod records;
-mod released;
 pub mod request;
 pub mod response;
 pub mod schema;
@@ -42,5 +36,3 @@ mod by_topic_id;
 mod shape;
 mod varint;
 mod walk;
-
-pub use released::root::*;

@@ -49,7 +49,6 @@ pub trait Message {
 }
 
 /// A request of the codec whose response has a newer version than the codec knows.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Newest<R>(pub R);
 

@@ -316,7 +316,7 @@ mod tests {
             if version >= 3 {
                 ours.generation_id_or_member_epoch = 2;
                 ours.member_id = "me".into();
-                theirs = theirs.with_generation_id(2).with_member_id("me".into());
+                theirs = theirs.with_generation_id_or_member_epoch(2).with_member_id("me".into());
             }
             let mut body = BytesMut::new();
             theirs.encode(&mut body, version.min(5)).expect("the codec writes it");

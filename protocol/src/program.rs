@@ -78,7 +78,6 @@ pub fn tell(response: &mut ApiVersionsResponse, part: Option<Part>) {
 }
 
 /// Adds the voters of a dynamic quorum to the field that [`tell`] has written.
-#[doc(hidden)]
 pub fn tell_voters(response: &mut ApiVersionsResponse, voters: impl Iterator<Item = i32>) {
     let ids: Vec<String> = voters.map(|id| id.to_string()).collect();
     if let Some(field) = response.unknown_tagged_fields.get_mut(&tag::PROGRAM)
@@ -90,7 +89,6 @@ pub fn tell_voters(response: &mut ApiVersionsResponse, voters: impl Iterator<Ite
 }
 
 /// The voters in the node's metadata. `None` for a static quorum, and for a node that does not report them.
-#[doc(hidden)]
 pub fn voters(response: &ApiVersionsResponse) -> Option<Vec<i32>> {
     let text = str::from_utf8(response.unknown_tagged_fields.get(&tag::PROGRAM)?).ok()?;
     let ids = text.split(' ').find_map(|it| it.strip_prefix(VOTERS))?;

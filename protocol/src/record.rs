@@ -12,7 +12,6 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-pub use crate::released::record::*;
 use crate::{
     batch::{BatchError, BatchHeader, TimestampType},
     varint,

@@ -9,7 +9,6 @@ pub mod transaction;
 
 use bytes::{BufMut, Bytes};
 
-pub use crate::released::records::*;
 use crate::{
     error::DecodeError,
     schema::{EncodeError, Field, Form, Output},

@@ -24,11 +24,9 @@ use crate::{
     },
 };
 
-pub use crate::released::request::*;
 pub use crate::shape::ELEMENTS_MAX;
 
 /// The header of a request.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
     pub api_key: ApiKey,
@@ -40,7 +38,6 @@ pub struct RequestHeader {
 }
 
 /// A request of a supported version, or an ApiVersions request of an unknown one.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct DecodedRequest {
     pub header: RequestHeader,
@@ -51,7 +48,6 @@ pub struct DecodedRequest {
 ///
 /// Most bodies are types of the `kafka-protocol` crate, in [`Self::Codec`]. A request has a variant of its own if that crate lacks its API
 /// or its newest version.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub enum RequestBody {
     ApiVersions(ApiVersionsRequest),
@@ -70,7 +66,6 @@ pub enum RequestBody {
 }
 
 /// A request whose structure has been checked and whose decoded size is known, but whose body is not decoded yet.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct CheckedRequest {
     header: RequestHeader,
@@ -86,13 +81,11 @@ pub struct CheckedRequest {
 /// Strings and record batches in the result share the frame's memory.
 ///
 /// A request with more than [`ELEMENTS_MAX`] elements is an error, and nothing is allocated for it.
-#[doc(hidden)]
 pub fn parse(frame: Bytes) -> Result<DecodedRequest, DecodeError> {
     check(frame)?.decode()
 }
 
 /// Returns the API key and the client id of a frame that may be incomplete. Nothing else is checked.
-#[doc(hidden)]
 pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
     let (&[key_high, key_low, .., size_high, size_low], rest) = frame.split_first_chunk::<10>()?;
     let api_key = ApiKey::try_from(i16::from_be_bytes([key_high, key_low])).ok()?;
@@ -101,7 +94,6 @@ pub fn peek(frame: &[u8]) -> Option<(ApiKey, &[u8])> {
 }
 
 /// Does the first half of [`parse`]: it reads the header and counts the elements of the body.
-#[doc(hidden)]
 pub fn check(mut frame: Bytes) -> Result<CheckedRequest, DecodeError> {
     // The API key, the version and the correlation id are at the same position in every header version.
     if frame.len() < 8 {

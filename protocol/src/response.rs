@@ -8,7 +8,6 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseKind;
 
-pub use crate::released::response::*;
 use crate::{
     api::{ApiKey, versions},
     fetch::{FetchResponse, Records},
@@ -37,7 +36,6 @@ impl EncodedResponse {
 /// Encodes a response that has no file ranges.
 ///
 /// Fails if the body has a value that the version cannot carry, or is larger than 2 GiB.
-#[doc(hidden)]
 pub fn to_frame(header: &RequestHeader, body: &ResponseKind) -> Result<Bytes, EncodeError> {
     if let (ResponseKind::DeleteGroups(body), 3) = (body, header.version) {
         let mut out = start(header, 0);
@@ -54,7 +52,6 @@ pub fn to_frame(header: &RequestHeader, body: &ResponseKind) -> Result<Bytes, En
 }
 
 /// Like [`to_frame`], for a Fetch response whose records may be in files.
-#[doc(hidden)]
 pub fn fetch_to_frame(
     header: &RequestHeader,
     body: &FetchResponse,

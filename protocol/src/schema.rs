@@ -607,7 +607,6 @@ macro_rules! responses {
     ($($name:ident,)*) => {$(
         impl $name {
             /// Encodes the response with its size and its header.
-            #[doc(hidden)]
             pub fn to_frame(&self, header: &$crate::request::RequestHeader,
             ) -> Result<$crate::response::EncodedResponse, $crate::schema::EncodeError> {
                 $crate::response::own_schema_to_frame(header, self, Self::form(header.version))

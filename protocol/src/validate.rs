@@ -9,7 +9,6 @@
 
 use std::{fmt, ops::RangeInclusive};
 
-pub use crate::released::validate::*;
 use crate::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,

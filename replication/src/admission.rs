@@ -12,8 +12,6 @@ use protocol::{
     validate::{self, Inspect},
 };
 
-pub use crate::released::admission::*;
-
 /// The part of a topic's configuration by which batches are validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdmissionRules {

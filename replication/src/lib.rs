@@ -4,14 +4,9 @@
 //! crate `network`.
 
 pub mod admission;
-#[doc(hidden)]
 pub mod lease;
 pub mod partition;
 pub mod partitions;
-#[doc(hidden)]
 pub mod refused_batches;
-mod released;
 pub mod replica;
 pub mod watermark;
-
-pub use self::released::*;

@@ -25,9 +25,7 @@ mod ended_transactions;
 mod error;
 mod flush_policy;
 pub mod following;
-#[doc(hidden)]
 pub mod group_commit;
-#[doc(hidden)]
 pub mod handover;
 mod leader_purge;
 mod leadership;
@@ -83,11 +81,8 @@ use self::{
     tiered_end::TieredEnd,
     watermarks::Watermarks,
 };
-#[doc(hidden)]
 pub use self::{leader_purge::LeaderPurge, mirroring::MirrorPosition, tiered_end::LeaderEnd};
 use crate::{admission::AdmissionRules, refused_batches::RefusedBatches};
-
-pub use crate::released::partition::*;
 
 /// The identity of a partition: its topic's name and id, and its index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -104,7 +99,6 @@ impl std::fmt::Display for PartitionName {
 }
 
 /// A topic's configuration, as a partition uses it.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct PartitionSettings {
     pub log: LogSettings,
@@ -326,7 +320,6 @@ impl Partition {
     }
 
     /// Applies the topic's configuration. A suspended partition ignores the call.
-    #[doc(hidden)]
     pub fn set_settings(&self, settings: &PartitionSettings) {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let Ok(mut role) = self.lock() else { return };
@@ -419,7 +412,6 @@ impl Partition {
 }
 
 /// A log directory that hangs. See `suspension.rs`.
-#[doc(hidden)]
 impl Partition {
     /// Returns whether the partition refuses all requests, because its log directory hangs.
     pub fn is_suspended(&self) -> bool {
@@ -462,7 +454,7 @@ impl Partition {
 
     #[cold]
     fn hung_error(&self) -> Error {
-        StorageError::hung(self.location().directory.path()).into()
+        StorageError::Hung { dir: self.location().directory.path().to_owned() }.into()
     }
 }
 
@@ -513,7 +505,6 @@ impl Partition {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns whether a reader should retry after this error, because the log is about to be repaired.
     pub fn awaits_repair(&self, err: &StorageError) -> bool {

@@ -44,7 +44,6 @@ use tokio::sync::{Notify, watch};
 use tracing::warn;
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::moved_logs::MovedLog;
 use self::{
     config_resolver::ConfigResolver,
@@ -66,14 +65,12 @@ pub use self::{
     relocation::Relocation,
     replica_table::{MissingPartition, TopicPartitions},
 };
-pub use crate::released::partitions::*;
 use crate::{
     partition::{LogLocation, Partition, PartitionSettings},
     replica::fetchers::Fetchers,
 };
 
 /// A callback that resolves a topic's settings from its overrides and the broker's current defaults.
-#[doc(hidden)]
 pub type SettingsCallback = dyn Fn(&BTreeMap<String, String>) -> PartitionSettings + Send + Sync;
 
 /// The replicas on this broker, and their log directories. Apache Kafka divides this work between `ReplicaManager` and `LogManager`.
@@ -108,7 +105,6 @@ impl Partitions {
     ///
     /// `unusable` has the configured directories that could not be opened. `threads_per_directory` is the number of threads that open logs,
     /// for each directory (`num.recovery.threads.per.data.dir`).
-    #[doc(hidden)]
     pub fn load(
         node_id: i32,
         directories: Vec<Arc<Directory>>,
@@ -332,7 +328,6 @@ impl Partitions {
 }
 
 /// Full and hung disks. The partitions of a directory that hangs are suspended and not closed, because the directory may come back.
-#[doc(hidden)]
 impl Partitions {
     /// Creates the new logs for which there was no room. Blocks.
     pub fn create_postponed_logs(&self, now: i64) {
@@ -385,7 +380,6 @@ impl Partitions {
 }
 
 /// The logs of deleted topics, and of replicas that were moved to other brokers.
-#[doc(hidden)]
 impl Partitions {
     /// Sets how long deleted topics are kept, also those that were deleted earlier. With `None`, each has its `file.delete.delay.ms`.
     pub fn set_deleted_topic_retention(&self, retention_ms: Option<i64>) {
@@ -446,7 +440,6 @@ impl Partitions {
 }
 
 /// This broker's part in an [unclean recovery](controller::decisions::recovery).
-#[doc(hidden)]
 impl Partitions {
     /// Describes the logs that the controller may want to compare, and the syncs that it waits for.
     pub fn recovery_report(&self) -> BrokerReport {
@@ -957,7 +950,7 @@ mod tests {
         assert!(is_refused(&replayed(&deleted, [registration(6)]), 0), "the broker has restarted");
         let undeleted = replayed(&deleted, decide(&deleted, Default::default(), &plan, 0).records);
         let again = decide(&undeleted, Default::default(), &plan, 0);
-        assert_eq!((again.answer, again.records), (Ok(()), Vec::new())); // A released name.
+        assert_eq!((again.response, again.records), (Ok(()), Vec::new()));
         assert!(is_refused(&replayed(&undeleted, [removal()]), 0), "it was deleted again");
     }
 
@@ -1015,7 +1008,7 @@ mod tests {
 
     fn undelete(partitions: &Partitions, deleted: &ClusterImage, now: i64) -> Arc<ClusterImage> {
         let decision = decide(deleted, Default::default(), &plan(partitions, now), now);
-        assert_eq!(decision.answer, Ok(())); // A released name.
+        assert_eq!(decision.response, Ok(()));
         replayed(deleted, decision.records)
     }
 
@@ -1130,7 +1123,7 @@ mod tests {
             response_max_bytes: 1 << 20,
             partition_max_bytes: 1 << 20,
             backoff_max: Duration::from_secs(1),
-            patience: Duration::from_secs(30), // A released name.
+            socket_timeout: Duration::from_secs(30),
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };

@@ -19,7 +19,6 @@
 //! A write that would break an invariant of a log takes the log directory offline instead (`Log::fail_invariant`). No other broker can
 //! cause such a write.
 
-pub mod answer; // A released name.
 mod cache_releaser;
 mod fetcher;
 pub mod fetchers;
@@ -28,6 +27,7 @@ mod full_disk;
 pub mod leader;
 mod move_budget;
 mod requests;
+pub mod response;
 pub mod sender;
 mod start_offsets;
 

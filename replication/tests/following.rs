@@ -287,7 +287,7 @@ impl Cluster {
             response_max_bytes: 1 << 20,
             partition_max_bytes: 300,
             backoff_max: Duration::from_millis(50),
-            patience: 2 * TIMEOUT, // A released name.
+            socket_timeout: 2 * TIMEOUT,
             quota_window: (Duration::from_millis(10), 11),
             cached_bytes: None,
         };

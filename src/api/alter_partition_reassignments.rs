@@ -21,8 +21,6 @@ use crate::{
     request::{Context, Error},
 };
 
-const LOG: &str = "sordini::balancer";
-
 pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
@@ -107,7 +105,7 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
     if is_change {
         let principal = &ctx.principal;
         let client_id = ctx.client_id.as_deref();
-        info!(target: LOG, %principal, client_address = %ctx.peer, client_id, "a client has told the balancer to {described}");
+        info!(%principal, client_address = %ctx.peer, client_id, "a client has told the balancer to {described}");
     }
     Ok(status)
 }

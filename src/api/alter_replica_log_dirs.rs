@@ -97,7 +97,7 @@ fn relocate(
     }
     let partition = match broker.partition(topic, index) {
         // A reassignment may be about to bring it. The tools retry after this error, and after no other.
-        Err(MissingPartition::Elsewhere { .. }) => return Err(Error::ReplicaNotAvailable), // A released name.
+        Err(MissingPartition::NotHere { .. }) => return Err(Error::ReplicaNotAvailable),
         found => found?,
     };
     if broker.image().has_cordoned(broker.node_id(), to.id()) {
@@ -111,7 +111,9 @@ fn relocate(
             size_bytes = partition.log().size(),
             "a move is refused, because the log directory has no room for the replica"
         );
-        return Err(Error::Partition(storage::error::Error::no_room(to.path()).into()));
+        return Err(Error::Partition(
+            storage::error::Error::NoRoom { dir: to.path().to_owned() }.into(),
+        ));
     }
     broker.partitions().relocate(&partition, Arc::clone(to), clock::now);
     Ok(())

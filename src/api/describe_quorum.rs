@@ -106,7 +106,7 @@ fn partition(
         let by_raft = Observer {
             directory: voter.directory,
             end_offset: voter.end_offset,
-            fetched_at: voter.answered.map_or(-1, time), // A released name.
+            fetched_at: voter.since_response.map_or(-1, time),
             caught_up_at: voter.caught_up.map(time),
         };
         // A node with a voter's id and another disk is an observer.

@@ -11,8 +11,6 @@ use tracing::warn;
 use super::Broker;
 use crate::request::{Context, Error};
 
-const LOG: &str = "sordini::broker::for_clients";
-
 impl Broker {
     /// Authorizes a request of another node. A refusal is logged here with its remedy, because the other node can only retry.
     pub(crate) fn admit_node(&self, ctx: &Context) -> Result<(), Forbidden> {
@@ -21,7 +19,6 @@ impl Broker {
             let peer = ctx.peer;
             let principal = &ctx.principal;
             warn!(
-                target: LOG,
                 %peer, %principal,
                 "refused another node, which has no CLUSTER_ACTION on the cluster: add its principal to super.users of every node"
             );

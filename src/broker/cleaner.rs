@@ -27,7 +27,7 @@ use replication::partition::{LogLocation, Partition};
 use storage::{
     compaction::{CompactionSettings, CompactionStats, DirtyRange, PaceDecision},
     directory::{Directory, space::WritePurpose},
-    error::{Error, ErrorClass},
+    error::Error,
 };
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
@@ -35,8 +35,6 @@ use uuid::Uuid;
 
 use super::Broker;
 use crate::process::lock;
-
-const LOG: &str = "sordini::cleaner";
 
 /// A batch that decompresses to more bytes is compacted as a stream, which decompresses it once more.
 const DECOMPRESSED_MAX: usize = 16 << 20;
@@ -174,7 +172,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 }
                 Ok(None) => break,
                 Err(err) => {
-                    error!(target: LOG, %err, "cannot search for logs to compact");
+                    error!(%err, "cannot search for logs to compact");
                     break;
                 }
             }
@@ -188,7 +186,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                     Ok(CompactionOutcome::Done) => break,
                     Ok(CompactionOutcome::NoProgress) => (),
                     Err(err) => {
-                        error!(target: LOG, %err, "a compaction failed");
+                        error!(%err, "a compaction failed");
                         break;
                     }
                 },
@@ -271,7 +269,10 @@ impl Cleaner {
                 self.state().room_needed.get(&log_id).map_or(0, |it| copy_max.min(*it));
             if !has_room(&home, copy_bytes) {
                 if !self.state().without_room.contains(&log_id) {
-                    warn!(target: LOG, log = log_id.name, copy_bytes, "compaction waits until the disk has room for its copy");
+                    warn!(
+                        log = log_id.name,
+                        copy_bytes, "compaction waits until the disk has room for its copy"
+                    );
                 }
                 without_room.insert(log_id);
             } else if dirtiest.as_ref().is_none_or(dirtier) {
@@ -319,7 +320,7 @@ impl Cleaner {
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let outcome = match done {
             Ok(Ok(done)) => self.record_success(job, &done, started.elapsed()),
-            Ok(Err(err)) if err.kind() == ErrorClass::NoRoom => {
+            Ok(Err(Error::NoRoom { .. })) => {
                 has_run_out = true;
                 CompactionOutcome::NoProgress
             }
@@ -354,14 +355,12 @@ impl Cleaner {
         };
         if done.records_without_key > 0 {
             warn!(
-                target: LOG,
                 log = job.log_id.name,
                 records = done.records_without_key,
                 "dropped records without a key from a compacted log"
             );
         }
         info!(
-            target: LOG,
             log = job.log_id.name,
             from = job.dirty.first_dirty,
             to = cleaned,
@@ -393,7 +392,6 @@ impl Cleaner {
 
     fn mark_uncleanable(&self, log_id: LogId, err: &dyn fmt::Display, uncleanable: (u64, u64)) {
         error!(
-            target: LOG,
             dir = %log_id.directory.display(),
             log = log_id.name,
             %err,

@@ -13,8 +13,6 @@ use super::{
 };
 use crate::{controller::warnings, process::lock};
 
-const LOG: &str = "sordini::broker";
-
 /// The dynamic configuration in the cluster's metadata: the defaults for all brokers, and the values for this one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Overrides {
@@ -42,7 +40,7 @@ impl Broker {
         }
         let (config, ignored) = self.fixed_config().following(&overrides.all, &overrides.own);
         for one in ignored {
-            error!(target: LOG, "ignoring a stored dynamic configuration that is not valid: {one}");
+            error!("ignoring a stored dynamic configuration that is not valid: {one}");
         }
         let before = self.replace_config(config.keeping(&self.config()));
         let config = self.config();
@@ -51,7 +49,7 @@ impl Broker {
         let mut idle = config.idle_dynamic().to_vec();
         idle.retain(|key| !before.idle_dynamic().contains(key));
         if !idle.is_empty() {
-            warn!(target: LOG, "dynamic configuration keys that have no effect here: {}", idle.join(", "));
+            warn!("dynamic configuration keys that have no effect here: {}", idle.join(", "));
         }
         // A new listener needs its certificates and its issuers' keys before it accepts a client.
         self.certificates.open_added(&config);
@@ -72,7 +70,7 @@ impl Broker {
             && warning(before).is_none()
             && let Some(warning) = warning(&self.config())
         {
-            warn!(target: LOG, "{warning}");
+            warn!("{warning}");
         }
     }
 
@@ -117,7 +115,7 @@ impl Broker {
         }
         match AddressLimits::resolve(limits) {
             Ok(limits) => self.connections.set_address_limits(limits),
-            Err(UnresolvedHost { host, source }) => error!(target: LOG,
+            Err(UnresolvedHost { host, source }) => error!(
                 "max.connections.per.ip.overrides is unchanged, because the host {host} has no address: {source}"
             ),
         }

@@ -49,7 +49,7 @@ pub(super) fn fetchers(
         response_max_bytes: fetching.response_max_bytes,
         partition_max_bytes: fetching.partition_max_bytes,
         backoff_max: fetching.backoff_max,
-        patience: fetching.socket_timeout, // A released name.
+        socket_timeout: fetching.socket_timeout,
         quota_window: fetching.quota_window,
         // With `reads_in_rack`, consumers read from followers.
         cached_bytes: fetching.cached_bytes.filter(|_| !config.reads_in_rack),

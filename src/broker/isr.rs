@@ -28,8 +28,6 @@ use uuid::Uuid;
 use super::Broker;
 use crate::process::lock;
 
-const LOG: &str = "sordini::in_sync";
-
 /// The backoff before a failed proposal is sent again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -92,9 +90,9 @@ pub(crate) async fn run(broker: &Broker) {
         let sent = send_proposals(broker).await;
         match &sent {
             Err(reason) if !has_failed => {
-                warn!(target: LOG, "cannot change in-sync replicas, and keeps trying: {reason}");
+                warn!("cannot change in-sync replicas, and keeps trying: {reason}");
             }
-            Err(reason) => debug!(target: LOG, "still cannot change in-sync replicas: {reason}"),
+            Err(reason) => debug!("still cannot change in-sync replicas: {reason}"),
             Ok(()) => (),
         }
         has_failed = sent.is_err();
@@ -221,7 +219,6 @@ fn apply_accepted(
     };
     counter.fetch_add(1, Relaxed);
     info!(
-        target: LOG,
         partition = %partition.name(), from = ?proposal.isr_before, to = ?isr, "the ISR {change}"
     );
     for id in proposal.isr_before.iter().filter(|id| !isr.contains(id)) {
@@ -239,7 +236,6 @@ fn warn_of_lagging_follower(broker: &Broker, id: i32) {
     let address = broker.router().address_of(broker.node_id()).unwrap_or_default();
     if broker.image().is_active(id) && broker.should_log_fault(&format!("{id} lags")) {
         warn!(
-            target: LOG,
             "broker {id} is alive and has not kept up for replica.lag.time.max.ms: can it connect to this broker at {address} \
              (advertised.listeners)? Has its disk room?"
         );
@@ -267,7 +263,6 @@ fn handle_refusal(
         ) => (),
         Some(ErrorCode::InvalidRequest) => {
             error!(
-                target: LOG,
                 partition = %partition.name(), ?proposal, "the controller refuses an ISR as invalid"
             );
         }

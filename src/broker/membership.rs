@@ -49,8 +49,6 @@ use self::{departures::Departures, witness::Witness};
 use super::{Broker, STOPPING};
 use crate::host::{Failure, Host};
 
-const LOG: &str = "sordini::broker::lifecycle";
-
 /// The heartbeat interval of a broker that is catching up or shutting down.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -170,7 +168,6 @@ impl Broker {
             let response = match self.link().call(request.clone()).await {
                 Err(Error::NotController { .. }) => {
                     warn!(
-                        target: LOG,
                         "no controller is active: this broker waits until a majority of the controllers run and reach each other"
                     );
                     continue;
@@ -190,7 +187,6 @@ impl Broker {
                 code if code == duplicate => {
                     if refused_at.is_none() {
                         warn!(
-                            target: LOG,
                             "{} is alive by what the controller knows, and has the same node.id: this broker is not let in \
                              before that session has ended (broker.session.timeout.ms)",
                             self.describe_duplicate()
@@ -310,7 +306,6 @@ impl Broker {
             match response {
                 Ok(response) if response.should_shut_down => return,
                 Ok(response) if response.error_code != 0 => warn!(
-                    target: LOG,
                     code = ?ErrorCode::try_from_code(response.error_code),
                     "the controller does not know this broker any more: restart it"
                 ),
@@ -326,7 +321,6 @@ impl Broker {
                     }
                     if response.is_fenced && !is_fenced {
                         warn!(
-                            target: LOG,
                             "the controller had no heartbeat of this broker in time: others lead its partitions until it has \
                              caught up"
                         );
@@ -335,7 +329,7 @@ impl Broker {
                     served |= !is_fenced;
                 }
                 Err(err) => {
-                    warn!(target: LOG, %err, "no controller responds to this broker's heartbeats")
+                    warn!(%err, "no controller responds to this broker's heartbeats")
                 }
             }
             let has_applied = self.partitions().applied_image().is_some();

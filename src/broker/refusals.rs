@@ -66,7 +66,7 @@ impl Broker {
         (topic, index): (&str, i32),
         err: &Error,
     ) {
-        if err.is_ordinary() || err.kind() == storage::error::ErrorClass::NoRoom {
+        if err.is_ordinary() || matches!(err, Error::Partition(err) if err.is_no_room()) {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());

@@ -29,8 +29,6 @@ use self::logging::LoggedObstacles;
 use super::{ActiveController, internal_topics, loads::AGE_MAX_MS};
 use crate::{process::lock, request::Error};
 
-const LOG: &str = "sordini::balancer";
-
 /// While the balancer has work, it requests reports this often (ms).
 const REPORT_INTERVAL_MS: i64 = 10_000;
 
@@ -289,7 +287,7 @@ impl Runner<'_> {
                         self.controller.record_topic_setting(&topic.name, setting);
                     }
                     Err(refusal) => {
-                        warn!(target: LOG, topic = %topic.name, min_isr, %refusal, "cannot raise min.insync.replicas of an internal topic")
+                        warn!(topic = %topic.name, min_isr, %refusal, "cannot raise min.insync.replicas of an internal topic")
                     }
                 }
             }

@@ -38,6 +38,7 @@ pub(super) async fn connect(address: &str) -> Connection {
 pub(super) async fn responds(address: String, caller: Caller) -> bool {
     matches!(
         Peer::connect(&address, &caller, TIMEOUT).await,
-        Ok(_) | Err(Error::Handshake { .. } | Error::Login { .. } | Error::NotKafka { .. }) // A released name.
+        Ok(_)
+            | Err(Error::Handshake { .. } | Error::Authentication { .. } | Error::NotKafka { .. })
     )
 }

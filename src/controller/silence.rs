@@ -10,8 +10,6 @@ use tracing::warn;
 use super::{ActiveController, fencings::Cause};
 use crate::process::lock;
 
-const LOG: &str = "sordini::controller";
-
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     evidence: Arc<Mutex<Evidence>>,
@@ -66,7 +64,6 @@ impl ActiveController {
                 let cause = Cause::Witnessed(verdict.witnesses.clone());
                 match self.fence_for(cause, broker, epoch).await {
                     Ok(Ok(())) => warn!(
-                        target: LOG,
                         broker,
                         epoch,
                         "a broker has not responded to its witnesses {:?} for {} ms, nor to this controller; other brokers lead its \
@@ -80,7 +77,7 @@ impl ActiveController {
                         refusal.message.unwrap_or_default()
                     )),
                     Err(err) => {
-                        warn!(target: LOG, broker, %err, "cannot fence a silent broker");
+                        warn!(broker, %err, "cannot fence a silent broker");
                         break;
                     }
                 }

@@ -35,8 +35,6 @@ use self::request::{ControllerRequest, HandOver};
 use super::router::{Route, Router};
 use crate::{controller::ActiveController, request::Context};
 
-const LOG: &str = "sordini::broker::link";
-
 /// The pause before a request is sent again.
 pub(crate) const BACKOFF: Duration = Duration::from_millis(50);
 
@@ -169,10 +167,10 @@ impl Link {
     ) -> Option<R::Response> {
         match self.router.call(Route::Controller(location), request).await {
             Ok(response) if is_not_controller::<R>(&response) => {
-                debug!(target: LOG, "another controller is active")
+                debug!("another controller is active")
             }
             Ok(response) => return Some(response),
-            Err(err) => debug!(target: LOG, %err, "the active controller does not respond"),
+            Err(err) => debug!(%err, "the active controller does not respond"),
         }
         None
     }
@@ -307,7 +305,7 @@ impl Link {
         match self.router.call(Route::Controller(location), &envelope).await {
             Ok(response) => unwrapped(response),
             Err(err) => {
-                debug!(target: LOG, %err, "the active controller does not respond");
+                debug!(%err, "the active controller does not respond");
                 if err.was_sent { Forwarded::Lost } else { Forwarded::NotServed }
             }
         }

@@ -12,8 +12,6 @@ use tracing::warn;
 use super::{BACKOFF, CONTROLLER_TIMEOUT, Host};
 use crate::request::Error;
 
-const LOG: &str = "sordini::broker::producer_ids";
-
 /// How long a producer waits for a block. It is well below the timeouts of clients' requests.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -66,7 +64,7 @@ impl Host {
                 Ok(left) => blocks.send_modify(|block| *block = Block { left, is_wanted: false }),
                 Err(err) => {
                     if self.should_log_fault("no producer ids") {
-                        warn!(target: LOG, %err, "the controller gives no producer ids: new idempotent and transactional producers wait");
+                        warn!(%err, "the controller gives no producer ids: new idempotent and transactional producers wait");
                     }
                     tokio::time::sleep(BACKOFF).await;
                     // Producers that still wait say so again.

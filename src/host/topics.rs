@@ -21,8 +21,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini::broker::missing_topics";
-
 /// How long a request waits for topics that are being created. The connection's next requests wait too.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -159,7 +157,7 @@ impl Host {
     async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>, caller: Caller) -> Vec<String> {
         let outcomes = self.create_topics(topics.clone(), &caller).await;
         let outcomes = outcomes.unwrap_or_else(|err| {
-            warn!(target: LOG, %err, "topics cannot be created automatically");
+            warn!(%err, "topics cannot be created automatically");
             Vec::new()
         });
         let mut existing = Vec::new();
@@ -184,7 +182,6 @@ impl Host {
             return;
         };
         info!(
-            target: LOG,
             topic = topic.name,
             "created with one replica, since this broker is the whole cluster and {key} is not set"
         );
@@ -198,11 +195,7 @@ impl Host {
         let why = warnings::of_factor(&self.config(), &self.image(), name)
             .filter(|_| refusal.reason == Reason::InvalidReplicationFactor)
             .unwrap_or_else(|| refusal.to_string());
-        warn!(
-            target: LOG,
-            topic = name,
-            "clients wait for a topic that cannot be created: {why}"
-        );
+        warn!(topic = name, "clients wait for a topic that cannot be created: {why}");
     }
 }
 

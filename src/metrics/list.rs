@@ -201,9 +201,9 @@ metrics! {
         "Connections closed because the client was silent for connections.max.idle.ms.";
     CONNECTIONS_REFUSED = "sordini_server_connections_refused_total", Counter, Count;
         "Connections refused by max.connections, max.connections.per.ip or connection_creation_rate.";
-    LOGINS_SUCCESSFUL = "kafka_server_socketservermetrics_successful_authentication_total", Counter, Count; // A released name.
+    AUTHENTICATIONS_SUCCESSFUL = "kafka_server_socketservermetrics_successful_authentication_total", Counter, Count;
         "Successful SASL authentications, by listener and mechanism.";
-    LOGINS_FAILED = "kafka_server_socketservermetrics_failed_authentication_total", Counter, Count; // A released name.
+    AUTHENTICATIONS_FAILED = "kafka_server_socketservermetrics_failed_authentication_total", Counter, Count;
         "Failed authentications. Without a mechanism: TLS was not agreed on, or the client has chosen a mechanism that is not offered.";
     CERTIFICATE_END = "sordini_server_certificate_expiry_timestamp_seconds", Gauge, Seconds;
         "When the certificate ends that a listener shows now, in seconds since 1970.";

@@ -109,8 +109,8 @@ impl Listener {
             }
             let mechanism = mechanism.map_or("", Mechanism::name);
             let labels = [("listener", name), ("mechanism", mechanism)];
-            to.counter(&list::LOGINS_SUCCESSFUL, &labels, successful as f64); // A released name.
-            to.counter(&list::LOGINS_FAILED, &labels, failed as f64); // A released name.
+            to.counter(&list::AUTHENTICATIONS_SUCCESSFUL, &labels, successful as f64);
+            to.counter(&list::AUTHENTICATIONS_FAILED, &labels, failed as f64);
         }
     }
 

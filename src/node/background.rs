@@ -27,8 +27,6 @@ use crate::{
     services::activity::{connection, history, last_states},
 };
 
-const LOG: &str = "sordini::upkeep"; // A released name.
-
 /// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);
 
@@ -217,7 +215,7 @@ async fn blocking(broker: &Arc<Broker>, work: impl FnOnce(&Broker) + Send + 'sta
     let broker = Arc::clone(broker);
     let done = task::spawn_blocking(move || work(&broker)).await;
     if let Err(err) = done {
-        error!(target: LOG, %err, "a background task failed");
+        error!(%err, "a background task failed");
     }
 }
 
@@ -252,7 +250,7 @@ fn finish_pending(broker: &Broker) {
         if let Err(err) = log.remove_deleted(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
-            error!(target: LOG, partition = %log.name(), %err, "cannot remove deleted segments");
+            error!(partition = %log.name(), %err, "cannot remove deleted segments");
         }
     }
 }
@@ -270,7 +268,7 @@ fn flush<'a>(broker: &Broker, directory: &Directory, logs: impl Iterator<Item = 
         if let Err(err) = outcome
             && !matches!(err, Error::Gone { .. })
         {
-            error!(target: LOG, partition = name, %err, "cannot flush");
+            error!(partition = name, %err, "cannot flush");
         }
         if let Some((topic, index)) = name.rsplit_once('-')
             && let Ok(index) = index.parse()
@@ -293,7 +291,7 @@ fn expire_producers(broker: &Broker) {
         if let Err(err) = partition.log().expire_producers(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {
-            error!(target: LOG, partition = %partition.name(), %err, "cannot expire producers");
+            error!(partition = %partition.name(), %err, "cannot expire producers");
         }
     }
 }
@@ -313,7 +311,7 @@ fn retain(broker: &Broker) {
             // A topic may be deleted, with all its files, before its turn comes.
             Err(Error::Gone { .. }) => (),
             Err(err) => {
-                error!(target: LOG, partition = %partition.name(), %err, "cannot apply retention")
+                error!(partition = %partition.name(), %err, "cannot apply retention")
             }
         }
     }
@@ -326,7 +324,6 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, PostponedSegment)]) {
     const NAMED_MAX: usize = 10;
     for (partition, segment) in segments.iter().take(NAMED_MAX) {
         warn!(
-            target: LOG,
             partition = %partition.name(),
             base_offset = segment.base_offset,
             largest_timestamp = segment.largest_timestamp,
@@ -334,14 +331,14 @@ fn warn_of_postponed(segments: &[(Arc<Partition>, PostponedSegment)]) {
         );
     }
     if let Some(count @ 1..) = segments.len().checked_sub(NAMED_MAX) {
-        warn!(target: LOG, "segments of {count} more partitions contain future timestamp(s)");
+        warn!("segments of {count} more partitions contain future timestamp(s)");
     }
 }
 
 fn checkpoint(broker: &Broker, write: fn(&Directory) -> Result<(), Error>) {
     for directory in broker.partitions().responsive_directories() {
         if let Err(err) = write(directory) {
-            error!(target: LOG, %err, "cannot write a checkpoint");
+            error!(%err, "cannot write a checkpoint");
         }
     }
 }

@@ -94,7 +94,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
         let counts = [("allowed", &authorization.allowed), ("denied", &authorization.denied)];
         for (decision, count) in counts {
             let count = count.load(Relaxed) as f64;
-            to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count); // A released name.
+            to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count); // The manual shows this name.
         }
     }
     transactions::scrape(broker, to);

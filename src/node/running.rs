@@ -8,8 +8,6 @@ use tracing::{error, info, warn};
 
 use crate::{broker::Broker, host::Failure, services::activity::last_states};
 
-const LOG: &str = "sordini::broker::running";
-
 /// How long a stopping broker waits for in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
@@ -53,7 +51,6 @@ impl Running {
     }
 
     /// Tells two other brokers why this one [has failed](Self::failed), for their consoles. It takes at most 500 ms.
-    #[doc(hidden)]
     pub async fn announce(&self, failure: &Failure) {
         Box::pin(last_states::share_last(&self.broker.services, failure.to_string())).await;
     }
@@ -66,7 +63,7 @@ impl Running {
     }
 
     async fn close(self) {
-        info!(target: LOG, "stopping");
+        info!("stopping");
         let broker = self.broker;
         broker.leave().await;
         if let (Some(own), Some(_)) = (broker.link().own(), broker.link().voters()) {
@@ -76,7 +73,6 @@ impl Running {
         broker.begin_stop();
         if tokio::time::timeout(DRAIN_MAX, broker.connections.wait_until_closed()).await.is_err() {
             warn!(
-                target: LOG,
                 connections = broker.connections.count(),
                 "clients are still connected after {} s: closing their connections",
                 DRAIN_MAX.as_secs()
@@ -101,13 +97,12 @@ impl Running {
             for directory in broker.partitions().directories() {
                 if let Err(err) = directory.close(broker.epoch()) {
                     error!(
-                        target: LOG,
                         %err, "cannot close a log directory cleanly; the next start will recover it"
                     );
                 }
             }
         };
         let _ = task::spawn_blocking(close_logs).await;
-        info!(target: LOG, "stopped");
+        info!("stopped");
     }
 }

@@ -79,8 +79,6 @@ use crate::{
     services::{disks::space, tiering::RemoteStorage},
 };
 
-const LOG: &str = "sordini::broker::start";
-
 const OWN_LIMITS: &str = "max.connections.per.ip.overrides";
 
 const METRICS_LISTENER: &str = "sordini.metrics.listener";
@@ -278,11 +276,11 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     warn_of_metadata(&broker);
     health.enter(Phase::Running(Arc::downgrade(&broker)));
     // Apache Kafka's words: the Testcontainers modules of Rust and of Java wait for these two lines.
-    info!(target: LOG, "Kafka Server started");
-    info!(target: LOG, "Transitioning from RECOVERY to RUNNING");
+    info!("Kafka Server started");
+    info!("Transitioning from RECOVERY to RUNNING");
     if broker.fixed_config().is_set("zookeeper.connect") {
         // That of Python waits for the line of a broker with ZooKeeper.
-        info!(target: LOG, "[KafkaServer id={}] started", broker.node_id());
+        info!("[KafkaServer id={}] started", broker.node_id());
     }
     Ok(Running { broker, metrics_address, registry_address, console_address, tasks })
 }
@@ -436,8 +434,10 @@ fn open_directories(
     for path in &config.log_dirs {
         match open(path) {
             Ok(directory) => directories.push(Arc::new(directory)),
-            Err(err @ storage::error::Error::Io { .. }) if *path != config.metadata_log_dir => {
-                error!(target: LOG, %err, dir = %path.display(), "the log directory is offline");
+            Err(
+                err @ (storage::error::Error::Io { .. } | storage::error::Error::NoRoom { .. }),
+            ) if *path != config.metadata_log_dir => {
+                error!(%err, dir = %path.display(), "the log directory is offline");
                 unusable.push(path.clone());
             }
             Err(err) => return Err(err.into()),
@@ -471,18 +471,18 @@ fn following(
 
 fn warn_of_metadata(broker: &Broker) {
     for warning in warnings::of_replication(&broker.config(), &broker.image()) {
-        warn!(target: LOG, "{warning}");
+        warn!("{warning}");
     }
     if let Some(warning) = warnings::of_overridden_min_isr(broker.fixed_config(), &broker.config())
     {
-        warn!(target: LOG, "{warning}");
+        warn!("{warning}");
     }
     let cluster_id = broker.image().cluster_id.clone();
     if let Some(warning) = broker.fixed_config().warning_of_cluster_id(&cluster_id) {
-        warn!(target: LOG, "{warning}");
+        warn!("{warning}");
     }
     if let Some(warning) = warnings::of_rules(&broker.config(), &broker.image()) {
-        error!(target: LOG, "{warning}");
+        error!("{warning}");
     }
 }
 

@@ -12,8 +12,6 @@ use nix::{
     unistd::close,
 };
 
-const LOG: &str = "sordini::descriptors";
-
 /// The most open files of one log directory: a broker with more active partitions gains nothing from more.
 const FILES_MAX: usize = 4096;
 
@@ -46,7 +44,6 @@ impl DescriptorBudget {
         let budget = Self::of(usize::try_from(limit).unwrap_or(usize::MAX), directories);
         if limit < FEW as u64 {
             tracing::warn!(
-                target: LOG,
                 limit,
                 connections = budget.connections,
                 files = budget.files,

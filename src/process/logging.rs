@@ -31,8 +31,6 @@ use levels::Levels;
 
 use super::lock;
 
-const LOG: &str = "sordini::logging";
-
 /// The audit log has a level of its own, so that it goes on when an operator raises that of `root`.
 const DEFAULT: &str = "info,openraft=off,object_store=warn,sordini::audit=info";
 
@@ -82,7 +80,7 @@ pub fn init() {
         };
     *log() = Log { reload: Some(reload), ..Log::of(filter) };
     if let Some(refused) = refused {
-        tracing::warn!(target: LOG, "{refused}, logging at level info");
+        tracing::warn!("{refused}, logging at level info");
     }
 }
 
@@ -128,7 +126,7 @@ fn filter(variable: impl Fn(&str) -> Option<String>) -> (String, Option<String>)
 
 /// In Apache's image the root level does not hide the lines of a start, and Testcontainers waits for those.
 fn from_log4j(level: &str) -> String {
-    let quiet = |level| format!("{level},openraft=off,sordini::broker::start=info");
+    let quiet = |level| format!("{level},openraft=off,sordini::node::start=info");
     match level.to_ascii_uppercase().as_str() {
         "OFF" => quiet("off"),
         "FATAL" | "ERROR" => quiet("error"),
@@ -148,7 +146,7 @@ mod tests {
         check(&[], DEFAULT);
         check(
             &[("KAFKA_LOG4J_ROOT_LOGLEVEL", "FATAL")],
-            "error,openraft=off,sordini::broker::start=info",
+            "error,openraft=off,sordini::node::start=info",
         );
         check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "INFO")], DEFAULT);
         check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "loud")], DEFAULT);

@@ -5,8 +5,6 @@ use std::{collections::HashSet, num::NonZero, ptr::NonNull};
 use nix::sys::mman::{MmapAdvise, madvise};
 use tracing::debug;
 
-const LOG: &str = "sordini::resident";
-
 /// Unmaps the pages of code and of constants that were used so far, most of which only startup needs. Code that runs again is mapped again
 /// from the page cache, 64 KiB at a time.
 ///
@@ -23,7 +21,7 @@ pub fn release_code() {
         // when they are touched again, by whichever thread.
         let released = unsafe { madvise(start, size, MmapAdvise::MADV_DONTNEED) };
         if let Err(err) = released {
-            debug!(target: LOG, %err, "cannot release the memory of code");
+            debug!(%err, "cannot release the memory of code");
         }
     }
 }

@@ -9,8 +9,6 @@ use sd_notify::NotifyState;
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
-const LOG: &str = "sordini";
-
 /// Longer than an election, and than the session of a crashed broker, so that a restart in a healthy cluster returns when the node serves.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
@@ -77,6 +75,6 @@ fn notify(states: &[NotifyState<'_>]) {
         None => sd_notify::notify(states),
     };
     if let Err(err) = sent {
-        warn!(target: LOG, "cannot notify systemd at NOTIFY_SOCKET: {err}");
+        warn!("cannot notify systemd at NOTIFY_SOCKET: {err}");
     }
 }

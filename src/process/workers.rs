@@ -55,7 +55,6 @@ pub fn start() -> io::Result<Runtime> {
 }
 
 /// Starts the workers like [`start`], for this number of CPUs. `None` stands for all that the process may use.
-#[doc(hidden)]
 pub fn start_for(cpus: Option<usize>) -> io::Result<Runtime> {
     let cores = cpus.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
     let queue = RunQueue::new(cores);

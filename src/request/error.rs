@@ -14,7 +14,7 @@ use protocol::{
 use registry::validation::Fault;
 use replication::{admission::BatchRefusal, partition, partitions::MissingPartition};
 use security::acl::access::Forbidden;
-use storage::error::ErrorClass;
+use storage::error::Error as StorageError;
 
 /// The most record errors that an error message lists, as in Apache Kafka. Further ones are left out.
 const RECORD_ERRORS_SHOWN: usize = 3;
@@ -181,7 +181,7 @@ impl From<MissingPartition> for Error {
         match missing {
             MissingPartition::Unknown => Self::UnknownTopicOrPartition,
             MissingPartition::Offline => Self::Offline,
-            MissingPartition::Elsewhere { leader, epoch } => Self::not_leader(leader, epoch), // A released name.
+            MissingPartition::NotHere { leader, epoch } => Self::not_leader(leader, epoch),
         }
     }
 }
@@ -258,7 +258,6 @@ impl Error {
                 C::Setup(_) | C::Corrupt(_) => ErrorCode::UnknownServerError,
                 C::Storage(_) | C::Io { .. } => ErrorCode::KafkaStorageError,
             },
-            Self::Partition(err) if err.kind() == ErrorClass::Mirrored => ErrorCode::InvalidRequest,
             Self::Partition(err) => match err {
                 P::NotLeader { .. } => ErrorCode::NotLeaderOrFollower,
                 P::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
@@ -268,6 +267,7 @@ impl Error {
                 P::ReplicationTimedOut => ErrorCode::RequestTimedOut,
                 P::NotAReplica { .. } => ErrorCode::NotLeaderOrFollower,
                 P::ShuttingDown => ErrorCode::NotLeaderOrFollower,
+                P::Mirrored => ErrorCode::InvalidRequest,
                 P::Refused(refusal) => batch_refusal_code(refusal),
                 P::Storage(err) => match err {
                     S::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
@@ -283,6 +283,8 @@ impl Error {
                     S::Gone { .. }
                     | S::UnexpectedOffset { .. }
                     | S::Io { .. }
+                    | S::NoRoom { .. }
+                    | S::Hung { .. }
                     | S::Offline { .. }
                     | S::InUse { .. }
                     | S::Format { .. }
@@ -341,22 +343,22 @@ impl Error {
 
     /// Whether the fault is the broker's own, so that the operator should see it in the log.
     pub(crate) fn is_broker_fault(&self) -> bool {
-        match self.kind() {
+        match self.storage() {
             // The broker logs these once, when they begin.
-            ErrorClass::NoRoom | ErrorClass::Hung => false,
+            Some(StorageError::NoRoom { .. } | StorageError::Hung { .. }) => false,
             _ if matches!(self, Self::RemoteUnavailable | Self::Repairing) => false,
-            ErrorClass::Corrupt => true,
+            Some(StorageError::Corrupt { .. }) => true,
             _ => {
                 matches!(self.code(), ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError)
             }
         }
     }
 
-    /// Returns the kind of a storage error, and [`ErrorClass::Other`] for any other error.
-    pub(crate) fn kind(&self) -> ErrorClass {
+    /// Returns the error of the partition's log, if that is the cause.
+    pub(crate) fn storage(&self) -> Option<&StorageError> {
         match self {
-            Self::Partition(err) => err.kind(),
-            _ => ErrorClass::Other,
+            Self::Partition(partition::Error::Storage(err)) => Some(err),
+            _ => None,
         }
     }
 
@@ -372,8 +374,7 @@ impl Error {
 
     /// Whether the offset is in the log, but only in remote storage.
     pub(crate) fn is_not_local(&self) -> bool {
-        use partition::Error::Storage;
-        matches!(self, Self::Partition(Storage(storage::error::Error::NotLocal { .. })))
+        matches!(self.storage(), Some(StorageError::NotLocal { .. }))
     }
 
     /// Whether the log or the validation of records has refused the batch, and not an earlier check of the request.
@@ -391,7 +392,8 @@ impl Error {
                         )
                 )
             }
-            Self::Partition(partition::Error::Storage(_)) | Self::SchemaViolations(_) => true,
+            Self::Partition(partition::Error::Storage(_) | partition::Error::Mirrored)
+            | Self::SchemaViolations(_) => true,
             _ => false,
         }
     }
@@ -413,8 +415,8 @@ impl Error {
                 | BatchRefusal::Records(_)
                 | BatchRefusal::TooLarge { .. } => None,
             },
-            _ if self.kind() == ErrorClass::NoRoom => Some(NO_ROOM.into()),
-            _ if self.kind() == ErrorClass::Mirrored => Some(MIRRORED.into()),
+            Self::Partition(err) if err.is_no_room() => Some(NO_ROOM.into()),
+            Self::Partition(partition::Error::Mirrored) => Some(MIRRORED.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
             Self::SchemaViolations(_)
@@ -579,10 +581,7 @@ fn fmt_transaction(
 }
 
 fn fmt_partition(err: &partition::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match err.kind() {
-        ErrorClass::NoRoom => f.write_str("the partition's disk is full"),
-        _ => write!(f, "{err}"),
-    }
+    if err.is_no_room() { f.write_str("the partition's disk is full") } else { write!(f, "{err}") }
 }
 
 fn fmt_violations(faults: &[(i32, Fault)], f: &mut fmt::Formatter<'_>) -> fmt::Result {

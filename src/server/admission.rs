@@ -22,8 +22,6 @@ use crate::{
     request::Role,
 };
 
-const LOG: &str = "sordini::server::listener";
-
 /// A provisional connection is closed if it has sent no request within this time.
 const PROVISIONAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -149,11 +147,11 @@ fn record_refusal(
     broker.metrics().listener(listener).refused.fetch_add(1, Relaxed);
     match exceeded_limit {
         ExceededLimit::Count if broker.should_log(peer.ip(), TOO_MANY_CONNECTIONS) => {
-            info!(target: LOG, %peer, "{TOO_MANY_CONNECTIONS}")
+            info!(%peer, "{TOO_MANY_CONNECTIONS}")
         }
-        ExceededLimit::Count => debug!(target: LOG, %peer, "{TOO_MANY_CONNECTIONS}"),
+        ExceededLimit::Count => debug!(%peer, "{TOO_MANY_CONNECTIONS}"),
         ExceededLimit::Rate => {
-            debug!(target: LOG, %peer, "refusing a connection: connection_creation_rate is reached")
+            debug!(%peer, "refusing a connection: connection_creation_rate is reached")
         }
     }
 }

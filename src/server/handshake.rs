@@ -9,8 +9,6 @@ use crate::{
     broker::Broker, metrics::Listener as ListenerMetrics, services::activity::connection::Activity,
 };
 
-const LOG: &str = "sordini::server::door"; // A released name.
-
 /// A connection that has completed its TLS handshake, if it needs one, and has not been served yet.
 pub(super) struct PendingConnection {
     pub(super) stream: Stream,
@@ -55,8 +53,8 @@ pub(super) fn record_failure(
         activity.record_failed_authentication("TLS", &failure.to_string());
     }
     if is_refusal && broker.should_log(peer.ip(), &failure.to_string()) {
-        info!(target: LOG, %peer, listener, "closing the connection: {failure}");
+        info!(%peer, listener, "closing the connection: {failure}");
     } else {
-        debug!(target: LOG, %peer, listener, "closing the connection: {failure}");
+        debug!(%peer, listener, "closing the connection: {failure}");
     }
 }

@@ -35,8 +35,6 @@ use super::{
 };
 use crate::{host::Host, process::lock};
 
-const LOG: &str = "sordini::broker::start::coordinators";
-
 /// Whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
 pub(crate) fn are_in_use(image: &ClusterImage) -> bool {
     [topic_name::OFFSETS, topic_name::TRANSACTIONS].iter().any(|name| image.topic(name).is_some())
@@ -95,7 +93,6 @@ pub(super) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
             let flushed = job.partition.log().flush().map_err(Into::into);
             if let Err(err) = flushed.and_then(|_| job.partition.delete_records(offset)) {
                 warn!(
-                    target: LOG,
                     partition = %job.partition.name(), %err, "cannot delete old states of share groups"
                 );
             }

@@ -41,8 +41,6 @@ use self::{copies::FailedCopy, repairs::Repair};
 use super::tiering::Tiering;
 use crate::{host::Host, process::lock};
 
-const LOG: &str = "sordini::scrub";
-
 /// A report names at most so many damaged files, and so many ranges of each.
 const NAMED_MAX: usize = 20;
 
@@ -171,13 +169,13 @@ impl Scrubber {
             Ok(None) | Err(Error::Gone { .. }) => return Ok(None),
             Err(err) => {
                 if !self.directory.is_offline() && self.host.should_log_fault(&err.to_string()) {
-                    warn!(target: LOG, partition = %partition.name(), base_offset, ?err, "cannot check a segment");
+                    warn!(partition = %partition.name(), base_offset, ?err, "cannot check a segment");
                 }
                 return Err(err);
             }
         };
         for path in &findings.rebuilt_files {
-            warn!(target: LOG, path = %path.display(), "a damaged file was made again from the log");
+            warn!(path = %path.display(), "a damaged file was made again from the log");
             let mut state = self.state();
             (state.found, state.repaired) = (state.found + 1, state.repaired + 1);
         }
@@ -228,7 +226,7 @@ impl Scrubber {
     async fn blocking(self: &Arc<Self>, work: fn(&Self)) {
         let scrubber = Arc::clone(self);
         if let Err(err) = task::spawn_blocking(move || work(&scrubber)).await {
-            error!(target: LOG, %err, "a task of the scrub failed");
+            error!(%err, "a task of the scrub failed");
         }
     }
 

@@ -67,8 +67,6 @@ use super::{
 };
 use crate::{host::Host, process::lock, request::Error};
 
-const LOG: &str = "sordini::share";
-
 /// The backoff before locks expire again, after their write has failed.
 const RETRY_MS: i64 = 1000;
 
@@ -328,7 +326,6 @@ impl Shares {
         let expired = share.change(|records| records.expire(&rules, now));
         if let Some((state_epoch, write)) = expired {
             debug!(
-                target: LOG,
                 partition = %share.partition.name(), group_id = &*share.key.group_id, "locks of records have ended"
             );
             // The write finishes even though its future is dropped.
@@ -523,7 +520,6 @@ async fn load(shares: Arc<Shares>, share: Arc<Share>) {
         }
         Err(code) => {
             debug!(
-                target: LOG,
                 partition = %share.partition.name(), ?code, "a share group's state cannot be read"
             );
             share.fail(code);
@@ -562,7 +558,6 @@ async fn begin(
     // The stored start offset does not include the outcomes of the last write.
     if log.end_offset() < records.end() {
         warn!(
-            target: LOG,
             partition = %share.partition.name(),
             group_id = &*share.key.group_id,
             group_offset = records.end(),
@@ -583,7 +578,7 @@ async fn offset_since(
         Ok(found) => Ok(found.ok_or(ErrorCode::OffsetNotAvailable)?.offset),
         Err(err) => {
             if err.is_broker_fault() {
-                error!(target: LOG, %err, "cannot find where a share group begins");
+                error!(%err, "cannot find where a share group begins");
             }
             Err(ErrorCode::KafkaStorageError)
         }

@@ -70,8 +70,6 @@ use crate::{
     request::Error as RequestError,
 };
 
-const LOG: &str = "sordini::broker::tiering";
-
 /// The index's path below a log directory. Apache Kafka does not start if it finds an unknown directory there. It skips its own cache
 /// directory, and within that a name that begins with an offset and a segment id.
 const INDEX_DIR: &str = "remote-log-index-cache/0_AAAAAAAAAAAAAAAAAAAAAA.sordini";
@@ -188,7 +186,7 @@ impl RemoteStorage {
     /// Saves the index, so that the next start need not read its newest part again. Blocks.
     pub(crate) fn close(&self) {
         if let Err(err) = self.index().close() {
-            warn!(target: LOG, %err, "cannot save the index of remote segments; the next start reads the metadata topic again");
+            warn!(%err, "cannot save the index of remote segments; the next start reads the metadata topic again");
         }
     }
 }
@@ -208,7 +206,7 @@ impl Tiering {
         let tiering = self.clone();
         self.host.spawn(async move {
             if let Err(err) = tiering.remote.bucket.check().await {
-                error!(target: LOG, "tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
+                error!("tiered storage cannot be used yet, and no local segment is deleted until it can: {err}");
             }
         });
         self.host.spawn(self.clone().retain_locally());
@@ -349,7 +347,7 @@ impl Tiering {
             Error::Damaged(object) => object,
         };
         if self.remote.log_throttle.should_log(&format!("{action} {subject}")) {
-            error!(target: LOG, partition = %format_args!("{topic}-{index}"), "cannot {action}: {err}");
+            error!(partition = %format_args!("{topic}-{index}"), "cannot {action}: {err}");
         }
     }
 }
@@ -419,6 +417,7 @@ impl From<partition::Error> for Error {
     fn from(err: partition::Error) -> Self {
         match err {
             partition::Error::Storage(err) => err.into(),
+            partition::Error::Mirrored => Self::Unavailable(err.to_string()),
             _ => Self::Superseded,
         }
     }

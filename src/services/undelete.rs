@@ -33,8 +33,6 @@ use crate::{
     request::{Context, Error, Role},
 };
 
-const LOG: &str = "sordini::api::undelete";
-
 /// A warning names so many partitions.
 const NAMED_MAX: usize = 10;
 
@@ -136,7 +134,6 @@ impl Undelete {
             Err(why) => format!("a client has tried to undelete a topic: {why}"),
         };
         info!(
-            target: LOG,
             topic = name,
             topic_id = encode_uuid(deletion.topic_id),
             principal = %ctx.principal,

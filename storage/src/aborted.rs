@@ -13,7 +13,6 @@ use std::io;
 
 use protocol::batch::{Batch, BatchHeader};
 
-pub use crate::released::aborted::*;
 use crate::{
     disk::File,
     error::Error,

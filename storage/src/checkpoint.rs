@@ -15,7 +15,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-pub use crate::released::checkpoint::*;
 use crate::{
     disk::{Disk, OpenMode, write_all},
     files::read_small,
@@ -38,7 +37,6 @@ pub fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Returns the content that [`replace`] has written, or `None` if there is no such file.
-#[doc(hidden)]
 pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     read_small(disk, path)
 }
@@ -91,7 +89,6 @@ pub(crate) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<(i32, 
     parse_epochs(&content)
 }
 
-#[doc(hidden)]
 pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
     // A file without a final newline is refused. It is not always synced when it is replaced, so a power cut may leave only the first
     // digits of the last offset.
@@ -104,7 +101,6 @@ pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
     })
 }
 
-#[doc(hidden)]
 pub fn render_epochs(epochs: &[(i32, i64)]) -> Vec<u8> {
     render(epochs.iter().map(|(epoch, offset)| format!("{epoch} {offset}")))
 }

@@ -30,8 +30,6 @@ pub(crate) mod transactions;
 
 pub use plan::DirtyRange;
 
-pub use crate::released::compaction::*;
-
 /// The memory limits of a compaction.
 #[derive(Debug, Clone, Copy)]
 pub struct CompactionSettings {

@@ -1,11 +1,6 @@
 //! The settings of a log, with Kafka's defaults.
 
-pub use crate::released::config::*;
-
 /// The topic settings that apply to a log. The names are Kafka's keys, with underscores for dots.
-///
-/// This type is not promised to other programs, so it can get a new field.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogSettings {
     /// The log rolls before its active segment would grow beyond this size.

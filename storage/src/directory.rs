@@ -41,7 +41,6 @@ mod positions;
 mod registration;
 mod removal;
 mod scrub;
-#[doc(hidden)]
 pub mod space;
 mod strays;
 mod unopened;
@@ -61,9 +60,7 @@ use std::{
 
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::deleted::RestorableLog;
-#[doc(hidden)]
 pub use self::unopened::{has_blank_meta, has_journal, node_id};
 pub use self::{
     call_counters::CallProgress,
@@ -82,7 +79,6 @@ pub(crate) use self::{
     group_commit::{CommitFrame, JOURNAL_ENTRY_BYTES_MAX},
     volume::Volume,
 };
-pub use crate::released::directory::*;
 use crate::{
     checkpoint::{self, OffsetsByLog},
     config::LogSettings,
@@ -258,7 +254,6 @@ impl Directory {
     }
 
     /// Whether the file system ignores the case of names, as those of macOS and Windows do.
-    #[doc(hidden)]
     pub fn ignores_case(&self) -> bool {
         self.ignores_case
     }
@@ -309,19 +304,16 @@ impl Directory {
     }
 
     /// Returns the tracker of the free space, which can be read without a system call. The directories of a running node have one.
-    #[doc(hidden)]
     pub fn file_system(&self) -> Option<&Arc<space::SpaceTracker>> {
         self.volume.file_system.as_ref()
     }
 
     /// Estimates [`Self::space`] from the last measurement and the writes since. Never waits for the disk.
-    #[doc(hidden)]
     pub fn estimated_space(&self) -> Option<DiskSpace> {
         self.file_system()?.space()
     }
 
     /// Whether there is room for `size` more bytes. Never waits for the disk.
-    #[doc(hidden)]
     pub fn fits(&self, purpose: space::WritePurpose, size: u64) -> bool {
         self.file_system().is_none_or(|file_system| file_system.fits(purpose, size))
     }
@@ -340,7 +332,6 @@ impl Directory {
     }
 
     /// Opens the log called `name`, and creates it if it does not exist.
-    #[doc(hidden)]
     pub fn load_log(&self, name: &str, settings: LogSettings, now: i64) -> Result<Arc<Log>, Error> {
         self.volume.leave_journal(name)?;
         let dir = self.volume.root.join(name);
@@ -390,7 +381,6 @@ impl Directory {
     }
 
     /// Reads the topic id like [`Self::topic_id`], but fails with [`Error::NotOurs`] if the folder has another id than `expected_id`.
-    #[doc(hidden)]
     pub fn checked_topic_id(&self, name: &str, expected_id: Uuid) -> Result<Option<Uuid>, Error> {
         match self.topic_id(name)? {
             Some(found) if found != expected_id => Err(Error::NotOurs {
@@ -455,7 +445,6 @@ impl Directory {
     }
 
     /// Renames a log's folder like [`Self::rename`], to a name from [`FolderState::name_of`].
-    #[doc(hidden)]
     pub fn rename_to(
         &self,
         log: &Log,
@@ -609,7 +598,6 @@ impl Directory {
     }
 
     /// Requests several flushes like [`Self::flush_then`], so that they can share one sync.
-    #[doc(hidden)]
     pub fn flush_all_then(
         &self,
         flushes: impl IntoIterator<Item = (Arc<Log>, i64, FlushCallback)>,

@@ -21,7 +21,6 @@ use std::{
 use nix::{errno::Errno, libc};
 use platform::{file_system, page_cache, process::kernel_file};
 
-pub use crate::released::disk::*;
 use crate::{
     directory::space::{LogClass, SpaceTracker},
     mutex::lock,
@@ -83,12 +82,10 @@ pub trait DirectoryLock: Send + Sync + fmt::Debug {
 pub trait Disk: Send + Sync + fmt::Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
     /// Opens a file that exists, and that may be read-only, as Apache Kafka's metadata snapshots are.
-    #[doc(hidden)]
     fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
         self.open(path, OpenMode::Open)
     }
     /// Reads like [`File::read_at`], but from the device and without filling the page cache, where the file system allows that.
-    #[doc(hidden)]
     fn read_past_cache(&self, path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.open_to_read(path)?.read_at(buffer, position)
     }
@@ -109,7 +106,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Counts the bytes that the file system has given to the segments of a log directory beyond their ends, and that it takes back before
     /// it refuses a write. [`Self::space`] counts them as used. This may cost a system call for each segment, so use it only through
     /// [`preallocation`](crate::directory::space::preallocation).
-    #[doc(hidden)]
     fn preallocated_bytes(&self, _root: &Path) -> u64 {
         0
     }
@@ -118,23 +114,19 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn boot_id(&self) -> Option<String>;
     /// Returns a value that changes when the file is replaced by a copy or its file system is mounted again, as far as the system shows
     /// that.
-    #[doc(hidden)]
     fn file_instance_id(&self, _path: &Path) -> String {
         String::new()
     }
     /// Returns a number that is equal for two paths on the same file system, or `None` if it is unknown.
-    #[doc(hidden)]
     fn device(&self, _path: &Path) -> Option<u64> {
         None
     }
     /// Returns the object that tracks the free space of the path's file system. Without one, no write is refused before it fails.
-    #[doc(hidden)]
     fn file_system(&self, _path: &Path) -> Option<Arc<SpaceTracker>> {
         None
     }
     /// Returns the class of the log with this name, which decides how much of a nearly full [file system](Self::file_system) the log may
     /// use.
-    #[doc(hidden)]
     fn class_of(&self, _log: &str) -> LogClass {
         LogClass::Records
     }
@@ -148,7 +140,6 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Truncates the file, or extends it with zeros that take no space.
     fn set_size(&self, size: u64) -> io::Result<()>;
     /// Allocates the blocks of the first `size` bytes without writing them, and extends the file if it is shorter.
-    #[doc(hidden)]
     fn allocate(&self, _size: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -15,8 +15,6 @@ use std::{ops::Range, sync::Arc};
 
 use protocol::batch::BatchHeader;
 
-pub use crate::released::epochs::*;
-
 /// The leader epochs of a log with their first offsets, both ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderEpochCache {

@@ -1,11 +1,6 @@
 //! The errors of a log, divided by what the caller can do about them.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
-
-pub use crate::released::error::*;
+use std::{io, path::PathBuf};
 
 /// This reason and [`WRONG_ABORTED`] describe an [`Error::Corrupt`] in which no record is lost.
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
@@ -13,9 +8,6 @@ pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksu
 
 /// The reason of an [`Error::Corrupt`] for a gap between two segments. The scrub may yet find that a compaction has caused the gap.
 pub(crate) const HOLE: &str = "the records between here and the next segment are missing";
-
-/// The reason of the [`Error::InvalidRecord`] that is an [`ErrorClass::Mirrored`].
-const MIRRORED: &str = "the topic is a read-only copy of a topic in another cluster";
 
 /// Why a log operation failed.
 ///
@@ -75,9 +67,17 @@ pub enum Error {
     Gone { path: PathBuf },
 
     /// A system call has failed, which takes the log directory offline. After a failed *fsync* the page cache can no longer be trusted, and
-    /// Kafka treats any other IO error the same way. The exceptions are [`ErrorClass::NoRoom`] and [`ErrorClass::Hung`].
+    /// Kafka treats any other IO error the same way.
     #[error("cannot {op} {path}")]
     Io { op: &'static str, path: PathBuf, source: io::Error },
+
+    /// A write was refused for lack of space. Nothing of it is in the log, and the directory stays online.
+    #[error("cannot find room in {dir}")]
+    NoRoom { dir: PathBuf },
+
+    /// The log directory hangs. It has not failed, and is used again when its calls return.
+    #[error("cannot use the hung log directory {dir}")]
+    Hung { dir: PathBuf },
 
     /// An earlier failure took this log directory offline. It stays so until a restart.
     #[error("log directory {dir} is offline after an earlier failure")]
@@ -96,70 +96,10 @@ pub enum Error {
     NotOurs { path: PathBuf, key: &'static str, expected: String, found: String },
 }
 
-/// The classes of errors that callers treat differently. Unlike [`Error`], this enum can grow.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ErrorClass {
-    /// A write was refused for lack of space. Nothing of it is in the log, and the directory stays online.
-    NoRoom,
-    /// The log directory hangs. It has not failed.
-    Hung,
-    /// The error is an [`Error::Corrupt`].
-    Corrupt,
-    Other,
-    /// A client's change was refused, because the log copies one of another cluster.
-    #[doc(hidden)]
-    Mirrored,
-}
-
-/// The source of an [`Error::Io`] that no system call has returned.
-#[derive(Debug, thiserror::Error)]
-#[error("{1}")]
-struct SyntheticCause(ErrorClass, &'static str);
-
-impl Error {
-    pub fn kind(&self) -> ErrorClass {
-        match self {
-            Self::Io { source, .. } => {
-                let cause =
-                    source.get_ref().and_then(|inner| inner.downcast_ref::<SyntheticCause>());
-                cause.map_or(ErrorClass::Other, |cause| cause.0)
-            }
-            Self::Corrupt { .. } => ErrorClass::Corrupt,
-            Self::InvalidRecord { reason: MIRRORED } => ErrorClass::Mirrored,
-            _ => ErrorClass::Other,
-        }
-    }
-}
-
-#[doc(hidden)]
 impl Error {
     /// Whether this damage may be resolved without another replica.
     pub fn is_repairable_locally(&self) -> bool {
         matches!(self, Self::Corrupt { reason: WRONG_EPOCH | WRONG_ABORTED | HOLE, .. })
-    }
-
-    pub fn no_room(dir: &Path) -> Self {
-        let cause = SyntheticCause(ErrorClass::NoRoom, "the disk is full");
-        Self::Io {
-            op: "find room in",
-            path: dir.to_owned(),
-            source: io::Error::new(io::ErrorKind::StorageFull, cause),
-        }
-    }
-
-    pub fn mirrored() -> Self {
-        Self::InvalidRecord { reason: MIRRORED }
-    }
-
-    #[cold]
-    pub fn hung(dir: &Path) -> Self {
-        let cause = SyntheticCause(ErrorClass::Hung, "the log directory hangs");
-        Self::Io {
-            op: "use the hung log directory",
-            path: dir.to_owned(),
-            source: io::Error::new(io::ErrorKind::TimedOut, cause),
-        }
     }
 }
 

@@ -9,7 +9,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-pub use crate::released::index::*;
 use crate::{
     disk::write_all,
     error::Error,

@@ -19,7 +19,6 @@ use std::{
     sync::Arc,
 };
 
-pub use crate::released::journal::*;
 use crate::{
     disk::{Disk, File, OpenMode, write_all},
     error::Error,

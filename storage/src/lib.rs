@@ -24,14 +24,12 @@ pub mod error;
 mod files;
 pub mod index;
 pub mod journal;
-#[doc(hidden)]
 pub mod lock_order;
 pub mod log;
 mod mutex;
 pub mod producers;
 pub mod properties;
 mod recovery;
-mod released;
 pub mod retention;
 mod segment;
 mod tail_cache;

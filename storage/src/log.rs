@@ -96,7 +96,6 @@ use self::{
     view::LogView,
     writer::{LogWriter, WriterState},
 };
-pub use crate::released::log::*;
 use crate::{
     config::LogSettings,
     directory::{Volume, space::LogClass},
@@ -144,7 +143,6 @@ pub struct Log {
 impl Log {
     /// Opens the log in `dir`, or creates it. This is for a log outside a [`crate::directory::Directory`], so the caller must say in
     /// `input` how the log was left. [`crate::directory::Directory::load_log`] knows that by itself.
-    #[doc(hidden)]
     pub fn load(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -269,12 +267,10 @@ impl Log {
         &self.folder
     }
 
-    #[doc(hidden)]
     pub fn settings(&self) -> Arc<LogSettings> {
         Arc::clone(&self.settings.read())
     }
 
-    #[doc(hidden)]
     pub fn set_settings(&self, settings: LogSettings) {
         let switches_tiering = self.settings().tiering.is_some() != settings.tiering.is_some();
         if switches_tiering && settings.tiering.is_some() {
@@ -376,7 +372,6 @@ impl Log {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     pub fn class(&self) -> LogClass {
         self.class

@@ -30,7 +30,6 @@ use protocol::{
 pub(crate) use self::control::ProducerControl;
 pub use self::snapshot::decode_snapshot;
 use crate::error::Error;
-pub use crate::released::producers::*;
 
 /// The origin of an append, which decides what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +56,6 @@ pub enum AppendOrigin {
 }
 
 /// The options that decide which rules [`ProducerTable::check`] applies to a batch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct AppendChecks {
     pub origin: AppendOrigin,
@@ -504,7 +502,6 @@ impl ProducerTable {
     }
 
     /// Forgets all producers without an open transaction. The others keep their transactions, but lose their epochs and sequences.
-    #[doc(hidden)]
     pub fn keep_only_open_transactions(&mut self) {
         self.by_id.retain(|_, producer| producer.current_txn_first_offset.is_some());
         for producer in self.by_id.values_mut() {

@@ -12,7 +12,6 @@ use chrono::DateTime;
 use uuid::Uuid;
 
 use crate::error::Error;
-pub use crate::released::properties::*;
 
 /// The cluster and the node that own a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +35,6 @@ pub fn decode_uuid(text: &str) -> Option<Uuid> {
 }
 
 /// Returns a random id that does not begin with `-`, which would look like an option on a command line.
-#[doc(hidden)]
 pub fn new_directory_id() -> Uuid {
     loop {
         let id = Uuid::new_v4();

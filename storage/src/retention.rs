@@ -3,7 +3,6 @@
 use std::fmt;
 
 use crate::config::LogSettings;
-pub use crate::released::retention::*;
 
 /// The properties of a segment that retention depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +48,6 @@ impl fmt::Display for DeletionReason {
 /// caller then rolls a new one first. No record at or above the high watermark is deleted, so that the start offset never passes it.
 ///
 /// The start offset is checked first, then the size, then the age, as in Kafka. Each rule sees only what the previous one has left.
-#[doc(hidden)]
 pub fn deletion_reasons(
     segments: &[RetentionCandidate],
     start_offset: i64,
@@ -86,7 +84,6 @@ pub fn deletion_reasons(
 }
 
 /// Whether a segment outlives `retention.ms` because its newest record has a timestamp in the future.
-#[doc(hidden)]
 pub fn is_postponed_by_timestamp(
     segment: &RetentionCandidate,
     settings: &LogSettings,

@@ -478,7 +478,7 @@ fn a_level_that_is_changed_holds_at_once() {
     };
     // The next change is made over a connection of its own, whose end is told at this level.
     change("--add-config", "sordini::server::connection=DEBUG");
-    change("--add-config", "root=ERROR,sordini.broker.running=INFO");
+    change("--add-config", "root=ERROR,sordini.node.running=INFO");
     change("--delete-config", "sordini.server.connection");
     send(&broker, Signal::SIGTERM);
     let said: Vec<String> = said.map_while(Result::ok).collect();
@@ -486,7 +486,7 @@ fn a_level_that_is_changed_holds_at_once() {
     let has = |words: &str| said.iter().any(|line| line.contains(words));
     assert!(has("Updated the log level of root to ERROR"), "{said:#?}");
     assert!(has("the client closed the connection"), "{said:#?}");
-    assert!(has("INFO sordini::broker::running: stopped"), "{said:#?}");
+    assert!(has("INFO sordini::node::running: stopped"), "{said:#?}");
     assert!(!has("SIGTERM received"), "{said:#?}");
 }
 

@@ -47,7 +47,6 @@ mod odd_requests;
 mod produce_fetch;
 mod production;
 mod proxy;
-mod public_paths;
 mod quorum;
 mod quotas;
 mod recover;

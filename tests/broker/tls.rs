@@ -313,8 +313,10 @@ fn a_login_goes_through_an_encrypted_connection() {
     let address = address(&broker, "SAFE").to_string();
     for (password, enters) in [("geheim", true), ("wrong", false)] {
         let login = SaslCredentials::new(Mechanism::Plain, "alice", &Secret::new(password));
-        let security =
-            ConnectionSecurity { login: login.map(Arc::new), tls: Some(Arc::new(client(&[]))) };
+        let security = ConnectionSecurity {
+            credentials: login.map(Arc::new),
+            tls: Some(Arc::new(client(&[]))),
+        };
         let connecting =
             async { Peer::connect(&address, &security.caller("test"), PATIENCE).await };
         let entered = broker.runtime.block_on(connecting);
@@ -332,7 +334,7 @@ fn metrics_are_encrypted_and_ask_for_a_password_or_a_token() {
     ]);
     let running = broker.running.as_ref().expect("it runs");
     let address = running.metrics_address().expect("it is bound").to_string();
-    let security = ConnectionSecurity { tls: Some(Arc::new(client(&[]))), login: None };
+    let security = ConnectionSecurity { tls: Some(Arc::new(client(&[]))), credentials: None };
     for (header, status) in [
         ("Accept: */*", "401"),
         ("Authorization: Bearer falsch", "401"),

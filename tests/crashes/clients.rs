@@ -187,7 +187,7 @@ impl<'a> Producer<'a> {
             .with_group_id(group)
             .with_producer_id(ProducerId(self.id))
             .with_producer_epoch(self.epoch)
-            .with_generation_id(member.epoch)
+            .with_generation_id_or_member_epoch(member.epoch)
             .with_member_id(text(&member.id))
             .with_topics(vec![topic]);
         let asked = self.link.ask(&member.coordinator(), version, &request, |answer| {

@@ -158,12 +158,11 @@ fn upward_imports(dir: &str, arrows: &str) -> Vec<(String, String)> {
         let module = path.with_extension("");
         let module = module.strip_prefix(root().join(dir)).expect("under it");
         let user = top_of(module);
-        if ["lib", "main", "released"].contains(&user) {
+        if ["lib", "main"].contains(&user) {
             continue;
         }
         for used in imports(&code(&path), module.iter().count()) {
-            // A module re-exports its old names from `released`.
-            if used != user && used != "released" && !leads_to(&[arrows], user, &used) {
+            if used != user && !leads_to(&[arrows], user, &used) {
                 upward.push((name(&path), used));
             }
         }

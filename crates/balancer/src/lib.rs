@@ -21,7 +21,6 @@
 
 pub mod directories;
 pub mod load;
-mod released;
 pub mod status;
 pub mod tasks;
 

@@ -8,7 +8,6 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-pub use crate::released::load::*;
 use crate::{Key, status::format_size};
 
 /// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
@@ -41,7 +40,6 @@ pub struct LoadReport {
 }
 
 /// The folder of a log that belongs to no replica.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stray {
     path: String,
@@ -95,7 +93,6 @@ impl LoadReport {
         Self { disks, ..Self::default() }
     }
 
-    #[doc(hidden)]
     pub fn with_strays(mut self, mut strays: Vec<Stray>) -> Self {
         strays.sort_by_key(|it| Reverse(it.size_bytes));
         let unnamed = strays.split_off(strays.len().min(STRAYS_MAX));

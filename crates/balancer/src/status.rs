@@ -7,7 +7,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::Move;
-pub use crate::released::status::*;
 
 /// Each call returns the [`Status`] after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,7 +162,6 @@ impl fmt::Display for BrokerState {
 }
 
 /// `1.5 GiB`
-#[doc(hidden)]
 pub fn format_size(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     match bytes.checked_ilog(1024) {

@@ -11,7 +11,6 @@ use crate::{Client, Error, Refusal, refused};
 
 impl Client {
     /// Returns the status after the call. UNSUPPORTED_VERSION means that the active controller has no balancer.
-    #[doc(hidden)]
     pub async fn call_balancer(&mut self, call: &Call) -> Result<Status, Error> {
         // A call has only strings and numbers, so this does not fail.
         let field = serde_json::to_vec(call).unwrap_or_default();

@@ -158,7 +158,7 @@ impl fmt::Display for Error {
             Self::Peer(err) => {
                 with_cause(f, err)?;
                 f.write_str(match err {
-                    peer::Error::Unserved { request: protocol::ApiKey::Metadata, served: None, .. } => {
+                    peer::Error::Unserved { request: protocol::api::ApiKey::Metadata, served: None, .. } => {
                         ". This is the port of a controller, and --bootstrap-server needs that of a broker"
                     }
                     _ => "",

@@ -12,20 +12,14 @@
 //!
 //! The client uses the codec that is in the binary anyway. librdkafka would add megabytes of C.
 
-#[doc(hidden)]
 pub mod balancing;
 pub mod consumer;
-#[doc(hidden)]
 pub mod health;
-#[doc(hidden)]
 pub mod kubernetes;
-#[doc(hidden)]
 pub mod mirrors;
 pub mod producer;
 pub mod registry;
-#[doc(hidden)]
 pub mod scrub;
-#[doc(hidden)]
 pub mod undelete;
 
 mod controllers;
@@ -35,7 +29,6 @@ mod metrics;
 mod outage;
 mod pipelines;
 mod property;
-mod released;
 mod scram;
 mod settings;
 mod share;
@@ -68,7 +61,6 @@ pub use groups::{
     Assignment, CommittedOffset, Committer, Group, Member, decode_assignment, decode_embedded,
 };
 pub use metrics::Metric;
-pub use released::*;
 pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{
     EARLIEST, LATEST, ListedOffset, Partition, by_topic, leaderless, unknown_partition,
@@ -423,7 +415,6 @@ pub fn topic_name(name: &str) -> TopicName {
 }
 
 /// Parses a list of bootstrap servers.
-#[doc(hidden)]
 pub fn server_addresses(servers: &str) -> Result<Vec<String>, Error> {
     servers.split(',').map(|it| server_address(it.trim())).collect()
 }

@@ -66,7 +66,6 @@ pub struct StartedTopics {
     pub warnings: Vec<String>,
 }
 
-#[doc(hidden)]
 impl Client {
     /// Sends a call to any broker, which may take `default.api.timeout.ms` for it. Each [`Call`] names its `T`.
     pub async fn call_mirrors<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Error> {

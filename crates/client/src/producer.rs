@@ -26,7 +26,6 @@ use self::{
     transactions::Coordinator,
 };
 pub use self::{config::Config, transactions::TransactionOutcome};
-pub use crate::released::producer::*;
 use crate::{
     Client, Error, Metric, RETRY_PAUSE, Refusal, leaderless,
     outage::Outage,

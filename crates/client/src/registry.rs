@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use self::servers::Server;
-pub use crate::released::registry::*;
 use crate::{RETRY_PAUSE, Settings};
 
 /// The version of a [`Reference`], or in a request, that stands for the latest one.

@@ -17,11 +17,10 @@ use security::sasl::{
 
 use crate::{Client, Error, refused};
 
-#[doc(hidden)]
 impl Client {
     /// This client's own SASL credentials.
     pub fn sasl_credentials(&self) -> Option<&SaslCredentials> {
-        self.caller.security.login.as_deref() // A released name.
+        self.caller.security.credentials.as_deref()
     }
 
     /// The user and the mechanism of every credential.
@@ -46,7 +45,7 @@ impl Client {
         };
         let mut caller = self.caller.clone();
         let credentials = SaslCredentials::new(Mechanism::Scram(hash), user, password);
-        caller.security.login = credentials.map(Arc::new); // A released name.
+        caller.security.credentials = credentials.map(Arc::new);
         Peer::connect(peer.address(), &caller, self.settings.connect_timeout).await.is_ok()
     }
 

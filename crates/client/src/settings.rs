@@ -125,7 +125,7 @@ impl Settings {
     fn security_noting(&self, used: &dyn Fn(&str)) -> Result<ConnectionSecurity, Error> {
         Ok(ConnectionSecurity {
             tls: self.tls(used)?.map(Arc::new),
-            login: self.sasl.credentials(self.is_isolated, used)?.map(Arc::new), // A released name.
+            credentials: self.sasl.credentials(self.is_isolated, used)?.map(Arc::new),
         })
     }
 
@@ -316,7 +316,7 @@ mod tests {
                 settings.set(key, value).expect("a known value");
             }
             let security = settings.security().map_err(|err| err.to_string())?;
-            let credentials = security.login; // A released name.
+            let credentials = security.credentials;
             Ok::<_, String>(credentials.map(|it| format!("{} {}", it.mechanism(), it.user())))
         };
         let protocol = ("security.protocol", "SASL_PLAINTEXT");

@@ -62,7 +62,6 @@ pub struct UndeletedTopic {
 /// An error is a Kafka error code with its message.
 type Outcome<T> = Result<T, (i16, Option<String>)>;
 
-#[doc(hidden)]
 impl Client {
     /// The deleted topics that the user may describe, by name and then by age.
     pub async fn deleted_topics(&mut self) -> Result<Vec<DeletedTopic>, Error> {

@@ -58,7 +58,6 @@ pub(crate) struct Removals {
     left_count: usize,
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     /// The deletion of a topic that does not exist, if this image remembers it.
     pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<TopicRemoval>> {

@@ -12,12 +12,10 @@
 //! The crate has no IO and no runtime. It also has the types that `config` and `coordinator` pass to `controller`: [`NewTopic`],
 //! [`settings`] and [`throttle`].
 
-#[doc(hidden)]
 pub mod acls;
 mod broker;
 mod deletions;
 mod map;
-#[doc(hidden)]
 pub mod mirrors;
 mod replay;
 mod resource;
@@ -52,7 +50,6 @@ pub use self::{
     },
 };
 use self::{deletions::Removals, mirrors::MirrorTables, replay::Transaction, tables::Tables};
-#[doc(hidden)]
 pub use self::{
     deletions::{EndedTransaction, TopicRemoval, TopicUndelete},
     tiering::{TieringEnd, enables_tiering},
@@ -93,16 +90,12 @@ pub struct ClusterImage {
     removals: Removals,
     mirror_tables: Arc<MirrorTables>,
     /// The state of a dynamic quorum (`kraft.version` 1), from control records.
-    #[doc(hidden)]
     pub quorum: Option<Arc<Quorum>>,
     /// The end offset of the snapshot that this image was loaded from; 0 if it has seen every record.
-    #[doc(hidden)]
     pub snapshot_end: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
-#[doc(hidden)]
-#[non_exhaustive]
 pub struct Quorum {
     pub version: KRaftVersionRecord,
     pub voters: VotersRecord,
@@ -165,7 +158,6 @@ impl ClusterImage {
     }
 
     /// Whether a snapshot was loaded between an earlier image and this one. If so, no record proves that a missing topic was deleted.
-    #[doc(hidden)]
     pub fn has_jumped_since(&self, before: &ClusterImage) -> bool {
         self.snapshot_end != before.snapshot_end
     }
@@ -185,7 +177,6 @@ impl ClusterImage {
     }
 
     /// The name of a topic whose metric name collides with that of `name`.
-    #[doc(hidden)]
     pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         let name = metric_name(name);
         let dotted = || self.dotted_names.get(&name)?.first();
@@ -196,7 +187,6 @@ impl ClusterImage {
         self.topics.len()
     }
 
-    #[doc(hidden)]
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
@@ -216,7 +206,6 @@ impl ClusterImage {
     }
 
     /// Whether a resource of this kind has other overrides than in an earlier image. It costs what has changed.
-    #[doc(hidden)]
     pub fn has_changed_configs(&self, before: &Self, kind: ResourceKind) -> bool {
         let mut changes = self.configs.changes_since(&before.configs, |a, b| a == b);
         changes.any(|(it, ..)| it.kind == kind)
@@ -261,12 +250,10 @@ impl ClusterImage {
     }
 
     /// Empty at `kraft.version` 0.
-    #[doc(hidden)]
     pub fn voter_ids(&self) -> impl Iterator<Item = i32> {
         self.voter_nodes().iter().map(|it| it.voter_id)
     }
 
-    #[doc(hidden)]
     pub fn voter_nodes(&self) -> &[VoterNode] {
         self.quorum.as_ref().map_or(&[], |it| &it.voters.voters)
     }
@@ -290,7 +277,6 @@ impl ClusterImage {
     }
 
     /// Whether a metadata transaction is open, so that its records are not applied yet.
-    #[doc(hidden)]
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }

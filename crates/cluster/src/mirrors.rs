@@ -78,7 +78,6 @@ pub(crate) struct MirrorTables {
     topics: Map<Uuid, Arc<MirroredTopic>>,
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     pub fn has_mirrors(&self) -> bool {
         !self.mirror_tables.mirrors.is_empty()

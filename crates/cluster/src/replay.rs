@@ -62,7 +62,6 @@ impl ClusterImage {
     }
 
     /// Applies a control record. Only the two kinds that describe the quorum change the image.
-    #[doc(hidden)]
     pub fn replay_control(&mut self, record: &ControlRecord) {
         match record {
             ControlRecord::KRaftVersion(version) => {

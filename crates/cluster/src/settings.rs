@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
 pub const MAX_PARTITIONS: &str = "sordini.max.partitions";
-#[doc(hidden)]
 pub const MIN_REPLICATION_FACTOR: &str = "sordini.min.replication.factor";
 
 /// The settings of replica fetchers that can change while the broker runs.
@@ -26,7 +24,6 @@ pub struct Lifetimes {
 }
 
 /// The limits on new partitions and on replication factors. The default allows everything.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct TopicLimits {
     pub max_partitions: usize,

@@ -34,7 +34,6 @@ pub fn enables_tiering(overrides: &Configs) -> bool {
     value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     /// The last record that has ended the tiering of this topic, among those that this image has replayed.
     pub fn tiering_end(&self, topic_id: Uuid) -> Option<TieringEnd> {

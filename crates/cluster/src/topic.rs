@@ -75,7 +75,6 @@ impl PartitionInfo {
         stay.count()
     }
 
-    #[doc(hidden)]
     pub fn change(&mut self, record: &PartitionChangeRecord) {
         fn set<T: Clone>(field: &mut T, to: &Option<T>) {
             if let Some(to) = to {
@@ -99,7 +98,6 @@ impl PartitionInfo {
         self.partition_epoch += 1;
     }
 
-    #[doc(hidden)]
     pub fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
         let unless_empty = |ids: &Vec<i32>| (!ids.is_empty()).then(|| ids.clone());
         PartitionRecord {

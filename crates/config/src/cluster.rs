@@ -9,13 +9,11 @@ use crate::{
 
 impl Config {
     /// [`Self::cluster_id`], unless it is only the container image's default.
-    #[doc(hidden)]
     pub fn chosen_cluster_id(&self) -> Option<String> {
         self.cluster_id.clone().filter(|it| it != IMAGE_CLUSTER_ID)
     }
 
     /// A warning if a variable names another cluster than `actual`, the one that the node's volume belongs to.
-    #[doc(hidden)]
     pub fn warning_of_cluster_id(&self, actual: &str) -> Option<String> {
         let named = self.cluster_id.as_deref()?;
         (named != actual && named != IMAGE_CLUSTER_ID).then(|| {
@@ -83,7 +81,7 @@ fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {
         );
         read.refuse("advertised.listeners", &why);
     }
-    let credentials = &config.inter_broker_login; // A released name.
+    let credentials = &config.inter_broker_credentials;
     if let (Some(credentials), Some(sasl)) = (credentials, config.sasl.get(name))
         && !sasl.mechanisms.contains_key(&credentials.mechanism())
     {
@@ -97,7 +95,7 @@ pub(super) fn missing_credentials_warning(settings: &Settings, config: &Config) 
     const MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
     let listener = &config.inter_broker_listener_name;
     let is_meant = settings.is_set(MECHANISM) && config.sasl.contains_key(listener);
-    let has_credentials = config.inter_broker_login.is_some(); // A released name.
+    let has_credentials = config.inter_broker_credentials.is_some();
     (is_meant && config.is_broker && !has_credentials).then(|| {
         format!(
             "the JAAS text and token settings of the listener {listener} give no credentials for {MECHANISM}. This node needs none while it \

@@ -69,7 +69,6 @@ impl Config {
     }
 
     /// The entries of [`Self::describe_topic`] for the keys in `overrides`. The others are the same for all topics.
-    #[doc(hidden)]
     pub fn describe_topic_overrides(&self, overrides: &BTreeMap<String, String>) -> Vec<Entry> {
         let keys = overrides.keys().filter_map(|name| table::find(table::TOPIC, name));
         describe_resource(&self.settings, keys, Source::Topic, overrides)

@@ -19,7 +19,6 @@ const UNCLEAN: &Key = topic_key!("unclean.leader.election.enable");
 
 type Values = BTreeMap<String, String>;
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InternalTopic {
     /// `__consumer_offsets`
@@ -35,7 +34,6 @@ pub enum InternalTopic {
 }
 
 /// A change that a client's request, or the broker on its own, makes to a topic.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicChange {
     /// Kafka's own tools send the client id `__admin_client`.
@@ -64,7 +62,6 @@ pub(super) fn names(read: &mut Reader<'_>) -> [String; 5] {
     .map(str::to_owned)
 }
 
-#[doc(hidden)]
 impl Config {
     pub fn internal_topic(&self, name: &str) -> Option<InternalTopic> {
         match name {

@@ -12,7 +12,6 @@
 mod authorizer;
 mod balancing;
 mod check;
-#[doc(hidden)]
 pub mod client_metrics;
 mod cluster;
 mod console;
@@ -40,7 +39,6 @@ pub mod properties;
 mod providers;
 mod quotas;
 mod registry;
-mod released;
 mod sasl;
 mod schema_validation;
 mod settings;
@@ -53,14 +51,12 @@ mod table;
 mod tests;
 mod tiering;
 mod tls;
-#[doc(hidden)]
 pub mod token_credentials;
 mod tokens;
 mod topic;
 mod topic_limits;
 mod transaction;
 mod unsupported;
-#[doc(hidden)]
 pub mod zookeeper;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -84,7 +80,6 @@ pub use key::{Key, Kind, Update, Value};
 pub use listeners::{Listener, Protocol, Voter};
 pub use quotas::QuotaWindows;
 pub use registry::RegistryConfig;
-pub use released::*;
 pub use sasl::{Offer, Sasl, Users};
 pub use settings::Origin;
 pub use share::{OffsetReset, ShareGroupConfig, ShareGroups};
@@ -132,8 +127,8 @@ pub struct Config {
     /// How clients log in, by the names of the listeners where they must.
     pub sasl: BTreeMap<String, Arc<Sasl>>,
     /// This node's credentials for other brokers and for controllers, where their listeners require SASL.
-    pub inter_broker_login: Option<Arc<SaslCredentials>>, // A released name.
-    pub controller_login: Option<Arc<SaslCredentials>>, // A released name.
+    pub inter_broker_credentials: Option<Arc<SaslCredentials>>,
+    pub controller_credentials: Option<Arc<SaslCredentials>>,
     /// `ssl.*`, for each listener with `SSL` or `SASL_SSL` that is served, or by which others are reached.
     pub tls: BTreeMap<String, security::tls::Settings>,
     pub controller_quorum_voters: Vec<Voter>,
@@ -293,7 +288,6 @@ impl Config {
     }
 
     /// [`Self::effective`], and the keys without a value; for `sordini config`.
-    #[doc(hidden)]
     pub fn listing(&self) -> Vec<(&str, Option<String>, Option<&Origin>)> {
         let mut listing = self.settings.listing();
         for (name, value, _) in &mut listing {
@@ -333,43 +327,36 @@ impl Config {
     }
 
     /// `sordini.balancer.*` and `sordini.leader.racks`
-    #[doc(hidden)]
     pub fn balancer(&self) -> &balancer::Settings {
         &self.balancer
     }
 
     /// `sordini.deleted.topic.retention.ms`
-    #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
         self.deleted_topic_retention_ms
     }
 
     /// `sordini.log.scrub.bytes.per.second`
-    #[doc(hidden)]
     pub fn scrub_bytes_per_second(&self) -> i64 {
         self.scrub_bytes_per_second
     }
 
     /// `sordini.telemetry.enable` and `telemetry.max.bytes`
-    #[doc(hidden)]
     pub fn telemetry(&self) -> client_metrics::Telemetry {
         self.telemetry
     }
 
     /// `sordini.remote.log.keep.abandoned`
-    #[doc(hidden)]
     pub fn keeps_abandoned_remote_segments(&self) -> bool {
         self.keeps_abandoned_remote_segments
     }
 
     /// Is `CLUSTER_ID` the container image's default? [`Self::cluster_id`] is then only for directories that have none.
-    #[doc(hidden)]
     pub fn has_cluster_id_of_image(&self) -> bool {
         self.has_cluster_id_of_image
     }
 
     /// `sordini.advertise.localhost` is on, and no key sets the listeners.
-    #[doc(hidden)]
     pub fn advertises_localhost(&self) -> bool {
         self.advertises_localhost
     }
@@ -387,11 +374,11 @@ impl Config {
     }
 
     /// How the controller keeps its log.
-    pub fn metadata_log(&self) -> storage::config::Config {
-        storage::config::Config {
+    pub fn metadata_log(&self) -> storage::config::LogSettings {
+        storage::config::LogSettings {
             segment_bytes: self.metadata_log_segment_bytes,
             segment_ms: self.metadata_log_segment_ms,
-            ..storage::config::Config::default()
+            ..storage::config::LogSettings::default()
         }
     }
 
@@ -461,8 +448,8 @@ impl Config {
             advertised_controller_listeners: network.advertised_controller_listeners,
             inter_broker_listener_name: network.inter_broker_listener_name,
             sasl,
-            inter_broker_login: to_brokers.map(Arc::new), // A released name.
-            controller_login: to_controllers.map(Arc::new), // A released name.
+            inter_broker_credentials: to_brokers.map(Arc::new),
+            controller_credentials: to_controllers.map(Arc::new),
             tls,
             controller_quorum_voters: listeners::voters(read),
             controller_quorum_bootstrap_servers: read.list("controller.quorum.bootstrap.servers"),

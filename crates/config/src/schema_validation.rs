@@ -52,7 +52,6 @@ const VALUE: ValidationKeys = ValidationKeys {
     contract: topic_key!("sordini.value.schema.contract"),
 };
 
-#[doc(hidden)]
 impl Config {
     /// The `schema_validation` of [`Config::topic`], without the other settings.
     pub fn schema_validation(&self, overrides: &BTreeMap<String, String>) -> Validation {

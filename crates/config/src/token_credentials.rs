@@ -215,7 +215,7 @@ mod tests {
         );
         let config = config.map_err(|err| err.to_string())?;
         let is_told = config.warnings().iter().any(|it| it.contains("no credentials"));
-        let credentials = config.inter_broker_login; // A released name.
+        let credentials = config.inter_broker_credentials;
         assert_eq!(is_told, credentials.is_none());
         assert!(!format!("{credentials:?}").contains("geheim"));
         Ok(credentials.map(|credentials| credentials.user().to_owned()))

@@ -15,7 +15,6 @@ use crate::{
 };
 
 /// The effective settings of a topic. A field is named after its key, with underscores for dots.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicSettings {
     /// The settings that the storage layer needs.
@@ -46,7 +45,6 @@ pub enum Compression {
 impl Config {
     /// The effective settings of a topic with these overrides. An override that cannot be parsed counts as unset: it was checked
     /// when it was set, so only a newer version could have accepted it.
-    #[doc(hidden)]
     pub fn topic_settings(&self, overrides: &BTreeMap<String, String>) -> TopicSettings {
         let topic = self.resolve(overrides);
         let policy = topic.list(topic_key!("cleanup.policy"));

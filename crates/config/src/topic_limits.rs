@@ -20,7 +20,6 @@ pub(super) fn read(read: &mut Reader<'_>) -> TopicLimits {
 
 impl Config {
     /// `sordini.max.partitions` and `sordini.min.replication.factor`
-    #[doc(hidden)]
     pub fn topic_limits(&self) -> &TopicLimits {
         &self.topic_limits
     }

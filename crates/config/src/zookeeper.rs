@@ -63,7 +63,6 @@ pub struct Quorum {
 
 impl Config {
     /// `Some` if ZooKeeper is the only place where the settings expect other nodes.
-    #[doc(hidden)]
     pub fn zookeeper(&self) -> Option<&ZooKeeper> {
         self.zookeeper.as_ref()
     }
@@ -72,7 +71,6 @@ impl Config {
     ///
     /// # Errors
     /// If the node joins others, and its settings only suffice for a single one.
-    #[doc(hidden)]
     pub fn set_quorum(&mut self, quorum: Quorum) -> Result<Vec<String>, Error> {
         self.set_node_id(quorum.node_id);
         quorum.apply(self);
@@ -231,7 +229,7 @@ fn add_controller_listener(config: &mut Config, port: u16) {
     let tls = config.tls.get(&model.name).cloned();
     config.sasl.extend(sasl.map(|it| (name.clone(), it)));
     config.tls.extend(tls.map(|it| (name.clone(), it)));
-    config.controller_login = config.inter_broker_login.clone(); // A released name.
+    config.controller_credentials = config.inter_broker_credentials.clone();
     config.controller_listener_name = Some(name);
     config.controller_listeners = vec![listener.clone()];
     config.advertised_controller_listeners = vec![listener];

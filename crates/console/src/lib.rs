@@ -27,12 +27,10 @@
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.
 //! - The server renders everything, so no number passes through JavaScript's floats, and pages work without script.
 
-#[doc(hidden)]
 pub mod health;
 pub mod node;
 pub mod records;
 pub mod reports;
-#[doc(hidden)]
 pub mod slots;
 
 mod assets;
@@ -40,7 +38,6 @@ mod context;
 mod guard;
 mod login;
 mod pages;
-mod released;
 mod sessions;
 mod ui;
 

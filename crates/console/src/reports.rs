@@ -2,19 +2,15 @@
 //!
 //! They travel as JSON between brokers of different releases. A new field therefore needs a default.
 
-#[doc(hidden)]
 pub mod audit;
 pub mod connections;
 pub mod events;
 pub mod groups;
 pub mod history;
-#[doc(hidden)]
 pub mod last_state;
 pub mod records;
-#[doc(hidden)]
 pub mod refusals;
 pub mod status;
-#[doc(hidden)]
 pub mod telemetry;
 pub mod topics;
 pub mod transactions;

@@ -35,7 +35,6 @@ pub use self::{
     fetch::MetadataFetchResult,
     membership::{NewVoter, VoterState},
 };
-pub use crate::released::active::*;
 use crate::{
     decisions::{
         Context, Decision, configs::ConfigRules, disks, features::Supported, recovery,
@@ -59,7 +58,7 @@ pub struct ControllerConfig {
     pub directory: Arc<Directory>,
     /// The disk of `directory`.
     pub disk: Arc<dyn Disk>,
-    pub log: storage::config::Config,
+    pub log: storage::config::LogSettings,
     pub history: History,
     /// `metadata.log.max.record.bytes.between.snapshots`
     pub snapshot_bytes: u64,
@@ -163,7 +162,6 @@ impl Controller {
     }
 
     /// The directory of the metadata log.
-    #[doc(hidden)]
     pub fn directory(&self) -> &Arc<Directory> {
         &self.shared.directory
     }
@@ -199,14 +197,12 @@ impl Controller {
     }
 
     /// Whether the Raft log has entries that are not in the metadata log yet. Another voter may have applied them already.
-    #[doc(hidden)]
     pub fn has_unapplied_entries(&self) -> bool {
         let member = self.shared.voters.node.member();
         member.is_some_and(|it| it.last_applied() < it.log.last())
     }
 
     /// The time since a majority of the voters last acknowledged this controller as leader. `None` if no majority ever has.
-    #[doc(hidden)]
     pub fn confirmed(&self) -> Option<Duration> {
         let voters = &self.shared.voters;
         let age = |id| {

@@ -10,12 +10,10 @@ pub(crate) mod controllers;
 pub mod directories;
 pub mod disks;
 pub mod features;
-#[doc(hidden)]
 pub mod handovers;
 pub mod isr;
 pub mod leader_epochs;
 pub mod leaders;
-#[doc(hidden)]
 pub mod mirrors;
 mod partition_change;
 pub mod placement;
@@ -53,7 +51,7 @@ pub struct Context<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision<T> {
     pub records: Vec<MetadataRecord>,
-    pub answer: T, // A released name.
+    pub response: T,
 }
 
 impl<T> Decision<Result<T, Refusal>> {
@@ -79,15 +77,12 @@ impl<T> Decision<Result<T, Refusal>> {
 
 impl<T> Decision<T> {
     pub fn new(records: Vec<MetadataRecord>, response: T) -> Self {
-        Self {
-            records,
-            answer: response, // A released name.
-        }
+        Self { records, response }
     }
 
     /// The records and the response.
     pub fn into_parts(self) -> (Vec<MetadataRecord>, T) {
-        (self.records, self.answer) // A released name.
+        (self.records, self.response)
     }
 
     /// A request that only validates gets the same response, and writes nothing.
@@ -96,11 +91,6 @@ impl<T> Decision<T> {
             self.records.clear();
         }
         self
-    }
-
-    #[cfg(test)]
-    fn response(&self) -> &T {
-        &self.answer // A released name.
     }
 
     pub(crate) fn refused(response: T) -> Self {

@@ -101,7 +101,6 @@ impl Refusal {
         Refusal { reason, message: Some(message.into()) }
     }
 
-    #[doc(hidden)]
     pub fn invalid_request(message: impl Into<String>) -> Refusal {
         Refusal::new(Reason::InvalidRequest, message)
     }

@@ -10,18 +10,12 @@
 //!
 //! Only this workspace uses these paths. Released programs reach the controller through the crate `replication`.
 
-#[doc(hidden)]
 pub mod active;
 mod blocking;
-#[doc(hidden)]
 pub mod decisions;
-#[doc(hidden)]
 pub mod error;
-#[doc(hidden)]
 pub mod metadata;
-#[doc(hidden)]
 pub mod quorum;
-mod released;
 mod wait;
 
 #[cfg(test)]

@@ -22,5 +22,3 @@ pub use follower::{FollowedMetadata, Setup, Task, cluster_at, cluster_id, follow
 pub(crate) use follower::{MetadataFetcher, ObservedLeader};
 pub use images::Images;
 pub use status::{Monitor, Role, Status};
-
-pub use crate::released::metadata::*;

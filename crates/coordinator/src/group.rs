@@ -32,7 +32,6 @@ use protocol::{
 use uuid::Uuid;
 
 pub use self::consumer::ResolveExpressions;
-#[doc(hidden)]
 pub use self::offsets::{LocalOffset, MirroredOffset, MirroredOffsetKind};
 use self::{
     classic::ClassicGroup,

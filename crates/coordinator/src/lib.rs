@@ -20,7 +20,6 @@
 
 pub mod batches;
 pub mod group;
-mod released;
 pub mod share;
 pub mod timers;
 pub mod transaction;
@@ -61,7 +60,6 @@ pub struct Producer {
 }
 
 impl Producer {
-    #[doc(hidden)]
     pub fn new(id: i64, epoch: i16) -> Self {
         Self { id, epoch }
     }

@@ -19,7 +19,6 @@
 
 #[cfg(test)]
 mod model;
-#[doc(hidden)]
 pub mod outcomes;
 mod record;
 pub mod request;
@@ -50,8 +49,6 @@ use self::{
     state::{Aborts, Next, Partitions, State, Status, Transaction},
 };
 use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
-
-const LOG: &str = "sordini::coordinator::transaction";
 
 pub type Effects = crate::Effects<TransactionCoordinator>;
 
@@ -215,7 +212,6 @@ impl Machine for TransactionCoordinator {
                             known.aborts.timed_out_ms = env.now;
                         }
                         info!(
-                            target: LOG,
                             ?transactional_id,
                             producer_id = producer.id,
                             producer_epoch = producer.epoch,
@@ -462,7 +458,6 @@ impl TransactionCoordinator {
     }
 
     /// The transactional ids that have aborted since their last commit.
-    #[doc(hidden)]
     pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &State, Aborts)> {
         let aborted = self.transactions.iter().filter(|(_, it)| 0 < it.aborts.count);
         aborted.map(|(id, known)| (id, known.state(), known.aborts))

@@ -17,7 +17,6 @@ pub fn steady_now() -> i64 {
 }
 
 /// Converts a duration to ms, the unit of the state machines. The result saturates.
-#[doc(hidden)]
 pub fn millis(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

@@ -5,20 +5,14 @@
 //! [`clock`] and [`text_file`] are here because OAuth is the lowest code that needs them.
 
 pub mod clock;
-#[doc(hidden)]
 pub mod disk_lock;
 pub mod http;
-#[doc(hidden)]
 pub mod mutex;
 pub mod oauth;
 pub mod peer;
-mod released;
 pub mod run_queue;
-#[doc(hidden)]
 pub mod simulation;
 pub mod stream;
-#[doc(hidden)]
 pub mod task;
 pub mod text_file;
-#[doc(hidden)]
 pub mod zookeeper;

@@ -3,7 +3,6 @@
 //! Connecting includes an ApiVersions request. A caller names the newest version of a request that it can build, and gets the newest one
 //! that both sides support. Requests are sent one at a time, except by a [`pipeline`] and a [`multiplexer`].
 
-#[doc(hidden)]
 pub mod multiplexer;
 pub mod pipeline;
 pub mod relay;
@@ -35,7 +34,6 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 pub use self::error::Error;
 use self::relay::Relay;
-pub use crate::released::peer::*;
 use crate::stream::{Caller, ConnectError, Stream};
 
 /// The size, in bytes, of the largest response that is accepted. Memory for a response is allocated only as its bytes arrive.
@@ -192,7 +190,6 @@ impl Peer {
     }
 
     /// Returns the newest of the `known` versions that the peer serves.
-    #[doc(hidden)]
     pub fn common_version(
         &self,
         request: ApiKey,
@@ -218,7 +215,6 @@ impl Peer {
 
     /// Like [`Self::call`] for each request, with one round trip for many of them. Together the responses may be as large as one may be.
     /// A relay does not support it.
-    #[doc(hidden)]
     pub async fn call_each<R: Message>(
         &mut self,
         version: i16,
@@ -251,7 +247,6 @@ impl Peer {
     }
 
     /// Like [`Self::call`], with a body that is already encoded. Returns the response's body without decoding it.
-    #[doc(hidden)]
     pub async fn call_encoded(
         &mut self,
         request: ApiKey,
@@ -360,7 +355,7 @@ impl Peer {
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.client_id.clone()));
-        let unsendable = |reason: String| Error::unsendable(&self.address, request, reason);
+        let unsendable = |reason: String| Error::Unsendable { request, reason };
         let start = out.len();
         out.put_u32(0);
         header
@@ -412,7 +407,7 @@ impl Peer {
             };
             match read {
                 Ok(0) => {
-                    return Err(Error::closed(&self.address, request));
+                    return Err(Error::Closed { address: self.address.clone(), request });
                 }
                 Ok(_) => (),
                 Err(err) => return Err(self.io_error(err)),
@@ -454,7 +449,7 @@ fn common_version(
         let version = max.min(*known.end());
         (min.max(*known.start()) <= version).then_some(version)
     });
-    common.ok_or_else(|| Error::unserved(address, request, served))
+    common.ok_or_else(|| Error::Unserved { address: address.to_owned(), request, served })
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {
@@ -472,7 +467,7 @@ fn connect_error(address: &str, failure: ConnectError) -> Error {
         ConnectError::Connect(source) => Error::Connect { address, source },
         ConnectError::Io(source) => Error::Io { address, source },
         ConnectError::Handshake(reason) => Error::Handshake { address, reason },
-        ConnectError::Login(reason) => Error::Login { address, reason }, // A released name.
+        ConnectError::Authentication(reason) => Error::Authentication { address, reason },
     }
 }
 

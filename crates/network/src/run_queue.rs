@@ -31,7 +31,6 @@ use std::{
 use async_task::{Runnable, ScheduleInfo, Task, WithInfo};
 use tokio::{runtime::Handle, task::JoinHandle};
 
-#[doc(hidden)]
 pub use self::turn::yield_if_due;
 use self::{
     state::{QueueState, RunnerStep},
@@ -55,7 +54,6 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
 }
 
 /// Like [`spawn`], for a short task that is never joined. Its start and its end wake no other thread.
-#[doc(hidden)]
 pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
     match CURRENT.with(|queue| queue.get().cloned()) {
         Some(queue) => queue.spawn(Box::pin(task)).detach(),
@@ -73,7 +71,6 @@ pub fn hand_over() {
 
 /// Runs `work`, which may block on a disk. A task of the run queue just calls it. Any other task first hands its tokio worker over to
 /// another thread.
-#[doc(hidden)]
 pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
     if turn::TURN_STARTED_AT.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
         work()

@@ -26,7 +26,6 @@ use tokio::{
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use self::read_ahead::ReadAheadSocket;
-pub use crate::released::stream::*;
 
 /// The number of bytes that an accepted connection encrypts for one system call. Eleven TLS records fit into three packets of 64 KiB, the
 /// largest that the kernel passes on in one piece. Twelve would need a fourth.
@@ -46,7 +45,7 @@ pub struct ConnectionSecurity {
     /// `None` if connections are not encrypted.
     pub tls: Option<Arc<tls::Client>>,
     /// `None` if connections do not authenticate by SASL.
-    pub login: Option<Arc<SaslCredentials>>, // A released name.
+    pub credentials: Option<Arc<SaslCredentials>>,
 }
 
 /// The client id and the security settings with which this side connects to other nodes.
@@ -74,7 +73,7 @@ pub enum ConnectError {
     Handshake(String),
     /// Authentication failed. The text has the other side's reason, and no password.
     #[error("authentication is refused: {0}")]
-    Login(String), // A released name.
+    Authentication(String),
 }
 
 impl ConnectionSecurity {
@@ -100,7 +99,7 @@ impl Caller {
             return Err(ConnectError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         let mut stream = Stream::connect(address, &self.security).await?;
-        let credentials = &self.security.login; // A released name.
+        let credentials = &self.security.credentials;
         let Some(credentials) = credentials else {
             return Ok((stream, None));
         };
@@ -297,7 +296,9 @@ impl From<ConnectError> for io::Error {
         match failure {
             ConnectError::Connect(err) | ConnectError::Io(err) => err,
             ConnectError::Address(_) => io::Error::new(io::ErrorKind::InvalidInput, failure),
-            ConnectError::Handshake(_) | ConnectError::Login(_) => io::Error::other(failure), // A released name.
+            ConnectError::Handshake(_) | ConnectError::Authentication(_) => {
+                io::Error::other(failure)
+            }
         }
     }
 }

@@ -17,7 +17,6 @@ mod sample;
 
 use get_size2::GetSize;
 
-#[doc(hidden)]
 pub use self::logical::number_of_time;
 use self::{
     model::{Body, Kind, Model},

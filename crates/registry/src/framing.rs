@@ -13,7 +13,6 @@ use std::{fmt, ops::Deref};
 use prost::encoding::{decode_varint, encode_varint};
 use uuid::Uuid;
 
-pub use crate::released::framing::*;
 use crate::{schema::Format, source::Invalid};
 
 const MAGIC_ID: u8 = 0;
@@ -57,7 +56,6 @@ pub fn prefix(id: i32, indexes: &[u32]) -> Vec<u8> {
 }
 
 /// Like [`prefix`], for a schema's GUID. Confluent's serializers put this into a header.
-#[doc(hidden)]
 pub fn guid_prefix(guid: Uuid, indexes: &[u32]) -> Vec<u8> {
     with_indexes([&[MAGIC_GUID][..], guid.as_bytes()].concat(), indexes)
 }

@@ -19,7 +19,6 @@ pub mod json;
 pub mod json_schema;
 pub mod protobuf;
 pub mod record;
-mod released;
 pub mod rest;
 mod sample;
 pub mod schema;

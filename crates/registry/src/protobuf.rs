@@ -19,7 +19,6 @@ mod sample;
 mod syntax;
 mod types;
 mod validate;
-#[doc(hidden)]
 pub mod wire;
 
 use std::collections::{HashMap, HashSet};

@@ -3,7 +3,6 @@
 //! This file and `route`, `query`, `media` and `error` know HTTP. The other parts decide, one for each group of routes.
 
 mod access;
-#[doc(hidden)]
 pub mod audit;
 mod batch;
 mod compatibility;
@@ -22,7 +21,6 @@ mod subjects;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 
-#[doc(hidden)]
 pub use self::access::topic as topic_of;
 pub use self::{
     access::{Authorizer, Operation, Resource},
@@ -98,7 +96,6 @@ impl Request {
     }
 
     /// The subject whose schemas the request is about, with its context. That is the target of an alias.
-    #[doc(hidden)]
     pub fn subject<'a>(&'a self, state: &'a State) -> Option<&'a str> {
         match &self.route {
             Route::Subject(name, _) => Some(state.follow_alias(name)),
@@ -107,7 +104,6 @@ impl Request {
     }
 
     /// The name of the change that the request would make, its subject or context, and its parameters. `None` if it only reads.
-    #[doc(hidden)]
     pub fn change<'a>(&'a self, state: &'a State) -> Option<(&'static str, &'a str, Vec<String>)> {
         let mut parameters = Vec::new();
         let (operation, name) = match &self.route {

@@ -193,7 +193,6 @@ impl Schema {
     }
 
     /// Like [`Self::to_json`], for people: Avro's logical types are decoded, and Protobuf's fields with default values are there.
-    #[doc(hidden)]
     pub fn to_readable_json(&self, indexes: &[u32], payload: &[u8]) -> Result<String, Invalid> {
         match self {
             Self::Avro(schema) => schema.to_readable_json(payload),
@@ -205,7 +204,6 @@ impl Schema {
     }
 
     /// The reverse of [`Self::to_readable_json`].
-    #[doc(hidden)]
     pub fn from_readable_json(&self, indexes: &[u32], json: &str) -> Result<Vec<u8>, Invalid> {
         match self {
             Self::Avro(schema) => schema.from_readable_json(json),
@@ -215,7 +213,6 @@ impl Schema {
 
     /// A value in readable JSON that shows the schema's fields, for a person to edit. That of a JSON Schema may not be valid. `None` if
     /// it would be endless or very large.
-    #[doc(hidden)]
     pub fn sample(&self, indexes: &[u32]) -> Option<String> {
         match self {
             Self::Avro(schema) => schema.sample(),

@@ -18,7 +18,6 @@ use self::{
     cache::{Cache, Slot},
     map::{LargeMap, Map, Set},
 };
-pub use crate::released::state::*;
 use crate::{
     record::{
         Item, SchemaValue,
@@ -156,7 +155,6 @@ impl State {
 
     /// Replays the end of a mirror's copy. Records of other topics may have arrived without their schemas, and no other schema may get
     /// their ids. That includes the ids of a context that has not arrived.
-    #[doc(hidden)]
     pub fn skip_ids(&mut self) {
         let highest_ids = self.contexts.values().map(|it| it.highest_id);
         let highest = highest_ids.fold(self.highest_skipped_id, i32::max);

@@ -9,7 +9,6 @@
 //! Under a contract only the live versions of the topic's own subject count. An alias does not, because the subject that it leads to
 //! takes schemas from its own topic's producers.
 
-#[doc(hidden)]
 pub mod subjects;
 
 use std::{fmt, sync::Arc};
@@ -96,7 +95,6 @@ impl<'a> Validator<'a> {
     }
 
     /// Makes the schemas of those parts a contract for which `is_contract` holds.
-    #[doc(hidden)]
     pub fn with_contracts(mut self, is_contract: impl Fn(Part) -> bool) -> Self {
         for validator in [&mut self.key, &mut self.value].into_iter().flatten() {
             validator.is_contract = validator.check.includes_payload && is_contract(validator.part);

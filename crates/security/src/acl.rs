@@ -15,8 +15,6 @@ use std::{fmt, sync::Arc};
 
 use self::host::Hosts;
 
-pub use crate::released::acl::*;
-
 /// A name that stands for all names, hosts, or users.
 pub const WILDCARD: &str = "*";
 

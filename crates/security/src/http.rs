@@ -5,7 +5,6 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 
-pub use crate::released::http::*;
 use crate::sasl::Secret;
 
 /// The credentials that a client presents.

@@ -7,7 +7,6 @@ pub mod escape;
 pub mod http;
 pub mod principal;
 pub mod quotas;
-mod released;
 mod replacement;
 pub mod sasl;
 pub mod tls;

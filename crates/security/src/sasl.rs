@@ -15,8 +15,6 @@ use std::fmt;
 
 use aws_lc_rs::{constant_time, digest};
 
-pub use crate::released::sasl::*;
-
 /// A way to log in. Names are compared with case, as in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mechanism {

@@ -27,7 +27,6 @@ use futures_util::{Stream, StreamExt};
 use storage::{aborted::AbortedTxn, disk::File, log::TimestampOffset};
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::inventory::ListedSegment;
 pub use self::settings::{Invalid, Settings};
 use self::{
@@ -39,7 +38,6 @@ use self::{
     store::Store,
     upload::{Pace, Source},
 };
-pub use crate::released::bucket::*;
 use crate::segment::{PartitionId, Segment};
 
 /// The most objects that one call of [`Bucket::list`] returns.
@@ -82,7 +80,6 @@ pub struct Upload {
 }
 
 /// The files of a segment other than its log.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct IndexFiles {
     pub offset_index: Bytes,
@@ -150,7 +147,6 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the local file is damaged or short. The text names the offset, and no manifest is written.
-    #[doc(hidden)]
     pub async fn upload_checked(&self, segment: &Segment, files: Upload) -> Result<(), Error> {
         let ((log, files), checker) = (files.split(), Some(Checker::new(segment)));
         upload::upload(&self.0, segment, files, Source::File(log), checker).await
@@ -160,7 +156,6 @@ impl Bucket {
     ///
     /// # Errors
     /// Also the stream's error as it is, and [`Error::Damaged`] if the pieces do not add up to `segment.size_bytes`.
-    #[doc(hidden)]
     pub async fn upload_stream(
         &self,
         segment: &Segment,
@@ -172,7 +167,6 @@ impl Bucket {
     }
 
     /// Is not cached. The result is `false` only if the store says for certain that the manifest is missing.
-    #[doc(hidden)]
     pub async fn has_manifest(&self, segment: &Segment) -> Result<bool, Error> {
         let names = self.0.layout.names(segment)?;
         Ok(self.0.store.size(&names.manifest).await?.is_some())

@@ -109,7 +109,6 @@ impl Index {
     }
 
     /// Creates an empty index of bounded size that uses no disk. [`Index::rebuild`] tries `dir` again.
-    #[doc(hidden)]
     pub fn in_memory(dir: &Path) -> Result<Index, Error> {
         #[cfg(feature = "stores")]
         return Ok(Index { is_in_memory: true, ..Index::new(dir, rocks::in_memory()?) });
@@ -117,13 +116,11 @@ impl Index {
         Index::create(dir)
     }
 
-    #[doc(hidden)]
     pub fn is_in_memory(&self) -> bool {
         self.is_in_memory
     }
 
     /// Whether the disk of `dir` can hold these rows with room to spare, so that an index there would not fail again at once.
-    #[doc(hidden)]
     #[cfg_attr(not(feature = "stores"), allow(unused_variables, reason = "no store can be opened"))]
     pub fn fits_into(&self, dir: &Path) -> bool {
         #[cfg(feature = "stores")]

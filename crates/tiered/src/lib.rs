@@ -7,15 +7,11 @@
 
 pub mod bucket;
 pub mod copying;
-#[doc(hidden)]
 pub mod deletion;
-#[doc(hidden)]
 pub mod history;
 pub mod index;
 pub mod lineage;
 pub mod metadata;
-mod released;
-#[doc(hidden)]
 pub mod restoring;
 pub mod retention;
 pub mod segment;

@@ -52,7 +52,6 @@ impl Lineage {
     }
 
     /// The leader epoch of the record at `offset`. `None` before the first known epoch.
-    #[doc(hidden)]
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.epochs.iter().rfind(|it| it.1 <= offset).map(|it| it.0)
     }

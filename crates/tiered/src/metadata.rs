@@ -17,7 +17,6 @@ use protocol::{
 };
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::catalog::Catalog;
 use crate::segment::{PartitionId, Segment, State};
 
@@ -74,7 +73,6 @@ pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Byt
 
 /// The values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
 /// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
-#[doc(hidden)]
 pub fn found(segment: &Segment) -> [Bytes; 2] {
     let broker_id = segment.broker_id;
     let time = segment.event_timestamp_ms;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use storage::config::Config;
+use storage::config::LogSettings;
 
 use crate::{
     lineage::Lineage,
@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Retention<'a> {
     pub lineage: &'a Lineage,
-    pub config: &'a Config,
+    pub config: &'a LogSettings,
     /// The log start offset. The pass raises it, and it must be durable before a segment is deleted.
     pub start_offset: i64,
     pub high_watermark: i64,
@@ -33,7 +33,7 @@ impl Retention<'_> {
         if segment.end_offset < self.start_offset {
             return ControlFlow::Continue(true);
         }
-        let Config { retention_ms, retention_bytes, delete, .. } = *self.config;
+        let LogSettings { retention_ms, retention_bytes, delete, .. } = *self.config;
         let left = self.size_bytes.saturating_sub(segment.size_bytes);
         let is_old =
             0 <= retention_ms && retention_ms < self.now.saturating_sub(segment.max_timestamp_ms);
@@ -63,7 +63,7 @@ mod tests {
         start_offset: i64,
         (retention_ms, retention_bytes): (i64, i64),
     ) -> (Vec<i64>, i64) {
-        let config = Config { retention_ms, retention_bytes, ..Config::default() };
+        let config = LogSettings { retention_ms, retention_bytes, ..LogSettings::default() };
         let mut pass = Retention {
             lineage,
             config: &config,

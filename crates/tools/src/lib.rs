@@ -41,7 +41,6 @@ mod producer_perf_test;
 mod quorum;
 mod reassign_partitions;
 mod references;
-mod released;
 mod sandbox;
 mod schemas;
 mod scrub;
@@ -64,10 +63,7 @@ use connection::{Connection, EitherConnection};
 use console::Console;
 use tokio::runtime::Builder;
 
-pub use self::released::*;
-
 /// The table of the tools.
-#[doc(hidden)]
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create, list, describe, change and delete topics (kafka-topics.sh)

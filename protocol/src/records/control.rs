@@ -9,7 +9,6 @@ mod reset;
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-#[doc(hidden)]
 pub use self::reset::ProducerReset;
 use crate::{
     error::DecodeError,

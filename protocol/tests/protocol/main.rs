@@ -3,4 +3,3 @@
 mod counts;
 mod fuzz;
 mod kafka;
-mod released;

@@ -124,7 +124,6 @@ impl Partition {
         Ok(self.log().start_verification(header, supports_epoch_bump, now)?)
     }
 
-    #[doc(hidden)]
     pub fn lock_refused_batches(&self) -> RankedGuard<MutexGuard<'_, RefusedBatches>> {
         self.refused_batches.lock()
     }
@@ -285,7 +284,6 @@ impl Partition {
     }
 
     /// Moves the high watermark over the records that have waited for a flush.
-    #[doc(hidden)]
     pub fn commit_flushed(&self) {
         if let Ok(role) = self.lock() {
             self.advance_watermarks(&role);

@@ -1,6 +1,6 @@
 //! The errors of a partition.
 
-use storage::error::{Error as StorageError, ErrorClass};
+use storage::error::Error as StorageError;
 
 use crate::admission::BatchRefusal;
 
@@ -30,6 +30,9 @@ pub enum Error {
     /// The batch has failed validation.
     #[error(transparent)]
     Refused(#[from] BatchRefusal),
+    /// A client wants to change a log that only its mirror may write to.
+    #[error("the topic is a read-only copy of a topic in another cluster")]
+    Mirrored,
     #[error("{0}")]
     Storage(StorageError),
     #[error("the broker is shutting down")]
@@ -37,12 +40,12 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the kind of a storage error, and [`ErrorClass::Other`] for any other error.
-    pub fn kind(&self) -> ErrorClass {
-        match self {
-            Self::Storage(err) => err.kind(),
-            _ => ErrorClass::Other,
-        }
+    pub fn is_no_room(&self) -> bool {
+        matches!(self, Self::Storage(StorageError::NoRoom { .. }))
+    }
+
+    pub fn is_hung(&self) -> bool {
+        matches!(self, Self::Storage(StorageError::Hung { .. }))
     }
 
     /// Returns whether the leader's fetch response is at fault, and not the follower's log.

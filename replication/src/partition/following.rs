@@ -331,7 +331,6 @@ impl Partition {
 }
 
 /// A follower that has missed a purged tombstone or marker, and must download its records again (a *copy*). See `repair_state.rs`.
-#[doc(hidden)]
 impl Partition {
     pub(crate) fn request_copy(&self, purge: LeaderPurge) {
         self.repairs.request_copy(purge);

@@ -25,7 +25,6 @@ impl LeaderPurge {
         field.into()
     }
 
-    #[doc(hidden)]
     pub fn decode(mut field: &[u8]) -> Option<Self> {
         Some(Self {
             leader: field.try_get_i32().ok()?,

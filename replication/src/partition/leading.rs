@@ -16,13 +16,10 @@ use super::{
     Error, FetchIsolation, LeaderEnd, Leadership, Partition, marker::TxnMarker, readers::Event,
     role::RoleGuard,
 };
-pub use crate::released::leading::*;
 use crate::{
     replica::leader::{FollowerChanges, FollowerPosition, NotAReplica},
     watermark::Waiter,
 };
-
-const LOG: &str = "sordini_replication::partition::ending";
 
 /// The ISR that a leader proposes, with the epochs on which the proposal is based.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -183,7 +180,7 @@ impl Partition {
         let _role = self.lock()?;
         self.check_leader()?;
         if self.is_mirroring() {
-            return Err(StorageError::mirrored().into());
+            return Err(Error::Mirrored);
         }
         let high_watermark = self.watermarks.high();
         let before = if before == -1 { high_watermark } else { before };
@@ -237,7 +234,6 @@ impl Partition {
 }
 
 /// A planned change of leader. See [`Handover`](super::handover::Handover).
-#[doc(hidden)]
 impl Partition {
     /// Returns whether this leader has acknowledged records with `acks=1` that a new leader may lack.
     pub fn has_unreplicated_acks(&self) -> bool {
@@ -260,7 +256,6 @@ impl Partition {
 }
 
 /// A tiered log that may have lost records. See `tiered_end.rs`.
-#[doc(hidden)]
 impl Partition {
     /// Returns `None` unless this broker leads.
     pub fn leader_end(&self) -> Option<LeaderEnd> {
@@ -379,7 +374,7 @@ impl Partition {
         };
         if let Err(err) = self.end_open_transactions(role, is_committed, now) {
             // Logging is enough: the error comes from the disk, so the log accepts no later record of the producer either.
-            error!(target: LOG, partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
+            error!(partition = %self.name, %err, "cannot write the marker of a transaction that has ended while the topic was deleted");
         }
     }
 

@@ -6,8 +6,6 @@ use protocol::{
 };
 use storage::producers::{AppendOrigin, ProducerStateEntry};
 
-pub use crate::released::partition_marker::*;
-
 /// The commit or abort of a transaction, which its coordinator sends to each of the transaction's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TxnMarker {

@@ -26,7 +26,6 @@ pub struct MirrorPosition {
 }
 
 /// Copying.
-#[doc(hidden)]
 impl Partition {
     pub fn is_mirroring(&self) -> bool {
         self.mirror.is_mirroring()
@@ -167,7 +166,6 @@ impl Partition {
 }
 
 /// The stop.
-#[doc(hidden)]
 impl Partition {
     /// Returns whether the mirror has stopped, and the log has its seal or needs none. Only the leader knows that.
     pub fn is_sealed(&self) -> bool {
@@ -202,7 +200,7 @@ impl Partition {
         now: i64,
     ) -> Result<(), Error> {
         if self.is_mirroring() {
-            return Err(StorageError::mirrored().into());
+            return Err(Error::Mirrored);
         }
         self.write_due_seal(role, now)
     }

@@ -13,7 +13,6 @@ use storage::lock_order::{RankedMutex, ranks};
 use tokio::sync::Notify;
 
 use super::{FetchIsolation, Partition};
-pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
@@ -73,7 +72,6 @@ impl ReadSubscription {
     }
 
     /// Returns the subscription of a follower that serves consumers. A new high watermark wakes it, as well as an append.
-    #[doc(hidden)]
     pub fn for_serving_follower(
         partition: &Arc<Partition>,
         changes: &Arc<ChangedPartitions>,

@@ -50,8 +50,6 @@ mod tests {
         time::{Duration, Instant},
     };
 
-    use storage::error::ErrorClass;
-
     use crate::partition::{
         Error, Leadership, Partition, PartitionSettings,
         tests::{MARKER, NODE, leadership, partition},
@@ -80,12 +78,12 @@ mod tests {
             });
             is_locked.recv().unwrap();
             partition.suspend();
-            assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
-            assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), ErrorClass::Hung);
+            assert!(partition.append_marker(&MARKER, 0).unwrap_err().is_hung());
+            assert!(partition.check_epoch(-1).unwrap_err().is_hung());
             partition.set_leadership(leadership(NODE + 1, 4), 0);
             drop(stuck);
         });
-        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), ErrorClass::Hung);
+        assert!(partition.append_marker(&MARKER, 0).unwrap_err().is_hung());
 
         let phase = crate::partition::MirrorPhase::Unmirrored;
         partition.unsuspend(leadership(NODE + 1, 4), phase, &settings(&partition), || false, 0);
@@ -107,6 +105,6 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         let committed = partition.wait_for_commit(&appended, true, deadline);
         let (outcome, ()) = tokio::join!(biased; committed, async { partition.suspend() });
-        assert_eq!(outcome.unwrap_err().kind(), ErrorClass::Hung);
+        assert!(outcome.unwrap_err().is_hung());
     }
 }

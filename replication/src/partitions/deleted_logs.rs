@@ -27,8 +27,6 @@ use uuid::Uuid;
 use super::deleted_topic::{CANNOT_BE_OPENED, DeletedTopic, DeletionNote, LACKS_TIERING};
 use crate::partition::LogLocation;
 
-const LOG: &str = "sordini_replication::partitions::deleted";
-
 /// The value of [`PendingRemoval::due_at`] until the first image has brought the dynamic configuration.
 const DUE_TIME_UNKNOWN: i64 = i64::MAX;
 
@@ -253,7 +251,7 @@ impl DeletedLogs {
         });
         drop(state);
         for topic in expired_topics {
-            info!(target: LOG, topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
+            info!(topic, dir = %directory.path().display(), "the time of a deleted topic is over: its files are removed");
         }
         remove_folders(directory, &folders);
         note_keys.iter().for_each(|key| directory.remove_note(key));
@@ -283,7 +281,7 @@ impl DeletedLogs {
             let oldest = oldest.clone();
             drop(state);
             let Deletion { topic, topic_id, .. } = &oldest.note.deletion;
-            warn!(target: LOG, topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
+            warn!(topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
             remove_folders(directory, &folders);
             oldest.write_note();
             return true;
@@ -295,7 +293,7 @@ impl DeletedLogs {
             state.logs.extract_if(.., |log| log.is_in(directory) && log.deleted_at == deleted_at);
         let folders: Vec<String> = oldest.map(|log| log.folder).collect();
         drop(state);
-        warn!(target: LOG, %dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
+        warn!(%dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
         remove_folders(directory, &folders);
         true
     }
@@ -349,11 +347,11 @@ fn remove_folders(directory: &Directory, folders: &[String]) {
         return;
     }
     if let Err(err) = directory.sync_names() {
-        return error!(target: LOG, %err, "cannot remove deleted logs");
+        return error!(%err, "cannot remove deleted logs");
     }
     for name in folders {
         if let Err(err) = directory.remove(name) {
-            error!(target: LOG, name, %err, "cannot remove a deleted log");
+            error!(name, %err, "cannot remove a deleted log");
         }
     }
 }

@@ -14,8 +14,6 @@ use storage::{
 };
 use tracing::warn;
 
-const LOG: &str = "sordini_replication::partitions::deleted";
-
 /// The flaws of a copy that an operator can repair. A restart clears them, and the next hold checks the copy again.
 pub(super) const LACKS_TIERING: &str = "needs tiered storage, which that broker lacks";
 pub(super) const CANNOT_BE_OPENED: &str = "cannot be opened";
@@ -54,7 +52,7 @@ impl DeletedTopic {
         {
             let topic = &self.note.deletion.topic;
             let dir = self.directory.path().display();
-            warn!(target: LOG, topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
+            warn!(topic, %dir, %err, "cannot write the note of a deleted topic: after a restart, these logs cannot be undeleted");
         }
     }
 }

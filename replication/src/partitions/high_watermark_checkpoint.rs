@@ -15,8 +15,6 @@ use tracing::error;
 use super::replica_table::{ReplicaMap, ReplicaState, ReplicaTable};
 use crate::partition::Partition;
 
-const LOG: &str = "sordini_replication::partitions";
-
 /// The high watermark checkpoint of one log directory.
 pub(super) struct HighWatermarkCheckpoint {
     directory: Arc<Directory>,
@@ -69,7 +67,7 @@ impl HighWatermarkCheckpoint {
             offsets
         };
         if let Err(err) = self.directory.checkpoint_high_watermarks(current_offsets) {
-            error!(target: LOG, %err, "cannot write the high watermarks");
+            error!(%err, "cannot write the high watermarks");
         }
     }
 

@@ -32,8 +32,6 @@ use super::{
 };
 use crate::partition::{MirrorPhase, Partition, PartitionName};
 
-const LOG: &str = "sordini_replication::partitions::applying";
-
 /// Fewer logs than this are opened one after the other, because a thread costs as much as a few logs.
 const PARALLEL_LOGS_MIN: usize = 16;
 
@@ -235,7 +233,7 @@ impl<'a> ImageApplication<'a> {
         self.parts.fetchers.follow(local.iter());
         self.closed.extend(local.iter().cloned());
         local.offline().for_each(|(_, name)| self.set_aside_offline_log(&name));
-        info!(target: LOG, topic = &**local.name(), "deleted");
+        info!(topic = &**local.name(), "deleted");
         true
     }
 
@@ -266,7 +264,7 @@ impl<'a> ImageApplication<'a> {
         }
         self.parts.fetchers.follow(&reassigned);
         for partition in reassigned {
-            info!(target: LOG, partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
+            info!(partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
             self.closed.push(partition);
         }
         for (_, name) in local.offline().filter(|(index, _)| !stays(*index)) {
@@ -284,10 +282,10 @@ impl<'a> ImageApplication<'a> {
             match directory.set_aside_as_stray(name) {
                 Ok(None) => (),
                 Ok(Some(renamed)) => {
-                    warn!(target: LOG, name, %dir, renamed, "the files of an offline replica were renamed and kept")
+                    warn!(name, %dir, renamed, "the files of an offline replica were renamed and kept")
                 }
                 Err(err) => {
-                    error!(target: LOG, name, %dir, %err, "cannot rename the files of an offline replica")
+                    error!(name, %dir, %err, "cannot rename the files of an offline replica")
                 }
             }
         }
@@ -336,7 +334,7 @@ impl<'a> ImageApplication<'a> {
             self.parts.directories.online().filter(|it| !it.is_hung() || has_closed_log(it))
         {
             if let Err(err) = directory.remove_from_checkpoints(&names) {
-                error!(target: LOG, %err, "cannot write a checkpoint");
+                error!(%err, "cannot write a checkpoint");
             }
         }
     }
@@ -370,7 +368,7 @@ impl<'a> ImageApplication<'a> {
                 continue;
             }
             if !directories.may_replace_lost_log(self.image, info) {
-                error!(target: LOG, partition = %name, "the partition's log is missing: this replica is offline until another one leads");
+                error!(partition = %name, "the partition's log is missing: this replica is offline until another one leads");
             }
             self.unclaimed.claim(&name);
             states.push((index, ReplicaState::Lost));
@@ -478,7 +476,7 @@ impl<'a> ImageApplication<'a> {
         for directory in directories.online() {
             let has_new_logs = unsynced.lock().contains(&directory.id());
             if has_new_logs && let Err(err) = directory.sync() {
-                error!(target: LOG, %err, "the new logs may not survive a power cut");
+                error!(%err, "the new logs may not survive a power cut");
             }
         }
         opened
@@ -527,7 +525,7 @@ impl<'a> ImageApplication<'a> {
         }
         for directory in self.parts.directories.all() {
             if let Err(err) = directory.mark_recovered() {
-                error!(target: LOG, %err, "cannot record that all logs are recovered; the next start will check them again");
+                error!(%err, "cannot record that all logs are recovered; the next start will check them again");
             }
         }
     }
@@ -536,7 +534,7 @@ impl<'a> ImageApplication<'a> {
         self.parts.write_high_watermarks();
         for directory in self.parts.directories.responsive() {
             if let Err(err) = directory.checkpoint_recovery_points() {
-                error!(target: LOG, %err, "cannot write a checkpoint");
+                error!(%err, "cannot write a checkpoint");
             }
         }
     }
@@ -544,7 +542,7 @@ impl<'a> ImageApplication<'a> {
     fn record_new_logs(&self, partitions: &[Arc<Partition>]) {
         for checkpoint in &self.parts.checkpoints {
             if let Err(err) = checkpoint.record_new_logs(partitions) {
-                error!(target: LOG, %err, "cannot write a checkpoint");
+                error!(%err, "cannot write a checkpoint");
             }
         }
     }

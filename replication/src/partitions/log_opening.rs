@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::EndedTransaction;
 use storage::{
     directory::{Directory, FolderState},
-    error::{Error, ErrorClass},
+    error::Error,
     log::Log,
 };
 use tracing::{error, info, warn};
@@ -15,8 +15,6 @@ use super::{deleted_logs::PendingRemoval, replica_table::ReplicaState};
 use crate::partition::{
     Leadership, LogLocation, MirrorPhase, Partition, PartitionName, PartitionSettings,
 };
-
-const LOG: &str = "sordini_replication::partitions::opening";
 
 /// A log that is to be opened or created.
 pub(super) struct LogOpening {
@@ -68,8 +66,7 @@ impl LogOpening {
             Ok(Some(location))
                 if 1 < leadership.replicas.len() && is_newer_than_metadata(&location) =>
             {
-                error!(target: LOG,
-                    partition = %name,
+                error!(partition = %name,
                     leader_epoch = leadership.leader_epoch,
                     "the partition is offline: its log has a later leader epoch than the metadata, which must be an old copy. See \
                      `sordini metadata recover`"
@@ -93,11 +90,11 @@ impl LogOpening {
                 ReplicaState::Online(Arc::new(partition))
             }
             Ok(None) => {
-                error!(target: LOG, partition = %name, "the partition is offline: its log directory has failed, or no directory works");
+                error!(partition = %name, "the partition is offline: its log directory has failed, or no directory works");
                 ReplicaState::Offline
             }
-            Err(err) if err.kind() == ErrorClass::NoRoom => {
-                warn!(target: LOG, partition = %name, "the new replica is offline until its disk has room for a log");
+            Err(Error::NoRoom { .. }) => {
+                warn!(partition = %name, "the new replica is offline until its disk has room for a log");
                 if is_new || self.was_postponed {
                     ReplicaState::Postponed
                 } else {
@@ -105,8 +102,7 @@ impl LogOpening {
                 }
             }
             Err(err @ Error::NotOurs { .. }) => {
-                error!(target: LOG,
-                    partition = %name,
+                error!(partition = %name,
                     %err,
                     "the partition is offline: its folder belongs to another topic. If the file system ignores case, topics whose names \
                      differ only in case cannot share it"
@@ -114,7 +110,7 @@ impl LogOpening {
                 ReplicaState::Offline
             }
             Err(err) => {
-                error!(target: LOG, partition = %name, %err, "cannot open the partition's log; the partition is offline");
+                error!(partition = %name, %err, "cannot open the partition's log; the partition is offline");
                 ReplicaState::Offline
             }
         };
@@ -182,7 +178,7 @@ impl LogOpening {
         });
         match renamed {
             Ok((FolderState::Deleted, renamed)) => {
-                info!(target: LOG, name, %dir, "deleted a log that an unfinished move between directories has left");
+                info!(name, %dir, "deleted a log that an unfinished move between directories has left");
                 Some(PendingRemoval::new(
                     other,
                     renamed,
@@ -191,11 +187,11 @@ impl LogOpening {
                 ))
             }
             Ok((_, renamed)) => {
-                warn!(target: LOG, name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");
+                warn!(name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");
                 None
             }
             Err(err) => {
-                error!(target: LOG, name, %dir, %err, "another log directory has this partition too, and this log cannot be renamed");
+                error!(name, %dir, %err, "another log directory has this partition too, and this log cannot be renamed");
                 None
             }
         }
@@ -210,10 +206,10 @@ pub(super) fn set_aside_as_stray(directory: &Directory, name: &str, now: i64) {
         .and_then(|log| directory.rename(&log, name, FolderState::Stray));
     match renamed {
         Ok(renamed) => {
-            warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
+            warn!(name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
         }
         Err(err) => {
-            error!(target: LOG, name, %dir, %err, "the cluster does not know this partition, and its log cannot be renamed")
+            error!(name, %dir, %err, "the cluster does not know this partition, and its log cannot be renamed")
         }
     }
 }

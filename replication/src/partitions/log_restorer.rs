@@ -34,8 +34,6 @@ use super::{
     unclaimed_logs::UnclaimedLogs,
 };
 
-const LOG: &str = "sordini_replication::partitions::undeleting";
-
 /// The high watermarks of restored logs, by the logs' names.
 pub(super) type RestoredWatermarks = HashMap<String, i64>;
 
@@ -159,7 +157,6 @@ impl LogRestorer {
                 continue;
             }
             error!(
-                target: LOG,
                 partition = name,
                 "the partition is offline: its topic was undeleted, and this broker cannot restore its log"
             );
@@ -228,12 +225,12 @@ impl LogRestorer {
         {
             Ok(logs) => logs,
             Err(err) => {
-                error!(target: LOG, topic, %dir, %err, "cannot restore the logs of an undeleted topic");
+                error!(topic, %dir, %err, "cannot restore the logs of an undeleted topic");
                 Vec::new()
             }
         };
         if !logs.is_empty() {
-            info!(target: LOG, topic, %dir, logs = logs.len(), "restored the logs of an undeleted topic");
+            info!(topic, %dir, logs = logs.len(), "restored the logs of an undeleted topic");
         }
         let renamed: HashSet<&String> = logs.iter().map(|log| &log.folder).collect();
         deleted_topic
@@ -277,7 +274,7 @@ impl LogRestorer {
             };
             let flaw = checked.unwrap_or_else(|err| {
                 let dir = directory.path().display();
-                error!(target: LOG, folder, %dir, %err, "cannot open the log of a deleted topic");
+                error!(folder, %dir, %err, "cannot open the log of a deleted topic");
                 Some(CANNOT_BE_OPENED)
             });
             copy.flaw = copy.flaw.take().or(flaw.map(str::to_owned));

@@ -25,8 +25,6 @@ use super::{
 };
 use crate::partition::{LogLocation, Partition};
 
-const LOG: &str = "sordini_replication::partitions::keeping";
-
 /// The step of applying an image that turns the logs of removed replicas into deleted, moved or stray logs.
 pub(super) struct LogRetirement<'a> {
     pub(super) directories: &'a LogDirectories,
@@ -188,12 +186,12 @@ fn rename(location: &LogLocation, folder: String, new_state: FolderState) -> Opt
     match location.directory.rename_to(&location.log, folder, new_state) {
         Ok(renamed) => {
             if new_state == FolderState::Stray {
-                warn!(target: LOG, name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
+                warn!(name, %dir, renamed, "the cluster does not know this partition; its log was renamed and kept");
             }
             Some(renamed)
         }
         Err(err) => {
-            error!(target: LOG, name, %dir, %err, "cannot rename the log of a deleted partition");
+            error!(name, %dir, %err, "cannot rename the log of a deleted partition");
             None
         }
     }

@@ -19,15 +19,12 @@ use tracing::{error, info};
 use super::{config_resolver::ConfigResolver, deleted_logs::PendingRemoval};
 use crate::partition::{LogLocation, PartitionName};
 
-const LOG: &str = "sordini_replication::partitions::keeping";
-
 pub(super) struct MovedLogs {
     node_id: i32,
     unconfirmed: RankedMutex<Vec<MovedLog>, { ranks::MOVED_LOGS }>,
 }
 
 /// A stray log of a partition that the metadata has on other brokers.
-#[doc(hidden)]
 pub struct MovedLog {
     pub name: PartitionName,
     /// The leader epoch of the last record, and the offset after it. It is `None` for a log without records.
@@ -92,7 +89,7 @@ impl MovedLogs {
         };
         // After an error, the caller tries to rename the log again, and reports the error.
         let folder = directory.rename(log, &name.to_string(), FolderState::Stray).ok()?;
-        info!(target: LOG, partition = %name, folder, "the replica was moved away: its log stays until the leader confirms its records");
+        info!(partition = %name, folder, "the replica was moved away: its log stays until the leader confirms its records");
         self.unconfirmed.lock().push(MovedLog {
             name: name.clone(),
             end,
@@ -124,13 +121,13 @@ impl MovedLog {
         let Self { name, directory, size_bytes, .. } = self;
         match directory.delete_stray(&self.folder) {
             Ok(Some(folder)) => {
-                info!(target: LOG, partition = %name, size_bytes, "the leader has the records of a replica that was moved away: it is deleted here");
+                info!(partition = %name, size_bytes, "the leader has the records of a replica that was moved away: it is deleted here");
                 let delay_ms = configs.default_delete_delay_ms();
                 Some(PendingRemoval::new(directory, folder, now, delay_ms).with_size(*size_bytes))
             }
             Ok(None) => None,
             Err(err) => {
-                error!(target: LOG, partition = %name, %err, "cannot delete the log of a replica that was moved away");
+                error!(partition = %name, %err, "cannot delete the log of a replica that was moved away");
                 None
             }
         }

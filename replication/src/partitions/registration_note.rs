@@ -18,8 +18,6 @@ use super::{
 };
 use crate::partition::PartitionSettings;
 
-const LOG: &str = "sordini_replication::partitions::recovery";
-
 pub(super) struct RegistrationNote {
     node_id: i32,
     directories: LogDirectories,
@@ -43,7 +41,7 @@ impl RegistrationNote {
     pub(super) fn add_incarnation(&self, id: Uuid) {
         for directory in self.directories.online() {
             if let Err(err) = directory.note_incarnation(id) {
-                error!(target: LOG, %err, "cannot note the broker's registration");
+                error!(%err, "cannot note the broker's registration");
             }
         }
     }
@@ -116,7 +114,7 @@ impl RegistrationNote {
         for directory in self.directories.online() {
             // A directory that fails takes no more records, so its last note stays true.
             if let Err(err) = directory.note_registration(&note) {
-                error!(target: LOG, %err, "cannot note the broker's registration");
+                error!(%err, "cannot note the broker's registration");
             }
         }
         state.written = Some(note);

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use protocol::batch::{Batch, BatchError, BatchHeader};
 use storage::{
     directory::{Directory, FolderState, space::WritePurpose},
-    error::{Error, ErrorClass},
+    error::Error,
     lock_order::{RankedMutex, ranks},
     log::Log,
 };
@@ -187,7 +187,7 @@ impl Relocations {
             Err(RelocationError::Cancelled | RelocationError::Diverged) => {
                 info!(partition = name, %dir, "the move was cancelled")
             }
-            Err(RelocationError::Failed(err)) if err.kind() == ErrorClass::NoRoom => {
+            Err(RelocationError::Failed(Error::NoRoom { .. })) => {
                 warn!(partition = name, %dir, "the move is given up, because the log directory has no room for the replica any more");
             }
             Err(RelocationError::Failed(err)) => {
@@ -229,7 +229,7 @@ impl Relocations {
             } else if to.fits(WritePurpose::Move, relocation.remaining_bytes()) {
                 Ok(())
             } else {
-                Err(Error::no_room(to.path()).into())
+                Err(Error::NoRoom { dir: to.path().to_owned() }.into())
             }
         };
         let copy_next = || -> Result<bool, RelocationError> {

@@ -51,7 +51,7 @@ pub enum MissingPartition {
     /// The topic or the partition does not exist.
     Unknown,
     /// Only other brokers have replicas of the partition. `leader` is -1 while it has no leader.
-    Elsewhere { leader: i32, epoch: i32 }, // A released name.
+    NotHere { leader: i32, epoch: i32 },
     /// The replica's log directory has failed, its log is lost, or its topic is tiered and this broker has no tiered storage.
     Offline,
 }
@@ -168,7 +168,7 @@ impl TopicPartitions {
             return state.partition().cloned().ok_or(MissingPartition::Offline);
         }
         let info = self.topic.partitions.get(&index).ok_or(MissingPartition::Unknown)?;
-        Err(MissingPartition::Elsewhere { leader: info.leader, epoch: info.leader_epoch }) // A released name.
+        Err(MissingPartition::NotHere { leader: info.leader, epoch: info.leader_epoch })
     }
 
     /// Returns the online partitions, in the order of their indexes.

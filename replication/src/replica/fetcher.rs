@@ -32,15 +32,11 @@ use network::{
     stream::Caller,
 };
 use protocol::error::ErrorCode;
-use storage::{
-    directory::space::{LogClass, WritePurpose},
-    error::ErrorClass,
-};
+use storage::directory::space::{LogClass, WritePurpose};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{FetchError, PartitionResponse, write_purpose}, // A released name.
     cache_releaser::CacheReleaser,
     fetchers::{
         FetchProgress, FetcherCommand, FetcherContext, FetcherId, FetcherKind, PartitionTransfer,
@@ -49,6 +45,7 @@ use super::{
     full_disk::FullDiskBackoff,
     move_budget::MoveProgress,
     requests::{caller, fetch_request, forgotten_topics},
+    response::{FetchError, PartitionResponse, write_purpose},
     start_offsets::StartOffsetWriter,
 };
 use crate::partition::{Error as PartitionError, Partition, group_commit::flush_together};
@@ -459,7 +456,7 @@ impl Fetcher {
                 Some(peer) => peer,
                 None => {
                     let address = (settings.address_of)(broker).ok_or(RequestError::NoAddress)?;
-                    Peer::connect(&address, &caller, settings.socket_timeout()).await?
+                    Peer::connect(&address, &caller, settings.socket_timeout).await?
                 }
             };
             let replica = BrokerId(settings.node_id);
@@ -473,7 +470,7 @@ impl Fetcher {
                         .with_replica_epoch(settings.broker_epoch.load(Ordering::Relaxed)),
                 ),
             };
-            let timeout = settings.wait_max + settings.socket_timeout();
+            let timeout = settings.wait_max + settings.socket_timeout;
             let response = peer.call(version, &request, timeout).await?;
             Ok((peer, response))
         }
@@ -651,7 +648,7 @@ impl Fetcher {
                 self.partitions.remove(&key);
             }
             // The partition is followed again when its log directory stops hanging.
-            FetchError::Here(local_error) if local_error.kind() == ErrorClass::Hung => (),
+            FetchError::Here(local_error) if local_error.is_hung() => (),
             FetchError::Here(local_error) => {
                 error!(partition = %name, broker, err = %local_error, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.mark_failed();

@@ -24,7 +24,6 @@ use arc_swap::ArcSwap;
 use cluster::NO_LEADER;
 pub use cluster::settings::Limits;
 use network::{clock, mutex::lock, stream::ConnectionSecurity};
-use storage::error::ErrorClass;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
@@ -36,7 +35,6 @@ use super::{
     throttle::Throttle,
 };
 use crate::partition::{Error as PartitionError, Partition, PartitionName};
-pub use crate::released::replica_fetchers::*;
 
 /// The settings of this broker's replica fetchers.
 pub struct FetcherSettings {
@@ -63,17 +61,11 @@ pub struct FetcherSettings {
     /// `replica.fetch.backoff.ms`
     pub backoff_max: Duration,
     /// `replica.socket.timeout.ms`: the time that a response may take in addition to `wait_max`.
-    pub patience: Duration, // A released name.
+    pub socket_timeout: Duration,
     /// `replication.quota.window.size.seconds` and `replication.quota.window.num`
     pub quota_window: (Duration, usize),
     /// The number of bytes at the end of a followed log that stay in the page cache. `None` leaves the decision to the kernel.
     pub cached_bytes: Option<u64>,
-}
-
-impl FetcherSettings {
-    pub(super) fn socket_timeout(&self) -> Duration {
-        self.patience // A released name.
-    }
 }
 
 /// A callback for a partition whose next records the leader has only in remote storage. It also gets the request that the leader refused.
@@ -81,7 +73,6 @@ pub type MovedToTierCallback = dyn Fn(&Arc<Partition>, PartitionRequest) + Send 
 
 /// A callback that recognizes a partition which the balancer is moving to this broker. It returns the rate, in bytes per second, that all
 /// such moves share.
-#[doc(hidden)]
 pub type MoveRateCallback = dyn Fn(&PartitionName) -> Option<u64> + Send + Sync;
 
 /// The settings, rate limits and counters that all fetchers share.
@@ -302,7 +293,6 @@ impl Fetchers {
     }
 
     /// Sets the callback that recognizes the balancer's moves. It must not block. Only the first callback that is set takes effect.
-    #[doc(hidden)]
     pub fn set_move_rate_callback(&self, rate: Box<MoveRateCallback>) {
         let _ = self.context.move_rate.set(rate);
     }
@@ -382,7 +372,7 @@ impl Fetchers {
             // The fetcher may still have the partition from the previous epoch.
             state.send(fetcher, FetcherCommand::Leave(key));
             // FencedLeaderEpoch means that there is already a newer epoch, for which another call follows.
-            if !matches!(err, PartitionError::FencedLeaderEpoch) && err.kind() != ErrorClass::Hung {
+            if !matches!(err, PartitionError::FencedLeaderEpoch) && !err.is_hung() {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
             }
             return;
@@ -460,7 +450,6 @@ impl Fetchers {
 
     /// Counts the bytes that a repair has fetched for the partition. Returns how long the repair must wait to respect the replication quota
     /// and the rate limit for moves.
-    #[doc(hidden)]
     pub fn record_repair_bytes(&self, partition: &Partition, bytes: usize) -> Duration {
         let context = &self.context;
         let now = context.now();
@@ -632,7 +621,7 @@ mod tests {
             response_max_bytes: 1,
             partition_max_bytes: 1,
             backoff_max: Duration::ZERO,
-            patience: Duration::ZERO, // A released name.
+            socket_timeout: Duration::ZERO,
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };

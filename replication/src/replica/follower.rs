@@ -16,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-pub use crate::released::replica_follower::*;
-
 /// A topic id and a partition index.
 pub type PartitionKey = (Uuid, i32);
 

@@ -15,8 +15,6 @@ use std::fmt;
 
 use controller::decisions::isr::Member;
 
-pub use crate::released::leader::*;
-
 /// A follower's offsets as its Fetch reports them, together with its state in the cluster image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerPosition {

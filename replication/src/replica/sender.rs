@@ -4,7 +4,6 @@ use cluster::ClusterImage;
 
 use super::leader::FollowerPosition;
 use crate::partition::{Error, Partition};
-pub use crate::released::replica_sender::*;
 
 /// A broker that fetches as a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

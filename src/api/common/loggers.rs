@@ -25,8 +25,6 @@ use crate::{
     request::Context,
 };
 
-const LOG: &str = "sordini::api::loggers";
-
 /// The protocol's code for the source of a level. Apache Kafka sends it for unchanged levels too.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
@@ -67,10 +65,15 @@ pub(crate) fn alter(
     for (logger, level) in &changes {
         match level {
             Some(level) => {
-                warn!(target: LOG, principal, client_address, "Updated the log level of {logger} to {}", level.name())
+                warn!(
+                    principal,
+                    client_address,
+                    "Updated the log level of {logger} to {}",
+                    level.name()
+                )
             }
             None => {
-                warn!(target: LOG, principal, client_address, "Unset the log level of {logger}")
+                warn!(principal, client_address, "Unset the log level of {logger}")
             }
         }
     }

@@ -60,7 +60,7 @@ fn redact(kind: &mut Kind, access: &Access) -> bool {
         Kind::OversizedRequest { .. }
         | Kind::InvalidRequest { .. }
         | Kind::Denial { .. }
-        | Kind::FailedLogin { .. }
+        | Kind::FailedAuthentication { .. }
         | Kind::Fencing { .. } => true,
     }
 }

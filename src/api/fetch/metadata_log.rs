@@ -27,8 +27,6 @@ use crate::{
     request::{Context, Error},
 };
 
-const LOG: &str = "sordini::api::fetch_metadata";
-
 /// The first version in which topics have ids instead of names.
 const TOPIC_IDS_VERSION: i16 = 13;
 
@@ -158,7 +156,7 @@ fn partition_response(
         ),
         Err(err) => {
             if err.is_broker_fault() {
-                error!(target: LOG, %err, "the metadata log cannot be read");
+                error!(%err, "the metadata log cannot be read");
             }
             data.with_error_code(err.code().code())
         }

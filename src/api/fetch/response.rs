@@ -7,7 +7,7 @@ use protocol::{
     fetch::{FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData},
 };
 use replication::partition::{Error as PartitionError, Partition};
-use storage::{error::ErrorClass, log::LogSlice};
+use storage::{error::Error as StorageError, log::LogSlice};
 use tracing::error;
 
 use super::{DelayedFetch, FetchOutcome, partition_read::PartitionRead, replication_throttle};
@@ -22,8 +22,6 @@ use crate::{
         quotas::{FetchVerdict, Throttling, throttle_time},
     },
 };
-
-const LOG: &str = "sordini::api::fetch";
 
 /// The first version that names the current leader.
 const CURRENT_LEADER_VERSION: i16 = 16;
@@ -245,10 +243,9 @@ fn log_failure(
     if !broker.should_log_fault(&format!("{name}: {err}")) {
         return;
     }
-    let damaged = partition.filter(|_| err.kind() == ErrorClass::Corrupt);
+    let damaged = partition.filter(|_| matches!(err.storage(), Some(StorageError::Corrupt { .. })));
     match damaged.map(|partition| partition.log().next_batch(offset)) {
         Some(Ok(next_offset)) => error!(
-            target: LOG,
             partition = name,
             offset,
             next_offset,
@@ -256,7 +253,7 @@ fn log_failure(
             "damaged records: consumers that reach offset get CORRUPT_MESSAGE, and can continue at next_offset"
         ),
         _ => {
-            error!(target: LOG, partition = name, topic_id = %key.topic_id, offset, %err, "a fetch failed")
+            error!(partition = name, topic_id = %key.topic_id, offset, %err, "a fetch failed")
         }
     }
 }

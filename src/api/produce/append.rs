@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
-use storage::error::ErrorClass;
 
 use super::{
     Acks, DelayedProduce, PartitionBatch, PartitionWrite, ProduceOutcome, ProduceStage,
@@ -134,7 +133,8 @@ impl Appender<'_> {
     /// A producer exits when a copy refuses it. A leader without a lease may not know that the mirror has stopped, so it sends the producer
     /// to look for another leader instead.
     fn retriable_if_stale(&self, err: Error) -> Error {
-        let is_stale = err.kind() == ErrorClass::Mirrored && self.broker.may_be_replaced();
+        let is_stale = matches!(err, Error::Partition(replication::partition::Error::Mirrored))
+            && self.broker.may_be_replaced();
         if is_stale { Error::MayBeReplaced } else { err }
     }
 

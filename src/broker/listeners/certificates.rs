@@ -16,8 +16,6 @@ use tracing::{error, info, warn};
 
 use crate::process::lock;
 
-const LOG: &str = "sordini::certificates";
-
 /// The interval between checks for replaced files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -42,7 +40,6 @@ pub struct CertificateError {
 
 impl CertificateError {
     /// Returns the key store, trust store or revocation list that caused the error, if that is a file.
-    #[doc(hidden)]
     pub fn file(&self) -> Option<&Path> {
         self.cause.file.as_deref()
     }
@@ -92,7 +89,7 @@ impl Certificates {
         for name in added {
             match open(config, [name].into_iter()) {
                 Ok(opened) => servers.extend(opened),
-                Err(err) => error!(target: LOG, "{err}"),
+                Err(err) => error!("{err}"),
             }
         }
         self.servers.store(Arc::new(servers));
@@ -119,11 +116,7 @@ impl Certificates {
     pub(crate) fn follow(&self, config: &Config) {
         for (listener, server) in &**self.servers.load() {
             if exchange(config, listener, server) {
-                info!(
-                    target: LOG,
-                    listener,
-                    "the listener has a new certificate or new settings for TLS"
-                );
+                info!(listener, "the listener has a new certificate or new settings for TLS");
                 warn_of_expiry(listener, server.ends_at());
             }
         }
@@ -166,7 +159,6 @@ impl Certificates {
         for (listener, at) in self.list_expiries() {
             if at < now() && warned.insert(listener.clone(), at) != Some(at) {
                 warn!(
-                    target: LOG,
                     listener,
                     "a revocation list has expired: replace it with the CA's current list (sordini.ssl.crl.location). Until then \
                      that CA's certificates are refused, unless sordini.ssl.crl.required is false"
@@ -208,7 +200,6 @@ fn exchange<C: tls::Side>(config: &Config, listener: &str, endpoint: &tls::Endpo
         Ok(()) => true,
         Err(err) => {
             error!(
-                target: LOG,
                 listener,
                 "the certificates of before stay in use, because the new ones cannot be used: {err}"
             );
@@ -230,13 +221,11 @@ fn warn_of_expiry(listener: &str, ends_at: Option<u64>) {
     };
     if left <= 0 {
         warn!(
-            target: LOG,
             listener,
             "the listener's certificate has expired, and clients refuse it (ssl.keystore.location)"
         );
     } else if left < 14 * DAY {
         warn!(
-            target: LOG,
             listener,
             "the listener's certificate expires in {} days (ssl.keystore.location)",
             left / DAY

@@ -19,11 +19,11 @@ impl OutgoingSecurity {
         let controller_listener = config.controller_listener_name.as_ref();
         Self {
             brokers: ConnectionSecurity {
-                login: config.inter_broker_login.clone(), // A released name.
+                credentials: config.inter_broker_credentials.clone(),
                 tls: certificates.client(&config.inter_broker_listener_name),
             },
             controllers: ConnectionSecurity {
-                login: config.controller_login.clone(), // A released name.
+                credentials: config.controller_credentials.clone(),
                 tls: controller_listener.and_then(|name| certificates.client(name)),
             },
         }

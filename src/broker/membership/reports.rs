@@ -9,8 +9,6 @@ use uuid::Uuid;
 
 use crate::{broker::Broker, host::Failure};
 
-const LOG: &str = "sordini::broker";
-
 impl Broker {
     /// Reports the directories of replicas whose assignment in the image is missing or wrong. Returns `false` if the caller must retry
     /// soon. Otherwise a refused report is repeated with the next image.
@@ -25,12 +23,12 @@ impl Broker {
         match reporting.await {
             Ok(Ok(())) => true,
             Ok(Err(refusal)) => {
-                error!(target: LOG, %refusal, "the controller refused to record the directories of replicas");
+                error!(%refusal, "the controller refused to record the directories of replicas");
                 // This broker stays fenced until the controller knows of a lost log.
                 !self.partitions().has_unreported_loss(&self.image())
             }
             Err(err) => {
-                error!(target: LOG, %err, "cannot report the directories of replicas to the controller");
+                error!(%err, "cannot report the directories of replicas to the controller");
                 false
             }
         }
@@ -66,11 +64,7 @@ impl Broker {
         if let Ok(Ok(())) = result {
             return true;
         }
-        warn!(
-            target: LOG,
-            ?result,
-            "the controller does not know the listeners of this broker yet"
-        );
+        warn!(?result, "the controller does not know the listeners of this broker yet");
         self.listeners.mark_changed();
         false
     }
@@ -89,10 +83,10 @@ impl Broker {
         match controller.cordon_directories(id, epoch, cordoned).await {
             Ok(Ok(())) => (),
             Ok(Err(refusal)) => {
-                error!(target: LOG, %refusal, "the controller refused to record the cordoned directories")
+                error!(%refusal, "the controller refused to record the cordoned directories")
             }
             Err(err) => {
-                error!(target: LOG, %err, "cannot report the cordoned directories to the controller")
+                error!(%err, "cannot report the cordoned directories to the controller")
             }
         }
     }

@@ -19,8 +19,6 @@ use tracing::warn;
 use super::FAST_HEARTBEAT_INTERVAL;
 use crate::{broker::Broker, services::coordinators};
 
-const LOG: &str = "sordini::broker::lifecycle";
-
 /// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -50,14 +48,13 @@ impl Broker {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(timeout(RESPONSE_TIMEOUT, relieved).await, Ok(Ok(()))) {
                 warn!(
-                    target: LOG,
                     "not all other brokers have heard that this one stops: it stops all the same"
                 );
             } else if self.can_redirect(&self.image()) {
                 sleep_until(redirect_end(began)).await;
             }
         } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown(began)).await.is_err() {
-            warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
+            warn!("other brokers have not taken over what this one leads: it stops all the same");
         }
     }
 
@@ -78,7 +75,6 @@ impl Broker {
                 }
                 Ok(Err(_)) | Err(_) => {
                     warn!(
-                        target: LOG,
                         "no controller responds: the partitions that this broker leads have no leader until one does"
                     );
                     return;

@@ -31,8 +31,6 @@ use tracing::{debug, info, warn};
 use crate::request::NodeClient;
 use crate::{broker::Broker, host::Contact, process::lock};
 
-const LOG: &str = "sordini::broker::witness";
-
 /// The newest version without features in the response. It has the throttle time.
 const PROBE_VERSION: i16 = 2;
 
@@ -159,21 +157,20 @@ impl Witness {
             match Peer::connect(address, &self.caller, TIMEOUT).await {
                 Ok(peer) => {
                     if std::mem::take(&mut is_first) {
-                        info!(target: LOG, "this broker is a witness of broker {broker}");
+                        info!("this broker is a witness of broker {broker}");
                     }
                     backoff = PROBE_INTERVAL;
                     match self.probe_on(peer, neighbour).await {
                         Ok(()) => continue,
-                        Err(err) => debug!(target: LOG, broker, %err, "a probe has failed"),
+                        Err(err) => debug!(broker, %err, "a probe has failed"),
                     }
                 }
                 Err(err) if backoff < TIMEOUT && TIMEOUT <= backoff * 2 => warn!(
-                    target: LOG,
                     broker, %err,
                     "cannot connect to a broker as its witness: if it falls silent, it is fenced only after broker.session.timeout.ms"
                 ),
                 Err(err) => {
-                    debug!(target: LOG, broker, %err, "cannot connect to a broker as its witness")
+                    debug!(broker, %err, "cannot connect to a broker as its witness")
                 }
             }
             sleep(backoff).await;
@@ -218,7 +215,6 @@ impl Witness {
             reporting.set(silent_ms);
             if SILENCE_MS <= silent_ms && !std::mem::replace(&mut has_warned, true) {
                 warn!(
-                    target: LOG,
                     broker = neighbour.id,
                     address = neighbour.address,
                     silent_ms,

@@ -6,8 +6,6 @@ use balancer::{Actions, status::Status, tasks::Update};
 use cluster::ClusterImage;
 use tracing::{info, warn};
 
-const LOG: &str = "sordini::balancer";
-
 /// Obstacles that last are repeated after this time. Others are logged at most once in a tenth of it.
 const REPEAT: Duration = Duration::from_secs(600);
 
@@ -26,7 +24,7 @@ impl LoggedObstacles {
         };
         if !status.obstacles.is_empty() && self.0.as_ref().is_none_or(is_due) {
             for obstacle in &status.obstacles {
-                warn!(target: LOG, "{obstacle}");
+                warn!("{obstacle}");
             }
             self.0 = Some((status.obstacles.clone(), Instant::now()));
         }
@@ -42,22 +40,22 @@ pub(super) fn actions(image: &ClusterImage, done: &Actions) {
         let from = &started.before;
         let to = &started.after;
         let size_bytes = started.size_bytes;
-        info!(target: LOG, partition, ?from, ?to, %reason, size_bytes, "the balancer moves a partition");
+        info!(partition, ?from, ?to, %reason, size_bytes, "the balancer moves a partition");
     }
     for (id, index) in &done.cancel {
         let partition = name(*id).map(|topic| format!("{topic}-{index}"));
-        info!(target: LOG, partition, "the balancer has cancelled a move");
+        info!(partition, "the balancer has cancelled a move");
     }
     for update in &done.updates {
         match update {
-            Update::Balance(false) => info!(target: LOG, "the balancing has ended"),
+            Update::Balance(false) => info!("the balancing has ended"),
             Update::Factor(id, None) => {
-                info!(target: LOG, topic = name(*id), "the change of a replication factor has ended")
+                info!(topic = name(*id), "the change of a replication factor has ended")
             }
             _ => (),
         }
     }
     for broker in &done.unregister {
-        info!(target: LOG, broker, "a decommissioned broker is empty and has stopped, so it is unregistered");
+        info!(broker, "a decommissioned broker is empty and has stopped, so it is unregistered");
     }
 }

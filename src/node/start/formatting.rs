@@ -13,7 +13,7 @@ use storage::{
 };
 use tracing::{info, warn};
 
-use super::{LOG, StartError, metadata_dir::has_metadata};
+use super::{StartError, metadata_dir::has_metadata};
 
 /// Does what `sordini storage format --initial-controllers` does to the metadata directory, if this node is an initial controller and
 /// the directory is new. Must run before the directory is opened, which would give it a random id.
@@ -37,7 +37,7 @@ pub(super) fn format_initial_controller(
     format_initial_controllers(disk, home, &voters)?;
     let identity = NodeIdentity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     directory::format(disk, home, &identity, own.directory, now)?;
-    info!(target: LOG, dir = %home.display(), "formatted the metadata directory of an initial controller");
+    info!(dir = %home.display(), "formatted the metadata directory of an initial controller");
     Ok(())
 }
 
@@ -54,7 +54,6 @@ pub(super) fn restore_meta(
         && let Some(cluster_id) = cluster_of_journal(Arc::clone(disk), home, node_id)
     {
         warn!(
-            target: LOG,
             dir = %home.display(),
             cluster_id,
             "meta.properties is empty: writing it again with the cluster id of the controller's journal, and with a new directory id"

@@ -20,8 +20,6 @@ use tracing::warn;
 
 use super::StartError;
 
-const LOG: &str = "sordini::broker::start::metadata_dir";
-
 /// The most files for the segments and indexes of one log.
 const FILES_MAX: usize = 16;
 
@@ -39,7 +37,6 @@ pub(super) fn stay_in_log_dirs(disk: &dyn Disk, config: &mut Config) {
     };
     if let Some(home) = config.log_dirs.iter().find(is_home) {
         warn!(
-            target: LOG,
             dir = %home.display(), "metadata.log.dir is not used, because this log directory has the node's metadata"
         );
         config.metadata_log_dir = home.clone();

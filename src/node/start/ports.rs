@@ -21,8 +21,6 @@ use crate::{
     server::{Listener, ReservedPort},
 };
 
-const LOG: &str = "sordini::broker::start::binding";
-
 /// Reserves the ports of all listeners.
 pub(super) async fn bind(
     config: &Config,
@@ -58,7 +56,7 @@ pub(super) fn listen(
                 source,
             }
         })?;
-        info!(target: LOG, listener = name, %address, "serving");
+        info!(listener = name, %address, "serving");
         Ok(open)
     };
     listeners.into_iter().map(open).collect()
@@ -92,7 +90,6 @@ pub(super) async fn bind_metrics(config: &Config) -> Result<Option<http::Endpoin
         Ok(endpoint) => Ok(Some(endpoint)),
         Err(err) if !config.is_set(METRICS_LISTENER) => {
             warn!(
-                target: LOG,
                 "metrics are not served, because {address} cannot be bound ({err}); set {METRICS_LISTENER} to another \
                  address, or to nothing to turn metrics off"
             );
@@ -135,7 +132,7 @@ impl HttpPort {
             }
             None => return Ok(None),
         };
-        warn!(target: LOG, "the console is not served: {why} to nothing");
+        warn!("the console is not served: {why} to nothing");
         Ok(None)
     }
 
@@ -162,7 +159,6 @@ impl HttpPort {
         if !address.ip().to_canonical().is_loopback() && !authenticates(&broker.config(), security)
         {
             warn!(
-                target: LOG,
                 "the console at {address} has no authentication, because the listener {} has none: every visitor is \
                  User:ANONYMOUS. Set sordini.console.listener to a loopback address, or secure that listener",
                 security.name
@@ -200,7 +196,7 @@ impl HttpPort {
         let tls = broker.certificates.server(listener);
         let limits = http::Limits::of_service(connections);
         let scheme = if tls.is_some() { "https" } else { "http" };
-        info!(target: LOG, %address, security_listener = listener, "serving {service} at {scheme}://{address}");
+        info!(%address, security_listener = listener, "serving {service} at {scheme}://{address}");
         Ok(broker.spawn_until_stop(|_| http::Endpoint(socket).serve_routes(routes, tls, limits)))
     }
 }
@@ -220,11 +216,7 @@ pub(super) fn serve_metrics(
     health: &Arc<Health>,
     stopping: &watch::Sender<bool>,
 ) -> JoinHandle<()> {
-    info!(
-        target: LOG,
-        address = endpoint.address().ok().map(display),
-        "metrics are served"
-    );
+    info!(address = endpoint.address().ok().map(display), "metrics are served");
     let health = Arc::clone(health);
     let check = move |probe| Arc::clone(&health).check(probe);
     let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, check);

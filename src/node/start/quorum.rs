@@ -33,8 +33,6 @@ use tracing::warn;
 use super::{StartError, following, metadata_dir::has_metadata};
 use crate::server::is_own_address;
 
-const LOG: &str = "sordini::broker::start";
-
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Between two requests for the cluster id, and between two warnings that there is no response.
@@ -124,7 +122,6 @@ pub(super) async fn cluster_id(setup: &metadata::Setup) -> String {
         match tokio::time::timeout(WARNING_INTERVAL, &mut requests).await {
             Ok(id) => return id,
             Err(_) => warn!(
-                target: LOG,
                 "no controller responds at {addresses:?} (controller.quorum.bootstrap.servers). To begin a new cluster, format this node \
                  with --standalone or --initial-controllers"
             ),
@@ -173,7 +170,6 @@ async fn begins_alone(
                 begins = false
             }
             None => warn!(
-                target: LOG,
                 "this node begins a cluster of its own, because {address} (controller.quorum.bootstrap.servers) does not respond. If \
                  it is to join that controller, format it with the cluster's id and --no-initial-controllers"
             ),

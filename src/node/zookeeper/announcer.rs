@@ -23,8 +23,6 @@ use super::{
 };
 use crate::node::health::Health;
 
-const LOG: &str = "sordini::node::zookeeper::announcing";
-
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval of attempts to connect. A cluster must be in a new ZooKeeper before an empty node begins another one. On a single
@@ -74,7 +72,7 @@ pub(super) async fn run(
     loop {
         let began = Instant::now();
         let Err(err) = announcer.session(&zookeeper).await;
-        debug!(target: LOG, %err, "ZooKeeper cannot be used");
+        debug!(%err, "ZooKeeper cannot be used");
         // A voter may move while the list cannot be read.
         announcer.voters.override_addresses(BTreeMap::new());
         announcer.probe_strangers().await;
@@ -92,7 +90,7 @@ impl Announcer {
     async fn session(&mut self, zookeeper: &ZooKeeper) -> Result<!, Error> {
         let mut store = Store::connect(zookeeper).await?;
         if store.has_apache_kafka().await? && !replace(&mut self.logged.apache_kafka, true) {
-            error!(target: LOG, "{APACHE_KAFKA}");
+            error!("{APACHE_KAFKA}");
         }
         let mut was_listed = false;
         loop {
@@ -102,7 +100,7 @@ impl Announcer {
                 && was_listed
                 && !replace(&mut self.logged.same_id, true)
             {
-                error!(target: LOG, "{}", same_id(self.node_id, &other.address()));
+                error!("{}", same_id(self.node_id, &other.address()));
             }
             if previous.as_ref() != Some(&self.own) && !store.write(&brokers).await? {
                 sleep(BACKOFF_MIN).await;
@@ -118,7 +116,7 @@ impl Announcer {
             self.probe_strangers().await;
             if !self.logged.users && store.has_users().await? {
                 self.logged.users = true;
-                warn!(target: LOG,
+                warn!(
                     "the users in ZooKeeper (/config/users) are not read. Name SCRAM accounts in KAFKA_CLIENT_USERS and \
                      KAFKA_CLIENT_PASSWORDS before the cluster's first start, or add them with kafka-configs --bootstrap-server"
                 );
@@ -148,19 +146,19 @@ impl Announcer {
 
     fn log_state(&mut self, brokers: &Brokers) {
         if !replace(&mut self.logged.listed, true) {
-            info!(target: LOG, "ZooKeeper lists this broker, with its controller at {}", self.own.address());
+            info!("ZooKeeper lists this broker, with its controller at {}", self.own.address());
         }
         let others = (brokers.members()).filter(|(_, it, _)| it.cluster != self.own.cluster);
         let others = Vec::from_iter(others.map(|(id, ..)| id));
         if !others.is_empty() && !replace(&mut self.logged.other_cluster, true) {
-            error!(target: LOG,
+            error!(
                 "the brokers {others:?} have the same zookeeper.connect, but belong to another cluster. Each cluster keeps its own \
                  topics, and clients must not mix their addresses. See \"Separate clusters\" in docs/zookeeper.md"
             );
         }
         let are_two = brokers.entries.len() == 2 && self.voters.ids().count() == 2;
         if are_two && !replace(&mut self.logged.two_voters, true) {
-            warn!(target: LOG,
+            warn!(
                 "the cluster has two brokers, and its quorum needs both. It takes a third to elect leaders while one is down"
             );
         }

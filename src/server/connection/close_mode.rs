@@ -14,8 +14,6 @@ use tracing::{debug, info};
 
 use super::{CloseReason, Connection, memory::ConnectionMemory};
 
-const LOG: &str = "sordini::server::connection";
-
 /// A stopping node discards a producer's requests until the producer closes the connection or is silent for this long.
 const LINGER_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 /// A stopping node closes a producer's connection after this time, even if requests still arrive.
@@ -58,10 +56,10 @@ impl Connection {
     pub(super) async fn close(mut self: Box<Self>, result: Result<(), CloseReason>) {
         match result {
             Ok(()) | Err(CloseReason::Disconnected) => {
-                debug!(target: LOG, peer = %self.peer, "the client closed the connection")
+                debug!(peer = %self.peer, "the client closed the connection")
             }
             Err(CloseReason::Io(err)) => {
-                debug!(target: LOG, peer = %self.peer, %err, "the connection broke")
+                debug!(peer = %self.peer, %err, "the connection broke")
             }
             Err(CloseReason::Idle) => {
                 let listener = self.broker.metrics().listener(&self.listener);
@@ -98,9 +96,9 @@ impl Connection {
         let peer = self.peer;
         let client_id = self.client_id.as_deref();
         if self.broker.should_log(peer.ip(), reason) {
-            info!(target: LOG, %peer, client_id, "closing the connection: {reason}");
+            info!(%peer, client_id, "closing the connection: {reason}");
         } else {
-            debug!(target: LOG, %peer, client_id, "closing the connection: {reason}");
+            debug!(%peer, client_id, "closing the connection: {reason}");
         }
     }
 

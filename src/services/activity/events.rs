@@ -85,7 +85,7 @@ fn with_cut_texts(mut kind: Kind) -> Kind {
         },
         Kind::OversizedRequest { client, .. } => (Some(client), Vec::new()),
         Kind::InvalidRequest { client, reason, .. } => (Some(client), vec![reason]),
-        Kind::FailedLogin { client, reason, .. } => (Some(client), vec![reason]), // A released name.
+        Kind::FailedAuthentication { client, reason, .. } => (Some(client), vec![reason]),
         Kind::Denial { client, resource_name, rule, .. } => match rule {
             Some(rule) => {
                 (Some(client), vec![resource_name, &mut rule.resource_name, &mut rule.principal])

@@ -30,8 +30,6 @@ use super::{
 };
 use crate::{host::Host, request::Error};
 
-const LOG: &str = "sordini::coordinator::transaction::markers";
-
 /// The backoff before a failed step is retried.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -125,7 +123,6 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
         }
         if warn_at <= Instant::now() {
             warn!(
-                target: LOG,
                 %transactional_id,
                 partition = %format_args!("{topic}-{index}"),
                 %err,
@@ -173,7 +170,7 @@ async fn report_to_coordinator(host: &Host, job: &Job<TransactionCoordinator>) {
                 Err(_) => tokio::time::sleep(RETRY).await,
             },
             Ok(other) => {
-                error!(target: LOG, ?other, "unexpected response from the transaction coordinator");
+                error!(?other, "unexpected response from the transaction coordinator");
                 return;
             }
             Err(ErrorCode::InvalidTxnState) => return,

@@ -8,8 +8,6 @@ use tracing::error;
 
 use super::runtime::Runtime;
 
-const LOG: &str = "sordini::coordinator::group::expressions";
-
 /// Limits the matching to `group.coordinator.background.threads` threads.
 #[derive(Debug, Clone)]
 pub(crate) struct RegexResolver(Arc<Semaphore>);
@@ -31,9 +29,7 @@ impl RegexResolver {
             work()
         });
         done.await
-            .inspect_err(
-                |err| error!(target: LOG, %err, "cannot match the regular expressions of a group"),
-            )
+            .inspect_err(|err| error!(%err, "cannot match the regular expressions of a group"))
             .ok()
     }
 

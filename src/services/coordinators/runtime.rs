@@ -47,8 +47,6 @@ use crate::{
     request::Error as ApiError,
 };
 
-const LOG: &str = "sordini::coordinator::runtime";
-
 /// How many ticks a shard runs before it releases its lock.
 const TICKS_MAX: usize = 64;
 
@@ -410,7 +408,6 @@ impl<M: Machine> Runtime<M> {
             *state = State::Loading;
             let partition = shard.partition.name();
             error!(
-                target: LOG,
                 %partition, "a coordinator panicked, which is a bug in the broker; loading it again"
             );
             self.start_loading(Arc::clone(shard));
@@ -537,13 +534,11 @@ impl<M: Machine> Runtime<M> {
             let name = partition.name();
             if err.is_broker_fault() {
                 error!(
-                    target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
             // A refused transactional write is the producer's problem. Warnings of other failures, such as too small an ISR, are throttled.
             } else if producer.is_none() && self.log_throttle.should_log(&format!("{name} {err}")) {
                 warn!(
-                    target: LOG,
                     partition = %name, %err, "cannot append a coordinator's records"
                 );
             }
@@ -571,7 +566,6 @@ impl<M: Machine> Runtime<M> {
             let record_count = records.len();
             let max = shard.partition.max_message_bytes();
             error!(
-                target: LOG,
                 %partition, record_count, max_message_bytes = max, first_record = first,
                 "cannot append a coordinator's records: their batch is larger than max.message.bytes",
             );

@@ -30,8 +30,6 @@ use super::{
     stall::{SAMPLE_INTERVAL, Stall},
 };
 
-const LOG: &str = "sordini::broker::hangs";
-
 impl Disks {
     /// Samples the directories for as long as it is polled.
     ///
@@ -129,7 +127,6 @@ impl Disks {
         match (directory.is_hung(), state == State::Hung) {
             (false, true) => {
                 error!(
-                    target: LOG,
                     %dir,
                     "the log directory hangs: no write has returned for {} ms (sordini.log.dir.hang.timeout.ms). Its partitions \
                      refuse requests, and healthy replicas take over. Check the file system and its device",
@@ -141,7 +138,7 @@ impl Disks {
                 drop(task::spawn_blocking(move || host.partitions().replace_fetchers()));
             }
             (true, false) => {
-                info!(target: LOG, %dir, "the log directory responds again");
+                info!(%dir, "the log directory responds again");
                 directory.set_hung(false);
                 let host = Arc::clone(&self.host);
                 let resume = resume.clone();

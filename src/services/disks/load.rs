@@ -21,8 +21,6 @@ use uuid::Uuid;
 use super::Disks;
 use crate::{host::Host, process::lock};
 
-const LOG: &str = "sordini::balancer";
-
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The results of the last sample.
@@ -110,7 +108,7 @@ impl Disks {
             .with_broker_epoch(self.host.epoch())
             .with_unknown_tagged_field(tag::LOAD_REPORT, report.encode());
         if let Err(err) = self.host.link().call(request).await {
-            debug!(target: LOG, %err, "cannot report the load");
+            debug!(%err, "cannot report the load");
         }
     }
 
@@ -138,7 +136,6 @@ impl Disks {
             find(key).zip(to).filter(|(it, to)| partitions.has_room_to_relocate(it, to))
         {
             info!(
-                target: LOG,
                 partition = %partition.name(),
                 dir = %to.path().display(),
                 "a disk is above sordini.balancer.disk.max.percent, so a replica moves to another log directory"

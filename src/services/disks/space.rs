@@ -24,8 +24,6 @@ use tracing::{error, info, warn};
 
 use crate::host::Host;
 
-const LOG: &str = "sordini::space";
-
 const INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_WHILE_LOW: Duration = Duration::from_millis(250);
 
@@ -108,7 +106,7 @@ impl Keeper {
             });
             self = match turn.await {
                 Ok(keeper) => keeper,
-                Err(err) => return error!(target: LOG, %err, "free space is not measured any more"),
+                Err(err) => return error!(%err, "free space is not measured any more"),
             };
             let interval = if file_system.is_low() || file_system.is_full() {
                 INTERVAL_WHILE_LOW
@@ -214,7 +212,6 @@ impl Keeper {
         let free_bytes = file_system.space().map_or(0, |it| it.usable);
         if is_full && !self.was_full {
             warn!(
-                target: LOG,
                 dir,
                 free_bytes,
                 reserve_bytes = file_system.reserve_bytes(),
@@ -225,17 +222,16 @@ impl Keeper {
         }
         if is_exhausted && !self.was_exhausted {
             warn!(
-                target: LOG,
                 dir,
                 free_bytes,
                 "the disk's reserve is used up: offset commits and transactions are refused too. Topics can still be \
                  deleted"
             );
         } else if !is_exhausted && self.was_exhausted && is_full {
-            info!(target: LOG, dir, free_bytes, "offset commits and transactions resume");
+            info!(dir, free_bytes, "offset commits and transactions resume");
         }
         if !is_full && self.was_full {
-            info!(target: LOG, dir, free_bytes, "the disk has room again: writes resume");
+            info!(dir, free_bytes, "the disk has room again: writes resume");
         }
         self.was_full = is_full;
         self.was_exhausted = is_exhausted;

@@ -12,8 +12,6 @@ use tracing::warn;
 use super::Disks;
 use crate::process::lock;
 
-const LOG: &str = "sordini::upkeep"; // A released name.
-
 const INTERVAL: Duration = Duration::from_secs(5);
 
 impl Disks {
@@ -29,7 +27,7 @@ impl Disks {
             for (path, size_bytes) in self.measure_strays().await {
                 let stray = Stray::new(path.display().to_string(), size_bytes);
                 if !waiting.contains(&path) && named.insert(path) {
-                    warn!(target: LOG, "this broker keeps {stray}");
+                    warn!("this broker keeps {stray}");
                 }
                 strays.push(stray);
             }
@@ -52,7 +50,7 @@ impl Disks {
                     .await;
                 }
                 Ok(false) => {
-                    warn!(target: LOG, partition = %log.name, "a replica that was moved away may have records that the cluster lacks, so its log is kept");
+                    warn!(partition = %log.name, "a replica that was moved away may have records that the cluster lacks, so its log is kept");
                 }
                 Err(_) => unconfirmed.push(log),
             }

@@ -20,8 +20,6 @@ use crate::host::{
     replay::Replica,
 };
 
-const LOG: &str = "sordini::broker::registry::reading";
-
 /// How long a request waits for a leader and for its records.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -69,7 +67,7 @@ impl Registry {
                     if QUIET_FAILURE_MAX < succeeded_at.elapsed()
                         && self.host.should_log_fault(&why)
                     {
-                        warn!(target: LOG, "the schema registry serves only the ids that it knows: {why}");
+                        warn!("the schema registry serves only the ids that it knows: {why}");
                     }
                     self.read_replica().await;
                 }
@@ -92,7 +90,6 @@ impl Registry {
             && self.host.should_log_fault(topic)
         {
             info!(
-                target: LOG,
                 "the schema registry waits for {topic}, which cannot be created yet (offsets.topic.replication.factor): {refusal}"
             );
         }
@@ -106,7 +103,6 @@ impl Registry {
         if is_first {
             let counts = snapshot.counts();
             info!(
-                target: LOG,
                 topic,
                 subjects = counts.subjects,
                 ids = counts.ids,
@@ -152,11 +148,7 @@ impl Registry {
         let (snapshot, skipped) = replayed.await.or(Err(ErrorCode::UnknownServerError))?;
         for (offset, why) in skipped {
             if self.skipped_count.fetch_add(1, Relaxed) < SKIPPED_LOGGED_MAX {
-                warn!(
-                    target: LOG,
-                    offset,
-                    "the schema registry skips a record of its topic: {why}"
-                );
+                warn!(offset, "the schema registry skips a record of its topic: {why}");
             }
         }
         Ok(self.publish(snapshot).next_offset)
@@ -201,7 +193,6 @@ impl Replica for Registry {
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
         error!(
-            target: LOG,
             topic = &*leader.topic,
             read,
             end,

@@ -20,8 +20,6 @@ use crate::host::{
     leader::{Leader, code_of},
 };
 
-const LOG: &str = "sordini::broker::registry::writing";
-
 /// One timeout for finding the leader and for the commit.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -151,7 +149,7 @@ impl Registry {
         }
         if let Some(why) = unsafe_topic(&self.host, &partition) {
             if self.host.should_log_fault(&why) {
-                warn!(target: LOG, "the schema registry refuses changes: {why}");
+                warn!("the schema registry refuses changes: {why}");
             }
             return Ok(rest::Error::new(NOT_PERMITTED, why).response());
         }

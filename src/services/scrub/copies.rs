@@ -10,13 +10,11 @@ use std::{
 
 use network::clock;
 use replication::partition::{LeaderPurge, Partition};
-use storage::{compaction::PaceDecision, error::ErrorClass, log::RepairError};
+use storage::{compaction::PaceDecision, error::Error as StorageError, log::RepairError};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::{Scrub, Scrubber, backoff, id_of};
-
-const LOG: &str = "sordini::scrub";
 
 /// How often the requests that wait are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -124,11 +122,11 @@ impl Scrubber {
         state.copying = None;
         let Err(err) = outcome else {
             state.failed_copies.remove(&id);
-            info!(target: LOG, partition = %name, "the replica may have missed tombstones, so it has copied its records anew");
+            info!(partition = %name, "the replica may have missed tombstones, so it has copied its records anew");
             return partition.record_copy_after_purge(purge);
         };
         let obstacle = match &err {
-            RepairError::Storage(err) if err.kind() == ErrorClass::NoRoom => Obstacle::NoRoom,
+            RepairError::Storage(StorageError::NoRoom { .. }) => Obstacle::NoRoom,
             _ => Obstacle::Leader,
         };
         let now = Instant::now();
@@ -149,7 +147,6 @@ impl Scrubber {
         if before.is_none_or(|it| it.obstacle != obstacle) && self.flow() == PaceDecision::Continue
         {
             warn!(
-                target: LOG,
                 partition = %name,
                 %err,
                 "the replica may have missed tombstones, and stays outside the ISR until it can copy its records anew; see docs/repair.md"

@@ -19,8 +19,6 @@ use tracing::{error, info, warn};
 
 use super::{NAMED_MAX, Scrubber, SegmentId, backoff, id_of, replicas::Remote};
 
-const LOG: &str = "sordini::scrub";
-
 /// Readers wait for so long for a replica that is away. Then they get CORRUPT_MESSAGE.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -67,7 +65,7 @@ impl Scrubber {
                 let topic = partition.name().topic.to_string();
                 let path = path.display().to_string();
                 let damaged = DamagedFile { topic, path, offsets, reason: None };
-                warn!(target: LOG, partition = %partition.name(), "{damaged}; the repair begins");
+                warn!(partition = %partition.name(), "{damaged}; the repair begins");
                 entry.insert(Repair {
                     damaged,
                     has_failed: false,
@@ -150,7 +148,7 @@ impl Scrubber {
             repair.damaged.reason = Some(reason.to_string());
             if !repair.has_failed && (matches!(reason, RepairError::NoCopy) || TIMEOUT < age) {
                 repair.has_failed = true;
-                error!(target: LOG, partition = %name, "{}. The broker keeps trying; see docs/repair.md", repair.damaged);
+                error!(partition = %name, "{}. The broker keeps trying; see docs/repair.md", repair.damaged);
             }
         }
     }
@@ -163,7 +161,7 @@ impl Scrubber {
         }
         state.repaired += 1;
         drop(state);
-        info!(target: LOG, partition = %partition.name(), base_offset, "a damaged segment is repaired");
+        info!(partition = %partition.name(), base_offset, "a damaged segment is repaired");
         self.publish_failures(partition);
         self.save();
     }

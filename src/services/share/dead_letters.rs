@@ -25,8 +25,6 @@ use self::letter::{Letters, Originals};
 use super::{Share, Shares, batches::Content, partition::archive::Undeliverable, store};
 use crate::{host::leader::Leader, request::Error, services::tiering::RemoteRead};
 
-const LOG: &str = "sordini::share::dead_letters";
-
 /// The first and the longest backoff. It doubles with each attempt.
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
@@ -79,7 +77,6 @@ async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverabl
             }
             Err(Problem::Retriable(code)) => {
                 debug!(
-                    target: LOG,
                     partition = %share.partition.name(), ?code, "dead letters have to wait"
                 );
                 tokio::time::sleep(backoff).await;
@@ -90,7 +87,6 @@ async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverabl
                 let partition = share.partition.name();
                 let group_id = &*share.key.group_id;
                 warn!(
-                    target: LOG,
                     %partition, group_id, next, last, "records are not in the dead letter queue: {why}"
                 );
                 return;

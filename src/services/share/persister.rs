@@ -45,8 +45,6 @@ use crate::{
     services::coordinators::runtime::{Job, Runtime},
 };
 
-const LOG: &str = "sordini::share::coordinator";
-
 /// How long a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -217,7 +215,6 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
                 Err(code) => {
                     let group_id = &*states.group_id;
                     warn!(
-                        target: LOG,
                         group_id, %topic_id, index, ?code, "the state of a share group cannot begin"
                     );
                 }

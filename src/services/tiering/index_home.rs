@@ -14,8 +14,6 @@ use tracing::{info, warn};
 use super::{Error, INDEX_DIR, Tiering};
 use crate::process::lock;
 
-const LOG: &str = "sordini::broker::tiering";
-
 /// An index that fails twice within this time leaves its disk, and stays in memory for at least this time.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
@@ -96,7 +94,8 @@ impl Tiering {
                 return Ok(());
             }
             let mut online = directories.iter().filter(|it| !it.is_offline());
-            let fitting = online.find(|it| old.is_in_memory() && old.fits_into(&it.path().join(INDEX_DIR)));
+            let fitting =
+                online.find(|it| old.is_in_memory() && old.fits_into(&it.path().join(INDEX_DIR)));
             let Some(log_dir) = fitting.map(|it| it.path()) else {
                 return Ok(());
             };
@@ -106,7 +105,7 @@ impl Tiering {
             old.close()?;
             remote.index.store(Arc::new(new.into()));
             log_dir.clone_into(&mut home.log_dir);
-            info!(target: LOG, dir = %log_dir.display(), "the index of remote segments is on a disk again");
+            info!(dir = %log_dir.display(), "the index of remote segments is on a disk again");
             Ok(())
         });
         if let Err(err) = moved.await {
@@ -117,7 +116,7 @@ impl Tiering {
 
 fn in_memory(log_dir: &Path, cause: &Error) -> Result<Index, Error> {
     let index = Index::in_memory(&log_dir.join(INDEX_DIR))?;
-    warn!(target: LOG, "{cause}. It is kept in memory until a log directory can hold it");
+    warn!("{cause}. It is kept in memory until a log directory can hold it");
     Ok(index)
 }
 

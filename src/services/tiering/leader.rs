@@ -180,7 +180,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
     };
     let mut retention = Retention {
         lineage,
-        config: &(&*config).into(),
+        config: &config,
         start_offset,
         high_watermark: partition.high_watermark(),
         size_bytes: remote_bytes + backlog.uncopied_bytes,

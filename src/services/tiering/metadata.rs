@@ -31,8 +31,6 @@ use crate::{
     process::lock,
 };
 
-const LOG: &str = "sordini::broker::tiering::metadata";
-
 /// The index with the readers that feed it. They are replaced together, so no reader's progress is taken for that of another index.
 pub(super) struct ReplayedIndex {
     pub(super) index: Arc<Index>,
@@ -179,7 +177,6 @@ impl Tiering {
             && self.remote.log_throttle.should_log(TOPIC)
         {
             warn!(
-                target: LOG,
                 "tiered storage waits for {TOPIC}, which cannot be created yet (rlmm.config.remote.log.metadata.topic.*): {refusal}"
             );
         }
@@ -271,7 +268,6 @@ impl Replica for IndexReplica<'_> {
         let throttle = &self.tiering.remote.log_throttle;
         if throttle.should_log(&format!("{TOPIC} start")) {
             warn!(
-                target: LOG,
                 partition = leader.index,
                 start,
                 "records of {TOPIC} were deleted: remote segments that only they describe cannot be read"
@@ -281,7 +277,6 @@ impl Replica for IndexReplica<'_> {
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {
         warn!(
-            target: LOG,
             partition = leader.index,
             end,
             read,

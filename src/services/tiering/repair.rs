@@ -16,8 +16,6 @@ use tracing::{info, warn};
 
 use super::{Error, Tiering, id_of, lineage_of, stop_if};
 
-const LOG: &str = "sordini::broker::tiering::mending";
-
 impl Tiering {
     /// The replica's lineage, back to `offset`. Epochs that were lost with `leader-epoch-checkpoint` are restored from the metadata.
     pub(super) async fn lineage_from(
@@ -83,7 +81,7 @@ impl Tiering {
         let raise = move || {
             partition.check_epoch(leader_epoch)?;
             raise_start_offset(&partition, first.min(partition.high_watermark()))?;
-            info!(target: LOG, partition = %partition.name(), from = start, to = first, "the log starts at its first segment");
+            info!(partition = %partition.name(), from = start, to = first, "the log starts at its first segment");
             Ok(())
         };
         self.blocking(raise).await
@@ -133,7 +131,6 @@ fn restore_epochs(index: &Index, id: PartitionId, log: &Log) -> Result<Lineage, 
     if !earlier.is_empty() {
         log.prepend_epochs(&earlier)?;
         warn!(
-            target: LOG,
             partition = log.name(),
             "leader-epoch-checkpoint lacked the epochs of remote segments: restored them from their metadata"
         );

@@ -14,8 +14,6 @@ use tracing::{error, warn};
 
 use super::{Error, Tiering};
 
-const LOG: &str = "sordini::broker::tiering::copying";
-
 const FETCH_MAX_BYTES: i32 = 4 << 20;
 
 impl Tiering {
@@ -46,7 +44,7 @@ impl Tiering {
                 .await
             {
                 Ok(()) => {
-                    warn!(target: LOG, partition = %name, follower, "a local segment is damaged, so a follower's was copied: {damage}");
+                    warn!(partition = %name, follower, "a local segment is damaged, so a follower's was copied: {damage}");
                     return Ok(());
                 }
                 Err(bucket::Error::Damaged(_)) => (),
@@ -60,7 +58,7 @@ impl Tiering {
         }
         // Its other records are still good, and the disk would fill behind it.
         bucket.upload(segment, local).await?;
-        error!(target: LOG, partition = %name, "a segment is damaged on every replica, and was copied as it is: {damage}");
+        error!(partition = %name, "a segment is damaged on every replica, and was copied as it is: {damage}");
         Ok(())
     }
 

@@ -40,8 +40,6 @@ use tracing::{error, warn};
 
 use super::{Error, Tiering, batch_at, id_of, lineage_of};
 
-const LOG: &str = "sordini::broker::tiering";
-
 /// Counts from the last comparison that has ended on this broker, because all partitions share the bucket.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -87,7 +85,6 @@ impl Tiering {
                 partition.release_hold();
                 if self.remote.log_throttle.should_log("unconfirmed") {
                     warn!(
-                        target: LOG,
                         partition = %partition.name(),
                         "remote storage does not respond, so tiered logs take writes without a comparison with it. If they have lost \
                          records, `sordini tiered verify` will name another history"
@@ -151,7 +148,6 @@ impl Comparison<'_> {
             }
         }
         warn!(
-            target: LOG,
             partition = %partition.name(),
             end_offset = end.end_offset,
             "the bucket has records of another history beyond the log's end, which are kept: `sordini tiered verify` names them"
@@ -286,7 +282,7 @@ impl Comparison<'_> {
         let leader_epoch = self.partition.leader_end().ok_or(Error::Superseded)?.leader_epoch;
         let state = match self.state_after(last).await {
             Err(Error::Damaged(why)) => {
-                error!(target: LOG, partition = %self.partition.name(), "the log cannot go on after its remote segments, and begins another history: {why}");
+                error!(partition = %self.partition.name(), "the log cannot go on after its remote segments, and begins another history: {why}");
                 self.partition.confirm_tiered_end();
                 return Ok(());
             }
@@ -305,7 +301,6 @@ impl Comparison<'_> {
                 clock::now(),
             )?;
             warn!(
-                target: LOG,
                 partition = %partition.name(),
                 from = end.end_offset,
                 to = state.offset,

@@ -19,8 +19,6 @@ use uuid::Uuid;
 
 use super::{Error, Tiering, id_of, stats::Operation};
 
-const LOG: &str = "sordini::broker::tiering::copying";
-
 impl Tiering {
     /// Copies a sealed segment of a partition that this broker leads in `leader_epoch`.
     pub(super) async fn copy(
@@ -96,7 +94,6 @@ impl Tiering {
             return Err(Error::Superseded);
         }
         info!(
-            target: LOG,
             partition = %partition.name(),
             base_offset = segment.start_offset,
             end_offset = segment.end_offset,

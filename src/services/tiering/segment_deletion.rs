@@ -5,8 +5,6 @@ use tracing::info;
 
 use super::{Error, Tiering, stats::Operation};
 
-const LOG: &str = "sordini::broker::tiering::deleting";
-
 /// The most segments whose state changes go into one record batch.
 pub(super) const BATCH_MAX: usize = 100;
 
@@ -39,7 +37,6 @@ impl Tiering {
         self.remote.stats.count(&segment.topic, Operation::Delete, deleted.as_ref().map(|()| 0));
         deleted?;
         info!(
-            target: LOG,
             partition = %format_args!("{}-{}", segment.topic, segment.partition.index),
             base_offset = segment.start_offset,
             end_offset = segment.end_offset,

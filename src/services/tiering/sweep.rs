@@ -34,8 +34,6 @@ use uuid::Uuid;
 use super::{Error, Task, Tiering, id_of, segment_deletion::BATCH_MAX, stop_if};
 use crate::process::lock;
 
-const LOG: &str = "sordini::broker::tiering::sweeping";
-
 /// A restore that still runs may add objects for this long after the deletion of its topic, in milliseconds.
 const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
 
@@ -79,7 +77,6 @@ impl Tiering {
             self.check("look for objects without metadata", &partition, find.await)
         {
             warn!(
-                target: LOG,
                 partition = %partition.name(),
                 %object,
                 "the bucket has objects without metadata, which are kept: `sordini tiered verify` lists them"
@@ -145,7 +142,7 @@ impl Tiering {
         self.confirm(id, TieringEnd::Deleted).await?;
         for listed in self.remote.bucket.inventory_of(topic, id).await? {
             self.remote.bucket.delete_listed(&listed).await?;
-            info!(target: LOG, objects = %listed, "deleted the objects of a deleted topic");
+            info!(objects = %listed, "deleted the objects of a deleted topic");
         }
         Ok(true)
     }
@@ -246,7 +243,6 @@ impl Tiering {
             let id = partition.topic_id;
             if !reported.contains_key(&id) && !topics.contains_key(&id) {
                 warn!(
-                    target: LOG,
                     topic,
                     topic_id = encode_uuid(id),
                     "the bucket has segments of a topic that is unknown or not tiered, which are kept: `sordini tiered verify` lists them"

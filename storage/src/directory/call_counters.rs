@@ -13,7 +13,6 @@ use super::Directory;
 const PROBE: &str = ".sordini_probe";
 
 /// A snapshot of the counters for one kind of call.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CallProgress {
     pub is_waiting: bool,
@@ -55,7 +54,6 @@ impl CallCounter {
     }
 }
 
-#[doc(hidden)]
 impl Directory {
     /// Returns the progress of appends, of small flushes that a caller waits for, and of [probes](Self::probe). Makes no system call.
     pub fn call_progress(&self) -> [CallProgress; 3] {

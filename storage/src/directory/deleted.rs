@@ -25,7 +25,6 @@ pub struct RestorableLog {
     pub end_offset: i64,
 }
 
-#[doc(hidden)]
 impl Directory {
     /// Returns the keys and contents of all notes. After a power cut, a note that was not synced may be incomplete.
     pub fn notes(&self) -> Result<Vec<(String, Vec<u8>)>, Error> {

@@ -29,7 +29,6 @@ const NAME: &str = ".sordini_registration";
 const INCARNATIONS_MAX: usize = 64;
 
 /// The note that a broker writes while it is registered.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredRegistration {
     pub broker_epoch: i64,
@@ -40,7 +39,6 @@ pub struct StoredRegistration {
     pub incarnation_ids: Vec<Uuid>,
 }
 
-#[doc(hidden)]
 impl Directory {
     /// Reads the note. `None` if it is missing or invalid.
     pub fn registration(&self) -> Option<StoredRegistration> {

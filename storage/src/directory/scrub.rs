@@ -6,7 +6,6 @@ use crate::{error::Error, files::read_small};
 
 const NOTE: &str = ".sordini_scrub";
 
-#[doc(hidden)]
 impl Directory {
     /// Registers `wake`, which is called whenever a log gets a [suspect segment](crate::log::Log::take_suspects). Only the first callback
     /// is kept.

@@ -399,7 +399,7 @@ impl Volume {
             Some(file_system) if self.disk.class_of(name) == LogClass::Records => {
                 if !file_system.admit(WritePurpose::Create, NEW_LOG_BYTES) {
                     file_system.has_refused_new_log.store(true, Relaxed);
-                    return Err(Error::no_room(&self.root));
+                    return Err(Error::NoRoom { dir: self.root.to_path_buf() });
                 }
                 Ok(())
             }

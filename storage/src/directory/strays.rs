@@ -6,7 +6,6 @@ use std::{io, path::PathBuf};
 use super::{Directory, FolderState, names::live_name};
 use crate::{error::Error, mutex::lock};
 
-#[doc(hidden)]
 impl Directory {
     /// Whether [`Self::strays`] may find any. Never waits for the disk.
     pub fn has_strays(&self) -> bool {

@@ -208,7 +208,7 @@ impl<'a> Appender<'a> {
         let volume = &self.log.folder.volume;
         match (&volume.file_system, space_needed(self.log.class, headers, purpose)) {
             (Some(file_system), Some((purpose, size))) if !file_system.admit(purpose, size) => {
-                Err(Error::no_room(&volume.root))
+                Err(Error::NoRoom { dir: volume.root.to_path_buf() })
             }
             _ => Ok(()),
         }

@@ -33,7 +33,6 @@ use crate::{
 };
 
 /// The extent of a log's purges, which it reports to the replicas that copy it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PurgeState {
     /// No tombstone or marker is missing from this offset on.
@@ -79,7 +78,6 @@ pub(super) struct MarksFile {
 }
 
 /// Returns the first offset from `start` on whose record the batches may lack.
-#[doc(hidden)]
 pub fn first_gap(mut start: i64, batches: &[Batch]) -> Option<i64> {
     for header in batches.iter().map(Batch::header) {
         if start < header.base_offset || has_lost_records(header) {

@@ -30,7 +30,6 @@ use crate::{
 const TRIAL_BYTES_MAX: u64 = 1 << 20;
 
 /// Another replica of a log, from which a repair fetches records.
-#[doc(hidden)]
 pub trait RepairSource {
     /// Returns committed batches with valid CRCs, from the one with this offset on.
     ///
@@ -61,7 +60,6 @@ pub trait RepairSource {
 }
 
 /// The reason why a repair has changed nothing.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     #[error("no other replica has these records intact")]

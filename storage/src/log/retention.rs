@@ -24,8 +24,6 @@ use crate::{
     segment::Segment,
 };
 
-const LOG: &str = "storage::log::trim";
-
 /// A segment that stays longer than `retention.ms`, because a record in it has a timestamp in the future.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PostponedSegment {
@@ -187,7 +185,6 @@ impl<'a> RetentionPass<'a> {
         let by = if self.is_tiered() { " from the disk only, by the local retention" } else { "" };
         for ((segment, candidate), reason) in deleted.iter().zip(&candidates).zip(&reasons) {
             tracing::info!(
-                target: LOG,
                 log = log.name(),
                 base_offset = segment.base_offset,
                 end_offset = candidate.end_offset,
@@ -318,7 +315,7 @@ impl StartOffsetMove {
 
     fn report(&self, log: &Log, reason: &str) {
         let Self { from, to, .. } = self;
-        tracing::info!(target: LOG, log = log.name(), from, to, "start offset moved: {reason}");
+        tracing::info!(log = log.name(), from, to, "start offset moved: {reason}");
     }
 }
 

@@ -35,7 +35,6 @@ use crate::{
 pub(super) const STEP_BYTES: usize = 256 << 10;
 
 /// The result of the scrub of one segment.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct SegmentFindings {
     pub(super) segment: Arc<Segment>,

@@ -140,7 +140,6 @@ impl LogSlice {
     }
 
     /// Ends the slice before the batch that contains `offset`. The slice's first batch is always kept.
-    #[doc(hidden)]
     pub fn ending_before(self, offset: i64) -> Result<LogSlice, Error> {
         let size = match self.segment.locate(offset, self.segment.size()) {
             Ok(Some(batch)) if batch.position <= self.position => batch.size,
@@ -291,7 +290,6 @@ impl LogSlice {
     }
 
     /// Whether this process has written or checked the batches, and has not seen the page cache lose a part of their segment since.
-    #[doc(hidden)]
     pub fn is_checked(&self) -> bool {
         !self.segment.unchecked.overlaps(&self.range())
     }

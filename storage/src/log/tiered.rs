@@ -64,7 +64,6 @@ pub struct LogState {
 
 impl LogState {
     /// Returns the offset at which the leader epochs begin, or `None` if there are none or they are damaged.
-    #[doc(hidden)]
     pub fn start_offset(&self) -> Option<i64> {
         Some(checkpoint::parse_epochs(&self.leader_epochs).ok()?.first()?.1)
     }

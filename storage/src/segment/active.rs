@@ -169,7 +169,7 @@ impl ActiveSegment {
             let is_cut = file.set_size(self.size).is_ok();
             // A write that fails for lack of space does not endanger earlier writes, so the directory stays online.
             if is_cut && is_out_of_space(err) && folder.volume.file_system.is_some() {
-                return Err(Error::no_room(&folder.volume.root));
+                return Err(Error::NoRoom { dir: folder.volume.root.to_path_buf() });
             }
         }
         self.segment.log.check_io(folder, "write", done)?;

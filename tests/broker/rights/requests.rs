@@ -235,7 +235,7 @@ pub(crate) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         .with_transactional_id(id())
         .with_group_id(group())
         .with_producer_id(ProducerId(5000))
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![committed]);
     rows.add("", 3, commit);
 

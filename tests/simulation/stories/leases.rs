@@ -223,7 +223,7 @@ fn commit_in_transaction(id: i32, member_id: &StrBytes) -> Result<(), ErrorCode>
         .with_group_id(GroupId("g".into()))
         .with_group_instance_id(Some(INSTANCE.into()))
         .with_member_id(member_id.clone())
-        .with_generation_id(1)
+        .with_generation_id_or_member_epoch(1)
         .with_topics(vec![topic]);
     outcome(connect(id).call(3, &request).topics[0].partitions[0].error_code)
 }

@@ -11,7 +11,6 @@ pub struct Config {
     /// Where a partition without a committed offset begins: [`EARLIEST`], [`LATEST`] or an offset.
     pub start: i64,
     /// The consumer lets the cluster create a missing topic, if `auto.create.topics.enable` allows that.
-    #[doc(hidden)]
     pub creates_topic: bool,
     pub(super) is_read_committed: bool,
     pub(super) checks_crcs: bool,

@@ -67,7 +67,6 @@ pub fn source_settings<K: AsRef<str>, V: AsRef<str>>(
 }
 
 /// For callers that keep connections of their own.
-#[doc(hidden)]
 impl Client {
     pub fn caller(&self) -> &Caller {
         &self.caller

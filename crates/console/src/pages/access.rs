@@ -6,7 +6,7 @@ mod quotas;
 mod users;
 
 use axum::{Router, routing::get};
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::{Operation, WILDCARD};
 
 pub(super) use self::quotas::limit;
@@ -43,7 +43,7 @@ pub(super) fn require(cx: &Cx, operation: Operation) -> Result<(), Failure> {
 }
 
 /// Reads `the topic orders`. `kind` is Kafka's constant.
-pub(super) fn resource(kind: &str, name: &str) -> Markup {
+pub(super) fn resource(kind: &str, name: &str) -> Html {
     html! {
         @match kind {
             "CLUSTER" => { "the cluster" }
@@ -55,7 +55,7 @@ pub(super) fn resource(kind: &str, name: &str) -> Markup {
 }
 
 /// Reads `DENY User:alice WRITE on TOPIC orders`, and links to the principal's ACLs.
-pub(super) fn entry(acl: &AclEntry) -> Markup {
+pub(super) fn entry(acl: &AclEntry) -> Html {
     html! {
         a href=(ui::url("/access/acls", &[("principal", &acl.principal)])) {
             code {
@@ -87,7 +87,7 @@ impl Remedy {
     }
 
     /// Nothing on a read-only console.
-    pub(super) fn button(&self, cx: &Cx) -> Markup {
+    pub(super) fn button(&self, cx: &Cx) -> Html {
         let params = self.params.iter().map(|(name, value)| (*name, &**value));
         ui::action(cx, &self.label, self.action, &params.collect::<Vec<_>>())
     }
@@ -116,7 +116,7 @@ pub(super) fn frame(cx: &Cx) -> Page {
     ])
 }
 
-fn no_authorizer() -> Markup {
+fn no_authorizer() -> Html {
     ui::empty(
         html! { "This node has no authorizer, so every client may do everything. To use ACLs, set this and " code { "super.users" } " on every node:" },
         Some("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"),

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::Operation;
 
 use super::access;
@@ -28,7 +28,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// A link to the changes of the resource `name`. It is empty if the user may not see them.
-pub(super) fn link_to_changes(cx: &Cx, name: &str) -> Markup {
+pub(super) fn link_to_changes(cx: &Cx, name: &str) -> Html {
     html! {
         @if cx.access().has_cluster(Operation::DESCRIBE_CONFIGS) {
             p { a href=(ui::url("/access/audit", &[("q", name)])) { "Recent changes" } }
@@ -36,7 +36,7 @@ pub(super) fn link_to_changes(cx: &Cx, name: &str) -> Markup {
     }
 }
 
-fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Markup {
+fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Html {
     Table::new(cx, "", rows)
         .search(|(_, entry)| &entry.caller.principal)
         .search(|(_, entry)| entry.caller.client_id.as_deref().unwrap_or_default())
@@ -67,7 +67,7 @@ fn table(cx: &Cx, rows: Vec<(i32, Entry)>) -> Markup {
         .render()
 }
 
-fn outcome(outcome: &Outcome) -> Markup {
+fn outcome(outcome: &Outcome) -> Html {
     let level = match outcome {
         Outcome::Succeeded => Level::Good,
         Outcome::Refused(_) => Level::Warning,

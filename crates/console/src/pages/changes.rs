@@ -28,7 +28,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::sasl::Secret;
 
 use self::{
@@ -217,7 +217,7 @@ impl Action {
         self.step(cx, "Preview. Nothing has changed yet.", &body, failure)
     }
 
-    fn step(&self, cx: &Cx, subtitle: &str, body: &Markup, failure: Option<Failure>) -> Response {
+    fn step(&self, cx: &Cx, subtitle: &str, body: &Html, failure: Option<Failure>) -> Response {
         let status = failure.as_ref().map_or(StatusCode::OK, |it| it.status);
         let body = html! {
             @if let Some(failure) = failure { p.error role="alert" { (failure.message) } }
@@ -226,7 +226,7 @@ impl Action {
         (status, self.page(cx, subtitle, body)).into_response()
     }
 
-    fn page(&self, cx: &Cx, subtitle: &str, body: Markup) -> Page {
+    fn page(&self, cx: &Cx, subtitle: &str, body: Html) -> Page {
         Page::new(cx, self.section, self.title).subtitle(html! { (subtitle) }).body(body)
     }
 

@@ -9,7 +9,7 @@ mod survey;
 use std::cmp::Reverse;
 
 use axum::{Router, routing::get};
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 use protocol::error::ErrorCode;
 
@@ -149,7 +149,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
 
 impl Client {
     /// A badge for each kind of trouble, or else for the first finding of the client's page.
-    fn state(&self) -> Markup {
+    fn state(&self) -> Html {
         let mut causes: Vec<&Cause> = Vec::new();
         for cause in self.causes.iter().take(1).chain(self.troubles()) {
             if causes.iter().all(|it| it.label != cause.label) {
@@ -192,7 +192,7 @@ impl Client {
     }
 }
 
-fn connections(cx: &Cx, connections: Vec<(i32, Connection)>) -> Markup {
+fn connections(cx: &Cx, connections: Vec<(i32, Connection)>) -> Html {
     let now = clock::now();
     let traffic = |rate: f64, total: u64| html! { (fmt::byte_rate(rate)) br; span.muted { (fmt::bytes(total)) } };
     Table::new(cx, "", connections)
@@ -220,7 +220,7 @@ fn connections(cx: &Cx, connections: Vec<(i32, Connection)>) -> Markup {
         .render()
 }
 
-fn last_error(error: &LastError) -> Markup {
+fn last_error(error: &LastError) -> Html {
     let name = ErrorCode::try_from_code(error.code).map(|code| format!("{code:?}"));
     html! { (name.unwrap_or_default()) br; span.muted { (error.request) ", " (fmt::time(error.at_ms)) } }
 }
@@ -233,16 +233,16 @@ fn finding(cx: &Cx, cause: &Cause) -> Finding {
     }
 }
 
-fn principal(name: &str) -> Markup {
+fn principal(name: &str) -> Html {
     html! { @if name.is_empty() { span.muted { "Not authenticated" } } @else { (name) } }
 }
 
-fn unlisted_note(count: usize) -> Markup {
+fn unlisted_note(count: usize) -> Html {
     html! { @if 0 < count { p.muted { "The " (count) " least busy connections are left out." } } }
 }
 
 /// The first text, and how many more there are.
-fn few(texts: Vec<String>) -> Markup {
+fn few(texts: Vec<String>) -> Html {
     html! {
         @if let [first, more @ ..] = &texts[..] {
             (first) @if !more.is_empty() { span.muted { " and " (more.len()) " more" } }

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::HashMap};
 
 use axum::{Router, routing::get};
 use cluster::NO_LEADER;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::Operation;
 
 use self::sentence::{label, repeats, sentence};
@@ -31,9 +31,9 @@ pub(super) fn routes() -> Router {
 }
 
 /// The latest events as a card. Nothing if the user may not see events.
-pub(crate) async fn card(cx: &Cx, query: &Events) -> Markup {
+pub(crate) async fn card(cx: &Cx, query: &Events) -> Html {
     if !cx.access().has_cluster(Operation::DESCRIBE) {
-        return Markup::default();
+        return Html::default();
     }
     let (events, _) = gather(cx, query).await;
     let filters = [("topic", &query.topic), ("group", &query.group)].into_iter();
@@ -70,7 +70,7 @@ pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<BrokerEvent>, Vec<(i
     (merged(reports), missing)
 }
 
-pub(super) fn table(cx: &Cx, id: &str, events: Vec<BrokerEvent>, empty: Markup) -> Markup {
+pub(super) fn table(cx: &Cx, id: &str, events: Vec<BrokerEvent>, empty: Html) -> Html {
     Table::new(cx, id, events)
         .search(|(_, event)| label(&event.kind).1)
         .search(|(_, event)| event.kind.client().map_or("", |it| &it.id))

@@ -13,7 +13,7 @@ use std::{
 
 use axum::{Router, http::StatusCode, routing::get};
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::list::Listing;
 use super::topics::command;
@@ -76,13 +76,13 @@ pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
 }
 
 /// A card with the groups that have the largest lag. Nothing if none has any.
-pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Markup {
+pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Html {
     let mut rows = listing.rows;
     rows.retain(|row| Some(0) < row.lag() || 0 < row.uncommitted);
     rows.sort_by_cached_key(|row| Reverse((row.lag(), row.uncommitted)));
     rows.truncate(FURTHEST_COUNT);
     if rows.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let table = Table::new(cx, "behind", rows)
         .column("Group", list::Row::link)
@@ -93,7 +93,7 @@ pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Markup {
 }
 
 /// The sentences about the groups that have passed the record at this offset, and those that have not.
-pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Markup {
+pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) -> Html {
     let partitions = vec![(topic.to_owned(), partition)];
     let BrokerReports { reports, missing } = cx.query_all(&Offsets { partitions }).await;
     let mut readers: Vec<Reader> = reports.into_iter().flat_map(|(_, it)| it).collect();
@@ -115,12 +115,12 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
     }
 }
 
-pub(super) fn reader_link(reader: &Reader) -> Markup {
+pub(super) fn reader_link(reader: &Reader) -> Html {
     if reader.is_queue { link::queue(&reader.group) } else { link::group(&reader.group) }
 }
 
 /// Never green: Kafka also calls a group stable that is stuck.
-pub(super) fn state_badge(state: &str) -> Markup {
+pub(super) fn state_badge(state: &str) -> Html {
     let level = match state {
         "Stable" | "Empty" => Level::Info,
         _ => Level::Warning,
@@ -129,12 +129,12 @@ pub(super) fn state_badge(state: &str) -> Markup {
 }
 
 /// Links to the first few of these topics.
-pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Markup {
+pub(super) fn topic_links<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Html {
     some_of(topics.map(link::topic), 3)
 }
 
 /// The first `count` items with commas, and how many more there are.
-pub(super) fn some_of(items: impl ExactSizeIterator<Item = Markup>, count: usize) -> Markup {
+pub(super) fn some_of(items: impl ExactSizeIterator<Item = Html>, count: usize) -> Html {
     let more = items.len().saturating_sub(count);
     html! {
         @for (at, item) in items.take(count).enumerate() { @if 0 < at { ", " } (item) }

@@ -10,7 +10,7 @@ mod node;
 mod scrub;
 
 use axum::{Router, routing::get};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::survey::{Broker, Quorum, Survey, Voter};
 use super::words::{count, key, known, nodes};
@@ -44,7 +44,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     Ok(page.missing(&survey.missing()).live().body(body))
 }
 
-fn brokers(cx: &Cx, survey: &Survey) -> Markup {
+fn brokers(cx: &Cx, survey: &Survey) -> Html {
     let image = cx.image();
     let rack = |id: i32| image.brokers.get(&id).and_then(|it| it.rack.clone());
     let share =
@@ -81,7 +81,7 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
         .render()
 }
 
-fn state(survey: &Survey, id: i32, broker: &Broker) -> Markup {
+fn state(survey: &Survey, id: i32, broker: &Broker) -> Html {
     let levels = findings::of_node(survey, id).into_iter().map(|it| it.level);
     match broker {
         Broker { is_fenced: true, .. } => ui::badge(Level::Critical, "fenced"),
@@ -97,7 +97,7 @@ fn state(survey: &Survey, id: i32, broker: &Broker) -> Markup {
     }
 }
 
-fn quorum(cx: &Cx, quorum: &Quorum) -> Markup {
+fn quorum(cx: &Cx, quorum: &Quorum) -> Html {
     let Quorum::Led { leader, epoch, high_watermark, voters } = quorum else {
         return ui::findings(Vec::from_iter(findings::of_quorum(quorum)));
     };
@@ -113,7 +113,7 @@ fn quorum(cx: &Cx, quorum: &Quorum) -> Markup {
     }
 }
 
-fn voter_state(voter: &Voter, leader: i32) -> Markup {
+fn voter_state(voter: &Voter, leader: i32) -> Html {
     match voter {
         _ if voter.id == leader => ui::badge(Level::Good, "active controller"),
         Voter { is_silent: true, .. } => ui::badge(Level::Critical, "away"),
@@ -122,7 +122,7 @@ fn voter_state(voter: &Voter, leader: i32) -> Markup {
     }
 }
 
-fn reassignments(cx: &Cx) -> Markup {
+fn reassignments(cx: &Cx) -> Html {
     let image = cx.image();
     let access = cx.access();
     let mut rows = Vec::new();

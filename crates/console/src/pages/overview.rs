@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use axum::{Router, routing::get};
 use client::health::{Counts, Scope};
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::ResourceType;
 
 use super::{
@@ -180,7 +180,7 @@ fn all_is_well(survey: &Survey, missing_permissions: &[&str], scope: Scope) -> F
     finding(Level::Good, sentence)
 }
 
-fn first_steps(cx: &Cx) -> Markup {
+fn first_steps(cx: &Cx) -> Html {
     let produce = format!("echo hello | {}", command(cx, "produce", "--topic greetings"));
     let body = html! {
         p { (topics::no_topics(cx)) " Create one, write a record and read it back. Any Kafka client can connect to the same address." }

@@ -10,7 +10,7 @@ use axum::{
 use cluster::ResourceKind;
 use config::ShareGroupConfig;
 use futures_util::future::join4;
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 use security::acl::{Operation, ResourceType};
 
@@ -208,7 +208,7 @@ pub(super) fn verdicts(
         .collect()
 }
 
-fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Markup {
+fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Html {
     let table = Table::new(cx, "", partitions)
         .search(|it| &it.queued.start.topic)
         .column("Partition", |it| {
@@ -234,9 +234,9 @@ fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Markup {
     ui::card("Partitions", table.render())
 }
 
-fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Markup {
+fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Html {
     if by_topic.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let table = Table::new(cx, "outcomes", by_topic.into_iter().collect())
         .column("Topic", |(topic, _)| link::topic(topic))
@@ -267,7 +267,7 @@ fn sees_config(cx: &Cx, id: &str) -> bool {
     allowed != 0
 }
 
-fn settings_card(config: &ShareGroupConfig) -> Markup {
+fn settings_card(config: &ShareGroupConfig) -> Html {
     let dead_letters = match &config.dead_letter_topic {
         Some(topic) => link::topic(topic),
         None => html! { "None: records that the queue gives up on are skipped" },

@@ -21,7 +21,7 @@ use axum::{
     routing::get,
 };
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::{
     search::{Search, Start},
@@ -59,7 +59,7 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
     let deadline = Instant::now() + PAGE_TIME;
     let page = ui::topic_page(&cx, cx.params.get("name"))?;
     search::authorize(&cx, cx.params.get("name"))?;
-    let refused = |why: Markup| {
+    let refused = |why: Html| {
         let body = html! { (form(&cx)) (why) };
         (StatusCode::BAD_REQUEST, body)
     };
@@ -78,11 +78,11 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
 }
 
 /// Nothing for an internal topic.
-pub(super) fn write_button(cx: &Cx, topic: &str) -> Markup {
+pub(super) fn write_button(cx: &Cx, topic: &str) -> Html {
     html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "new-record", &[("topic", topic)])) } }
 }
 
-async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Markup, Failure> {
+async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Html, Failure> {
     let mut hits = Vec::new();
     let mut size = 0;
     while !search.is_tail() && search.can_go_on() && hits.len() < PAGE_HITS && size < HITS_SIZE_MAX
@@ -121,7 +121,7 @@ async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Marku
     })
 }
 
-fn form(cx: &Cx) -> Markup {
+fn form(cx: &Cx) -> Html {
     let params = &cx.params;
     let starts = [
         ("newest", "Newest first"),
@@ -175,7 +175,7 @@ fn form(cx: &Cx) -> Markup {
     }
 }
 
-fn wrong_filter(text: &str, mistake: &Mistake) -> Markup {
+fn wrong_filter(text: &str, mistake: &Mistake) -> Html {
     let before = &text[..mistake.place.start];
     let wrong = &text[mistake.place.clone()];
     let after = &text[mistake.place.end..];

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::{Router, http::StatusCode, routing::get};
 use cluster::ResourceKind;
 use futures_util::future::{join_all, try_join_all, try_join3};
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::schema_validation::{Check, Strategy};
 
 use self::subjects::{Reference, Version, compatibility, encoded, found, meaning, path, versions};
@@ -63,7 +63,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// Requests the details of those subjects only that are on the table's page.
-async fn table(cx: &Cx, mut names: Vec<String>, empty: Markup) -> Markup {
+async fn table(cx: &Cx, mut names: Vec<String>, empty: Html) -> Html {
     fn by_name<'a>(cx: &'a Cx, names: &'a [String]) -> Table<'a, &'a String> {
         Table::new(cx, "", names.iter().collect()).search(|name: &&String| name.as_str())
     }
@@ -72,7 +72,7 @@ async fn table(cx: &Cx, mut names: Vec<String>, empty: Markup) -> Markup {
     let requests: Vec<_> = shown.iter().map(|name| Summary::read(cx, name)).collect();
     let summaries = join_all(requests).await;
     let summaries: BTreeMap<_, _> = shown.into_iter().zip(summaries).collect();
-    let cell = |name: &String, cell: fn(&Summary) -> Markup| match summaries.get(name) {
+    let cell = |name: &String, cell: fn(&Summary) -> Html| match summaries.get(name) {
         Some(Ok(summary)) => cell(summary),
         Some(Err(failure)) => html! { span.muted title=(failure.message) { "unknown" } },
         None => html! {},
@@ -174,7 +174,7 @@ async fn referrers(cx: &Cx, subject: &str, version: i32) -> Result<Vec<Reference
     Ok(try_join_all(requests).await?.into_iter().flatten().collect())
 }
 
-fn references(references: &[Reference]) -> Markup {
+fn references(references: &[Reference]) -> Html {
     html! {
         @if references.is_empty() { span.muted { "nothing" } }
         @for Reference { name, subject, version } in references.iter().take(REFERRERS_MAX) {
@@ -226,7 +226,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
 
 /// Returns what the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
 /// nothing. It reveals the topic's settings.
-pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Markup>); 2] {
+pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Html>); 2] {
     let config = cx.config();
     let image = cx.image();
     let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
@@ -241,14 +241,14 @@ pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Opt
         })
 }
 
-fn contract(topic: &str, part: &str) -> Markup {
+fn contract(topic: &str, part: &str) -> Html {
     html! {
         (link::subject(&format!("{topic}-{part}"))) " is a contract. A " (part) " must be valid by one of its live versions, "
         "and a new version needs ALTER_CONFIGS on the topic."
     }
 }
 
-fn validated(topic: &str, part: &str, check: Check) -> Markup {
+fn validated(topic: &str, part: &str, check: Check) -> Html {
     html! {
         "A " (part) " must have the id of a schema that is registered under "
         @match check.strategy {
@@ -266,7 +266,7 @@ pub(super) fn has_registry(cx: &Cx) -> bool {
     registry.is_on || cx.image().topic(&registry.topic).is_some()
 }
 
-fn turn_on() -> Markup {
+fn turn_on() -> Html {
     ui::empty(
         html! { "The schema registry is off. To turn it on, restart each node with this setting." },
         Some("sordini.registry.listener=127.0.0.1:8081"),
@@ -274,7 +274,7 @@ fn turn_on() -> Markup {
 }
 
 /// Nothing while the registry is off.
-fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Markup {
+fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     html! { @if cx.config().registry.is_on { (ui::action(cx, label, action, params)) } }
 }
 

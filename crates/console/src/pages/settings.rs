@@ -5,7 +5,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
     describe_configs_response::DescribeConfigsResourceResult as Setting,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     context::Cx,
@@ -58,7 +58,7 @@ pub(super) fn is_default(setting: &Setting) -> bool {
     setting.config_source == Source::Default.code()
 }
 
-pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> Markup {
+pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> Html {
     let (id, labels) = match kind {
         Kind::Loggers => ("loggers", ["Logger", "Level"]),
         Kind::Topic | Kind::Broker => ("", ["Setting", "Value"]),
@@ -88,7 +88,7 @@ pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> 
     table.number("", change).render()
 }
 
-fn value(setting: &Setting) -> Markup {
+fn value(setting: &Setting) -> Html {
     let Some(value) = setting.value.as_deref() else {
         return html! { span.muted { @if setting.is_sensitive { "hidden" } @else { "not set" } } };
     };
@@ -102,7 +102,7 @@ fn value(setting: &Setting) -> Markup {
     html! { span.mono { (value) } @if let Some(readable) = readable { " " span.muted { "(" (readable) ")" } } }
 }
 
-fn source(setting: &Setting) -> Markup {
+fn source(setting: &Setting) -> Html {
     let sources = [
         (Source::Topic, "this topic"),
         (Source::DynamicBroker, "dynamic, this broker"),

@@ -19,7 +19,7 @@ use std::{
 use axum::{Router, http::StatusCode, routing::get};
 use cluster::Topic;
 use config::Config;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::{checks::Checks, health::State};
 use super::{
@@ -62,7 +62,7 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
-    fn health(&self) -> Markup {
+    fn health(&self) -> Html {
         let is_in_doubt =
             self.state == State::Healthy && self.verdicts.iter().any(Verdict::needs_attention);
         html! { @if !is_in_doubt { (self.state.badge()) " " } (verdicts::badges(&self.verdicts)) }
@@ -148,7 +148,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         .body(body))
 }
 
-fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Markup {
+fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Html {
     let bytes_in: fn(&Rates) -> f32 = |it| it.bytes_in.last().unwrap_or(0.0);
     let shown = |row: &Row<'_>, of: fn(&Rates) -> f32, format: fn(f64) -> String| {
         known((!row.rates.is_empty()).then(|| format(row.rate(of))))
@@ -257,7 +257,7 @@ pub(super) fn check_setting(cx: &Cx, topic: &str, key: &str) -> Result<(), Failu
     if HARMLESS.contains(&key) { Ok(()) } else { refuse_internal(cx, topic) }
 }
 
-pub(super) fn no_topics(cx: &Cx) -> Markup {
+pub(super) fn no_topics(cx: &Cx) -> Html {
     if cx.access().is_guarded() {
         html! { "There is no topic that you may see." }
     } else {

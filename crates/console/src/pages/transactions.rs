@@ -9,7 +9,7 @@ use std::{
 
 use axum::{Router, http::StatusCode, routing::get};
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 
 use super::groups::{MissingReports, reader_link, records, some_of, topic_links};
@@ -360,7 +360,7 @@ fn held(hold: &Hold) -> i64 {
     (hold.high_watermark - hold.start_offset).max(0)
 }
 
-fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool) -> Markup {
+fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool) -> Html {
     let table = Table::new(cx, "partitions", holds)
         .search(|it| &it.topic)
         .column("Partition", |it| link::partition(&it.topic, it.partition))
@@ -384,11 +384,11 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     table.number("Action", abort).render()
 }
 
-fn group_links(readers: &[&Reader]) -> Markup {
+fn group_links(readers: &[&Reader]) -> Html {
     known((!readers.is_empty()).then(|| some_of(readers.iter().map(|it| reader_link(it)), 3)))
 }
 
-fn partition_links(transaction: &Transaction) -> Markup {
+fn partition_links(transaction: &Transaction) -> Html {
     let topics = transaction.partitions.iter();
     let all: Vec<_> = topics
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))

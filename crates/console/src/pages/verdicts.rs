@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::words::{count, finding};
 use crate::ui::{self, Finding, Level};
@@ -31,12 +31,12 @@ impl Verdict {
     }
 }
 
-pub(super) fn sentences(verdicts: Vec<Verdict>) -> Markup {
+pub(super) fn sentences(verdicts: Vec<Verdict>) -> Html {
     ui::findings(verdicts.into_iter().map(|it| it.finding).collect())
 }
 
 /// The worst come first.
-pub(super) fn badges(verdicts: &[Verdict]) -> Markup {
+pub(super) fn badges(verdicts: &[Verdict]) -> Html {
     let mut labels: Vec<_> = verdicts.iter().map(|it| (it.finding.level, it.label)).collect();
     labels.sort_by_key(|(level, _)| Reverse(*level));
     labels.dedup();

@@ -1,13 +1,13 @@
 //! The parts of sentences about nodes and partitions.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::{
     reports::status::AffectedPartitions,
     ui::{self, Finding, Level, fmt, link},
 };
 
-pub(super) fn finding(level: Level, sentence: Markup) -> Finding {
+pub(super) fn finding(level: Level, sentence: Html) -> Finding {
     Finding { level, sentence }
 }
 
@@ -22,21 +22,21 @@ pub(super) fn counted(number: impl TryInto<i64>, one: &str, many: &str) -> Strin
 }
 
 /// A link that begins a sentence: `Node 2`.
-pub(super) fn node(id: i32) -> Markup {
+pub(super) fn node(id: i32) -> Html {
     html! { a href=(ui::url("/node", &[("id", &id.to_string())])) { "Node " (id) } }
 }
 
 /// Separates by commas.
-pub(super) fn list(items: impl IntoIterator<Item = impl Render>) -> Markup {
+pub(super) fn list(items: impl IntoIterator<Item = impl ToHtml>) -> Html {
     html! { @for (at, item) in items.into_iter().enumerate() { @if 0 < at { ", " } (item) } }
 }
 
-pub(super) fn nodes(ids: &[i32]) -> Markup {
+pub(super) fn nodes(ids: &[i32]) -> Html {
     list(ids.iter().map(|id| link::node(*id)))
 }
 
 /// The end of a sentence: `: a-0, a-1 and 12 more.`
-pub(super) fn naming(affected: &AffectedPartitions) -> Markup {
+pub(super) fn naming(affected: &AffectedPartitions) -> Html {
     let named = affected.named.iter();
     let more = affected.count.saturating_sub(affected.named.len());
     html! {
@@ -49,7 +49,7 @@ pub(super) fn naming(affected: &AffectedPartitions) -> Markup {
 }
 
 /// A value, or a dash where it is not known.
-pub(super) fn known(value: Option<impl Render>) -> Markup {
+pub(super) fn known(value: Option<impl ToHtml>) -> Html {
     html! { @match value { Some(value) => (value), None => span.muted { "–" } } }
 }
 
@@ -63,7 +63,8 @@ pub(super) fn key(rate: f64) -> i64 {
 #[cfg(test)]
 pub(super) fn texts(findings: &[Finding]) -> Vec<String> {
     let text = |finding: &Finding| {
-        let parts = finding.sentence.0.split('<');
+        let html = finding.sentence.clone().into_string();
+        let parts = html.split('<');
         let text: String = parts.filter_map(|part| part.rsplit('>').next()).collect();
         format!("{:?}: {text}", finding.level)
     };

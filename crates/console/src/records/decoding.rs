@@ -64,7 +64,6 @@ impl<'a> Schemas<'a> {
         Self { look_up, cache: RefCell::default(), decoders: Decoders::default() }
     }
 
-    #[doc(hidden)]
     pub fn with_decoders(self, decoders: Decoders) -> Self {
         Self { decoders, ..self }
     }

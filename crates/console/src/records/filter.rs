@@ -85,7 +85,6 @@ impl Filter {
     }
 
     /// Whether it has parentheses or `not`.
-    #[doc(hidden)]
     pub fn is_nested(&self) -> bool {
         self.syntax == Syntax::Nested
     }

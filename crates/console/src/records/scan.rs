@@ -15,7 +15,6 @@ use super::{
     decoding::{Content, Schemas},
     filter::{Candidate, Filter},
 };
-pub use crate::released::records_scan::*;
 use crate::reports::records::{
     Counts, Detail, HITS_SIZE_MAX, Hit, Order, Outcome, Scan, Span, Surplus,
 };

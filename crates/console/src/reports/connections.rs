@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
-pub use crate::released::reports_connections::*;
 
 /// The most connections in a report.
 pub const LISTED_MAX: usize = 5000;

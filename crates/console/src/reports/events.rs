@@ -70,7 +70,9 @@ pub enum Kind {
         /// The DENY entry that decided. `None` if no entry allowed the operation.
         rule: Option<Box<AclEntry>>,
     },
-    FailedLogin {
+    /// Nodes of 0.5.0 send and expect the other name.
+    #[serde(rename = "FailedLogin")]
+    FailedAuthentication {
         client: Client,
         listener: String,
         /// `TLS`, `HTTP`, `SASL` or a SASL mechanism.
@@ -152,7 +154,6 @@ pub struct AclEntry {
 }
 
 impl Events {
-    #[doc(hidden)]
     pub fn selects(&self, kind: &Kind) -> bool {
         (self.topic.as_ref()).is_none_or(|it| kind.names_topic(it))
             && (self.group.as_ref()).is_none_or(|it| kind.names_group(it))
@@ -161,7 +162,6 @@ impl Events {
 
 impl Kind {
     /// Whether the transaction coordinator has refused a producer's epoch. Such an event names no topic.
-    #[doc(hidden)]
     pub fn is_of_fenced_producer(&self) -> bool {
         matches!(self, Self::RefusedBatch { topic, reason, .. } if topic.is_empty() && !reason.is_unavailable())
     }
@@ -172,7 +172,7 @@ impl Kind {
             | Self::OversizedRequest { client, .. }
             | Self::InvalidRequest { client, .. }
             | Self::Denial { client, .. }
-            | Self::FailedLogin { client, .. } => Some(client),
+            | Self::FailedAuthentication { client, .. } => Some(client),
             _ => None,
         }
     }

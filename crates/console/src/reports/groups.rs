@@ -129,11 +129,9 @@ pub struct Commit {
 }
 
 /// The most groups of one [`Examine`].
-#[doc(hidden)]
 pub const EXAMINED_MAX: usize = 1000;
 
 /// A coordinator's facts for the verdicts on these groups. The report lacks the last ones if they have too many partitions.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Examine {
     pub ids: Vec<String>,
@@ -144,7 +142,6 @@ impl Query for Examine {
     type Report = Vec<Evidence>;
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Evidence {
@@ -162,7 +159,6 @@ pub struct Evidence {
 }
 
 /// The last range of a partition that was deleted before the group read it, and that its offset has passed since.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Skip {
     /// The first offset of the range.
@@ -175,7 +171,6 @@ pub struct Skip {
 }
 
 /// A rebalance, or several with the same cause.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Rebalance {
     pub time_ms: i64,
@@ -190,7 +185,6 @@ pub struct Rebalance {
 }
 
 /// How the member that caused a rebalance has left its group.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Departure {
     Left,
@@ -216,11 +210,9 @@ impl Rebalance {
 }
 
 /// So many starts at one offset may be a crash loop.
-#[doc(hidden)]
 pub const RESTARTS_MIN: usize = 3;
 
 /// The offsets at which a group's consumers have started again and again, for the consoles of earlier releases.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Restarts {
     pub id: String,
@@ -231,7 +223,6 @@ impl Query for Restarts {
     type Report = Vec<Restart>;
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Restart {
     /// The offset is -1 if none was committed.

@@ -49,12 +49,10 @@ pub enum Subject {
 pub type Lines = BTreeMap<String, Line>;
 
 /// Since when a broker has taken samples. Needs no permission.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Sampling;
 
 /// Times are in milliseconds since the epoch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct SamplingReport {
     /// `None` before the first sample.
@@ -140,7 +138,6 @@ impl Line {
     }
 
     /// The time of the first value.
-    #[doc(hidden)]
     pub fn start_ms(&self) -> i64 {
         self.end_ms.saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
     }

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
-pub use crate::released::reports_records::*;
 
 /// The hits of one step have at most this many bytes of text, unless the first alone has more.
 pub const HITS_SIZE_MAX: usize = 2 << 20;
@@ -41,7 +40,6 @@ pub struct Scan {
 }
 
 /// A [`Scan`] with decoders that the user has chosen.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ScanAs {
     pub scan: Scan,
@@ -49,11 +47,9 @@ pub struct ScanAs {
 }
 
 /// A [`ScanAs`] whose filter has parentheses or `not`. A leader that would take them for text does not know this query.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ScanNested(pub ScanAs);
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decoders {
     pub key: Decoder,
@@ -61,7 +57,6 @@ pub struct Decoders {
 }
 
 /// Numbers are big-endian, as Kafka's serializers write them.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decoder {
     /// By the schema that it names, or else as text, as an integer of 4 or 8 bytes, or as hex.
@@ -89,7 +84,6 @@ pub struct ScanReport {
 }
 
 /// The payload for a key or a value in the JSON that pages show. Any broker serves it. Needs WRITE on the topic.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Encode {
     pub topic: String,
@@ -102,7 +96,6 @@ pub struct Encode {
     pub json: String,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EncodedPayload {
     /// The schema's id or GUID with its magic byte, and the indexes of a Protobuf message.
@@ -111,7 +104,6 @@ pub struct EncodedPayload {
 }
 
 /// A sample of a schema in the JSON that pages show, if it has one. Any broker serves it. Needs WRITE on the topic.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Sample {
     pub topic: String,

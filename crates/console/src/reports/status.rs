@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Query;
-pub use crate::released::reports_status::*;
 
 /// So many partitions of an [`AffectedPartitions`] are named.
 const NAMED_MAX: usize = 3;
 
 /// The [`NodeStatus::version`] of a broker that runs Apache Kafka. Its status has only its directories.
-#[doc(hidden)]
 pub const APACHE_KAFKA: &str = "Apache Kafka";
 
 /// Needs DESCRIBE on the cluster.
@@ -71,7 +69,6 @@ pub struct AffectedPartitions {
 }
 
 /// The paths of the log directories that refuse producers for lack of space. Needs DESCRIBE on the cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FullDirectories;
 
@@ -81,7 +78,6 @@ impl Query for FullDirectories {
 }
 
 /// The paths of the broker's directories that hang. Needs DESCRIBE on the cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HungDirectories;
 
@@ -91,7 +87,6 @@ impl Query for HungDirectories {
 }
 
 /// A sentence for each advertised address that does not lead to the broker. Needs DESCRIBE on the cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AddressWarnings;
 
@@ -101,7 +96,6 @@ impl Query for AddressWarnings {
 }
 
 /// The scrub of each of the broker's directories. Needs DESCRIBE on the cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Scrubs;
 

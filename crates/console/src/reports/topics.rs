@@ -10,7 +10,6 @@ use super::{
     Query,
     history::{Line, Trend},
 };
-pub use crate::released::reports_topics::*;
 
 /// The sizes and rates of all topics.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -119,13 +118,11 @@ pub enum Cause {
 }
 
 /// A broker's facts for the verdicts on all topics, or on one.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Check {
     pub topic: Option<String>,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicCheckReport {
@@ -136,10 +133,8 @@ pub struct TopicCheckReport {
 }
 
 /// A topic with fewer partitions is never called skewed.
-#[doc(hidden)]
 pub const SKEWED_PARTITIONS_MIN: usize = 3;
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicCheck {
@@ -155,7 +150,6 @@ pub struct TopicCheck {
 }
 
 /// A batch that was older than `retention.ms` when it arrived. Times are in milliseconds since the epoch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct ExpiredBatch {
     pub partition: i32,

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Query;
-pub use crate::released::reports_transactions::*;
 
 /// A broker's open transactions.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -57,7 +56,6 @@ pub struct Hold {
 }
 
 /// The transactional ids that have lately timed out, or that keep aborting. Each needs DESCRIBE on its id.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Failures {
     /// Only this transactional id.
@@ -70,7 +68,6 @@ impl Query for Failures {
     type Report = Vec<Failure>;
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Failure {
     pub id: String,

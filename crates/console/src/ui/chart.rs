@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ impl Unit {
 }
 
 /// A small line without axes, from 0 to its largest value.
-pub(crate) fn sparkline(values: &[Option<f32>]) -> Markup {
+pub(crate) fn sparkline(values: &[Option<f32>]) -> Html {
     html! {
         svg.sparkline viewBox="0 0 1000 100" preserveAspectRatio="none" aria-hidden="true" {
             path d=(path(values, largest(values))) {}
@@ -42,7 +42,7 @@ pub(crate) fn sparkline(values: &[Option<f32>]) -> Markup {
 }
 
 /// A card with labelled lines. Its legend has the latest value of each.
-pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Markup {
+pub(crate) fn chart(title: &str, unit: Unit, lines: &[(&str, &Line)]) -> Html {
     let (end_ms, series) = aligned(lines.iter().map(|(_, line)| *line));
     let top = largest(&series.concat());
     let has_line = series.iter().any(|it| 1 < it.iter().flatten().count());

@@ -1,7 +1,7 @@
 //! Numbers and times as people read them.
 
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 
 const DAY_MS: i64 = 86_400_000;
@@ -48,7 +48,7 @@ pub(crate) fn duration(ms: i64) -> String {
 }
 
 /// In UTC, with the date unless it is today. A negative time is Kafka's "none".
-pub(crate) fn time(ms_since_epoch: i64) -> Markup {
+pub(crate) fn time(ms_since_epoch: i64) -> Html {
     if ms_since_epoch < 0 {
         return html! { span.muted { "–" } };
     }
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn any_timestamp_of_a_record_can_be_shown() {
-        assert!(time(1500).0.contains(">1970-01-01 00:00:01<"));
-        assert_eq!(time(i64::MAX).0, "9223372036854775807 ms");
+        assert!(time(1500).into_string().contains(">1970-01-01 00:00:01<"));
+        assert_eq!(time(i64::MAX).into_string(), "9223372036854775807 ms");
     }
 }

@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use axum::{
     http::StatusCode,
-    response::{Html, IntoResponse, Response},
+    response::{self, IntoResponse, Response},
 };
 use cluster::ResourceKind;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::{Failure, fragment, url};
 use crate::{
@@ -49,12 +49,12 @@ pub(crate) struct Page {
     cx: Cx,
     section: Option<Section>,
     title: String,
-    subtitle: Option<Markup>,
-    actions: Markup,
+    subtitle: Option<Html>,
+    actions: Html,
     tabs: Vec<(String, String)>,
     notices: Vec<String>,
     is_live: bool,
-    body: Markup,
+    body: Html,
 }
 
 impl Page {
@@ -68,21 +68,21 @@ impl Page {
             section: None,
             title: title.to_string(),
             subtitle: None,
-            actions: Markup::default(),
+            actions: Html::default(),
             tabs: Vec::new(),
             notices: Vec::new(),
             is_live: false,
-            body: Markup::default(),
+            body: Html::default(),
         }
     }
 
-    pub(crate) fn subtitle(mut self, subtitle: Markup) -> Self {
+    pub(crate) fn subtitle(mut self, subtitle: Html) -> Self {
         self.subtitle = Some(subtitle);
         self
     }
 
     /// The buttons beside the title.
-    pub(crate) fn actions(mut self, actions: Markup) -> Self {
+    pub(crate) fn actions(mut self, actions: Html) -> Self {
         self.actions = actions;
         self
     }
@@ -117,12 +117,12 @@ impl Page {
         self
     }
 
-    pub(crate) fn body(mut self, body: Markup) -> Self {
+    pub(crate) fn body(mut self, body: Html) -> Self {
         self.body = body;
         self
     }
 
-    fn sidebar(&self) -> Markup {
+    fn sidebar(&self) -> Html {
         let cx = &self.cx;
         let cluster_id = cx.image().cluster_id.to_string();
         html! {
@@ -151,7 +151,7 @@ impl Page {
         }
     }
 
-    fn header(&self) -> Markup {
+    fn header(&self) -> Html {
         let parent = NAVIGATION.iter().find(|(section, label, path, _)| {
             self.section == Some(*section) && *path != self.cx.path && *label != self.title
         });
@@ -239,17 +239,17 @@ pub(crate) fn topic_page(cx: &Cx, name: &str) -> Result<Page, Failure> {
 }
 
 /// A page without navigation, for a visitor who has not logged in.
-pub(crate) fn bare_page(status: StatusCode, title: &str, body: Markup) -> Response {
+pub(crate) fn bare_page(status: StatusCode, title: &str, body: Html) -> Response {
     let body = html! { main.bare { .brand { (brand()) } section.card { h1 { (title) } (body) } } };
     (status, document(title, body)).into_response()
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { img src="/assets/icon.svg" alt="" width="22" height="22"; "sordini" }
 }
 
-fn document(title: &str, body: Markup) -> Html<String> {
-    Html(fragment(html! {
+fn document(title: &str, body: Html) -> response::Html<String> {
+    response::Html(fragment(html! {
         (DOCTYPE)
         html lang="en" {
             head {

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, fmt::Display};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::url;
 use crate::context::Cx;
@@ -23,7 +23,7 @@ pub(crate) enum Level {
 #[derive(Debug, Clone)]
 pub(crate) struct Finding {
     pub(crate) level: Level,
-    pub(crate) sentence: Markup,
+    pub(crate) sentence: Html,
 }
 
 impl Level {
@@ -52,7 +52,7 @@ impl Level {
 }
 
 /// The worst come first.
-pub(crate) fn findings(mut findings: Vec<Finding>) -> Markup {
+pub(crate) fn findings(mut findings: Vec<Finding>) -> Html {
     findings.sort_by_key(|finding| Reverse(finding.level));
     html! {
         @if !findings.is_empty() {
@@ -68,43 +68,43 @@ pub(crate) fn findings(mut findings: Vec<Finding>) -> Markup {
     }
 }
 
-pub(crate) fn card(title: &str, body: Markup) -> Markup {
+pub(crate) fn card(title: &str, body: Html) -> Html {
     html! { section.card { @if !title.is_empty() { h2 { (title) } } (body) } }
 }
 
 /// Puts cards or charts side by side, as far as the window allows.
-pub(crate) fn grid(cards: Markup) -> Markup {
+pub(crate) fn grid(cards: Html) -> Html {
     html! { .grid { (cards) } }
 }
 
 /// Large numbers in a row, each with its label.
-pub(crate) fn stats(stats: &[(&str, Markup)]) -> Markup {
+pub(crate) fn stats(stats: &[(&str, Html)]) -> Html {
     html! { dl.stats { @for (label, value) in stats { div { dt { (label) } dd { (value) } } } } }
 }
 
 /// Labels with their values, one on each line.
-pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
+pub(crate) fn facts(facts: &[(&str, Html)]) -> Html {
     html! { dl.facts { @for (label, value) in facts { dt { (label) } dd { (value) } } } }
 }
 
-pub(crate) fn badge(level: Level, text: impl Display) -> Markup {
+pub(crate) fn badge(level: Level, text: impl Display) -> Html {
     html! { span class={ "badge " (level.name()) } { (text.to_string()) } }
 }
 
 /// A bar that is filled to `share`, from 0 to 1.
-pub(crate) fn meter(share: f64) -> Markup {
+pub(crate) fn meter(share: f64) -> Html {
     let share = if share.is_nan() { 0.0 } else { share };
     let percent = format!("{:.0}%", share.clamp(0.0, 1.0) * 100.0);
     html! { svg.meter role="img" aria-label=(percent) { rect width=(percent) height="100%" {} } }
 }
 
 /// A block of text that keeps its lines.
-pub(crate) fn code(text: impl Display) -> Markup {
+pub(crate) fn code(text: impl Display) -> Html {
     html! { pre.code { code { (text.to_string()) } } }
 }
 
 /// A shell command, with a button that copies it.
-pub(crate) fn command(text: impl Display) -> Markup {
+pub(crate) fn command(text: impl Display) -> Html {
     html! {
         .command {
             (code(text))
@@ -116,12 +116,12 @@ pub(crate) fn command(text: impl Display) -> Markup {
 }
 
 /// Stands where there is nothing to show, and says what to do next.
-pub(crate) fn empty(sentence: Markup, next: Option<&str>) -> Markup {
+pub(crate) fn empty(sentence: Html, next: Option<&str>) -> Html {
     html! { .empty { p { (sentence) } @if let Some(next) = next { (command(next)) } } }
 }
 
 /// A button that leads to the form of a change. A read-only console has none.
-pub(crate) fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Markup {
+pub(crate) fn action(cx: &Cx, label: &str, action: &str, params: &[(&str, &str)]) -> Html {
     let mut verbs = ["delete-", "remove-", "abort-"].iter();
     let destroys = verbs.any(|verb| action.starts_with(verb));
     html! {

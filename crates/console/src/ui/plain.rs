@@ -1,11 +1,11 @@
 //! Turns a sentence of a page into plain text (pure).
 
-use maud::Markup;
+use maud::Html;
 
 /// The text of `markup`, without the labels of its buttons.
 ///
 /// `maud` escapes `<`, `>` and `"` in all text, so each one here is markup.
-pub(crate) fn plain_text(markup: Markup) -> String {
+pub(crate) fn plain_text(markup: Html) -> String {
     let mut plain = String::new();
     let mut is_in_button = false;
     for piece in markup.into_string().split_inclusive('>') {

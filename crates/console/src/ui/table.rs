@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::{fmt, url};
 use crate::context::{Cx, Params};
@@ -29,13 +29,13 @@ pub(crate) struct Table<'a, T> {
     searched: Vec<Text<'a, T>>,
     columns: Vec<Column<'a, T>>,
     default_sort: Option<(&'a str, Order)>,
-    empty: Option<Markup>,
+    empty: Option<Html>,
 }
 
 struct Column<'a, T> {
     label: &'a str,
     is_number: bool,
-    cell: Box<dyn Fn(&T) -> Markup + 'a>,
+    cell: Box<dyn Fn(&T) -> Html + 'a>,
     sort: Option<Sort<'a, T>>,
 }
 
@@ -68,18 +68,18 @@ impl<'a, T> Table<'a, T> {
         self
     }
 
-    pub(crate) fn column<R: Render>(mut self, label: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
+    pub(crate) fn column<R: ToHtml>(mut self, label: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
         self.columns.push(Column {
             label,
             is_number: false,
-            cell: Box::new(move |row| cell(row).render()),
+            cell: Box::new(move |row| cell(row).to_html()),
             sort: None,
         });
         self
     }
 
     /// A column that is aligned to the right, and sorts its largest values first.
-    pub(crate) fn number<R: Render>(self, label: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
+    pub(crate) fn number<R: ToHtml>(self, label: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
         let mut table = self.column(label, cell);
         if let Some(column) = table.columns.last_mut() {
             column.is_number = true;
@@ -108,12 +108,12 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Takes the table's place if there are no rows.
-    pub(crate) fn empty(mut self, empty: Markup) -> Self {
+    pub(crate) fn empty(mut self, empty: Html) -> Self {
         self.empty = Some(empty);
         self
     }
 
-    pub(crate) fn render(self) -> Markup {
+    pub(crate) fn render(self) -> Html {
         if self.rows.is_empty() {
             return (self.empty).unwrap_or_else(|| html! { p.muted { "None." } });
         }
@@ -196,7 +196,7 @@ impl<'a, T> Table<'a, T> {
         column?.sort.as_ref()
     }
 
-    fn heading(&self, column: &Column<'a, T>, sorting: Option<(&str, Order)>) -> Markup {
+    fn heading(&self, column: &Column<'a, T>, sorting: Option<(&str, Order)>) -> Html {
         let order = sorting.filter(|(label, _)| *label == column.label);
         let (current, next) = match order.map(|(_, order)| order) {
             Some(Order::Ascending) => (Some("ascending"), "descending"),
@@ -213,7 +213,7 @@ impl<'a, T> Table<'a, T> {
         }
     }
 
-    fn search_form(&self) -> Markup {
+    fn search_form(&self) -> Html {
         let wanted = self.param("q");
         let is_useful = FEW_ROWS < self.rows.len() || !wanted.is_empty();
         html! {

@@ -4,13 +4,13 @@
 
 use std::fmt::Write;
 
-use maud::Markup;
+use maud::Html;
 use security::escape::{Escaped, is_special};
 
 /// The HTML of a page or of a stream's event, with special characters made visible.
 ///
 /// `pre` and `textarea` keep their line feeds and tabs. Hidden fields and options keep their values, which a form must send back unchanged.
-pub(crate) fn fragment(markup: Markup) -> String {
+pub(crate) fn fragment(markup: Html) -> String {
     let html = markup.into_string();
     let mut visible = String::with_capacity(html.len());
     let mut kept = "";

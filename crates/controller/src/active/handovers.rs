@@ -20,8 +20,6 @@ use crate::{
     error::Error,
 };
 
-const LOG: &str = "sordini_replication::controller::requests";
-
 /// The handovers that decisions wait for, or rely on while they are committed.
 pub(super) type Handovers = watch::Sender<Vec<Arc<Handover>>>;
 
@@ -94,7 +92,6 @@ impl Controller {
 
     /// Takes a leader's report that it has drained these partitions. Returns the partitions that it must hold from now on, as soon as
     /// they are other ones.
-    #[doc(hidden)]
     pub async fn exchange_handovers(
         &self,
         leader: i32,
@@ -128,7 +125,6 @@ impl Handover {
         let drained = timeout_at(deadline, is_drained.wait_for(|it| *it)).await;
         if drained.is_err() {
             warn!(
-                target: LOG,
                 broker = self.leader,
                 partitions = self.partitions.len(),
                 "a leader has not reported within {} ms that its followers have caught up. It is replaced all the same, so records that \

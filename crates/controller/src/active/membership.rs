@@ -36,8 +36,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::controller::membership";
-
 /// The pause between two checks of a node that is catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -59,7 +57,7 @@ pub struct VoterState {
     /// The end offset of its metadata log, or -1 if unknown.
     pub end_offset: i64,
     /// The time since its last response, and since it was last caught up. Both are zero for the leader.
-    pub answered: Option<Duration>, // A released name.
+    pub since_response: Option<Duration>,
     pub caught_up: Option<Duration>,
     /// Zero at `kraft.version` 0.
     pub directory: Uuid,
@@ -133,7 +131,7 @@ impl Controller {
         let mut state = VoterState {
             id,
             end_offset: image.offset + 1,
-            answered: Some(Duration::ZERO), // A released name.
+            since_response: Some(Duration::ZERO),
             caught_up: Some(Duration::ZERO),
             directory: recorded.map_or(Uuid::nil(), |it| it.voter_directory_id),
             endpoints: recorded
@@ -149,7 +147,7 @@ impl Controller {
                 None => None,
             };
             state.end_offset = lag.map_or(-1, |lag| state.end_offset - lag);
-            state.answered = progress.acknowledged_at.map(|at| at.elapsed()); // A released name.
+            state.since_response = progress.acknowledged_at.map(|at| at.elapsed());
             state.caught_up = progress.caught_up_at.map(|at| at.elapsed());
         }
         Ok(state)
@@ -209,11 +207,7 @@ impl Controller {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.change(Change::Promote(node)).await?;
-        info!(
-            target: LOG,
-            directory = encode_uuid(directory),
-            "node {id} is added to the voters"
-        );
+        info!(directory = encode_uuid(directory), "node {id} is added to the voters");
         Ok(())
     }
 
@@ -259,7 +253,7 @@ impl Controller {
             return refuse(Reason::InvalidRequest, why);
         }
         if id == self.shared.node_id {
-            info!(target: LOG, "this controller resigns, so that its successor can remove it from the voters");
+            info!("this controller resigns, so that its successor can remove it from the voters");
             self.voters().election.resign().await;
             // Wait until this controller is inactive. Until then the local broker would take it for the active one.
             let _ = tokio::time::timeout(
@@ -270,7 +264,7 @@ impl Controller {
             return Err(Error::NotController { leader: None }.into());
         }
         self.change(Change::Remove(id)).await?;
-        info!(target: LOG, "node {id} is removed from the voters");
+        info!("node {id} is removed from the voters");
         if responding.iter().any(|it| it.voter_id == id) {
             // Let the node receive its removal. Otherwise it and its broker would wait for a silent leader before it starts to fetch.
             let _ =
@@ -361,7 +355,7 @@ impl Controller {
         }
         if !validate_only {
             self.change(Change::Upgrade(responding)).await?;
-            info!(target: LOG, "kraft.version is 1: voters can be added and removed");
+            info!("kraft.version is 1: voters can be added and removed");
         }
         Ok(())
     }

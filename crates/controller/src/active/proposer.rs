@@ -41,8 +41,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::controller::proposer";
-
 /// An entry of this size takes no further proposals.
 const ENTRY_SIZE: usize = 4 << 20;
 
@@ -250,7 +248,7 @@ impl Proposer {
         };
         match activated {
             Ok(()) => {
-                tracing::info!(target: LOG, epoch = leader.epoch, "this controller is active")
+                tracing::info!(epoch = leader.epoch, "this controller is active")
             }
             Err(Error::NotController { .. }) => {
                 tokio::time::sleep(ACTIVATION_BACKOFF).await;
@@ -311,7 +309,7 @@ impl Proposer {
         match draft.add_records(&records) {
             Ok(()) => Some(responder),
             Err(err) => {
-                tracing::error!(target: LOG, error = %err, "cannot carry out a decision of the controller");
+                tracing::error!(error = %err, "cannot carry out a decision of the controller");
                 responder(Err(err));
                 None
             }
@@ -405,17 +403,19 @@ impl Proposer {
     async fn close(self) {
         self.config.voters.node.stop();
         if let Err(err) = self.raft.shutdown().await {
-            tracing::error!(target: LOG, error = %err, "the controller's Raft did not stop cleanly");
+            tracing::error!(error = %err, "the controller's Raft did not stop cleanly");
         }
         // One of openraft's tasks drops the last handle of the Raft log soon after this. Wait for that: the next controller to open the
         // directory must be its only writer.
         drop(self.raft);
         if tokio::time::timeout(CLOSE_TIMEOUT, self.journal_closed).await.is_err() {
-            tracing::error!(target: LOG, "the Raft log (raft.journal) is still open after the controller's shutdown");
+            tracing::error!(
+                "the Raft log (raft.journal) is still open after the controller's shutdown"
+            );
         }
         let log = self.log;
         if let Err(err) = crate::blocking::blocking(move || log.close()).await {
-            tracing::error!(target: LOG, error = %err, "the metadata log did not close cleanly");
+            tracing::error!(error = %err, "the metadata log did not close cleanly");
         }
     }
 }

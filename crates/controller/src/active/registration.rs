@@ -32,8 +32,6 @@ use crate::{
     quorum::voters::Voters,
 };
 
-const LOG: &str = "sordini_replication::controller::announcing";
-
 /// The request timeout. AddRaftVoter includes the time that the new voter takes to catch up.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -97,16 +95,11 @@ impl Registrar {
                     if backoff * 2 < BACKOFF_MAX
                         || !matches!(step, Step::Remove(_) | Step::Add) =>
                 {
-                    debug!(
-                        target: LOG,
-                        ?step,
-                        why, "a request to the active controller has failed"
-                    );
+                    debug!(?step, why, "a request to the active controller has failed");
                     BACKOFF_MAX.min(backoff * 2)
                 }
                 Err(why) => {
                     warn!(
-                        target: LOG,
                         why,
                         "this controller cannot join the voters (controller.quorum.auto.join.enable)"
                     );
@@ -160,7 +153,6 @@ impl Registrar {
         let id = known.voter_id;
         let directory = encode_uuid(known.voter_directory_id);
         warn!(
-            target: LOG,
             "node {id} is a voter with the directory {directory}, and this disk does not have that voter's Raft log: this controller is \
              only an observer. If the voter's disk is lost, run `sordini metadata-quorum remove-controller --controller-id {id} \
              --controller-directory-id {directory}`, and then `add-controller`. Both need an active controller: if the \
@@ -182,7 +174,7 @@ impl Registrar {
             self.request(&mut peer, step, image).await.map_err(|err| err.to_string())?;
         match (ErrorCode::try_from_code(code), step) {
             (Some(code), _) => return Err(format!("{code:?} {}", message.unwrap_or_default())),
-            (None, Step::Add) => info!(target: LOG, "this controller has joined the voters"),
+            (None, Step::Add) => info!("this controller has joined the voters"),
             (None, _) => (),
         }
         Ok(())

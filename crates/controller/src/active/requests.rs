@@ -38,8 +38,6 @@ use crate::{
     error::{Error, Reason, Refusal},
 };
 
-const LOG: &str = "sordini_replication::controller::requests";
-
 impl Controller {
     pub async fn create_topics(
         &self,
@@ -60,7 +58,6 @@ impl Controller {
         self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
-    #[doc(hidden)]
     pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
         self.propose(move |ctx| {
             undelete::decide(ctx.image, ctx.rules.static_topic_limits(), &plan, clock::now())
@@ -68,7 +65,6 @@ impl Controller {
         .await
     }
 
-    #[doc(hidden)]
     pub async fn change_mirror(&self, change: MirrorChange) -> Result<Result<(), Refusal>, Error> {
         let image = self.image();
         let growing = match &change {
@@ -85,7 +81,6 @@ impl Controller {
 
     /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed
     /// partitions.
-    #[doc(hidden)]
     pub async fn report_disks(
         &self,
         id: i32,
@@ -168,7 +163,6 @@ impl Controller {
     }
 
     /// Registers a broker by [`brokers::register`], and returns its broker epoch.
-    #[doc(hidden)]
     pub async fn admit_broker(
         &self,
         replaced: Option<i64>,
@@ -180,7 +174,6 @@ impl Controller {
     }
 
     /// Replaces a broker's log reports, and makes the changes that have waited for them. Returns its [`Reports::deletions`].
-    #[doc(hidden)]
     pub async fn report_logs(
         &self,
         id: i32,
@@ -200,14 +193,12 @@ impl Controller {
             let leader = elected.leader;
             if elected.is_clean {
                 tracing::info!(
-                    target: LOG,
                     partition,
                     leader,
                     "the replicas' logs were compared, and the best one leads"
                 )
             } else {
                 tracing::warn!(
-                    target: LOG,
                     partition,
                     leader,
                     "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
@@ -310,7 +301,6 @@ impl Controller {
         .await
     }
 
-    #[doc(hidden)]
     pub async fn raise_leader_epoch(
         &self,
         raise: leader_epochs::Raise,
@@ -329,7 +319,6 @@ impl Controller {
     }
 
     /// Does the work of [`Self::prefer_leaders`] or [`Self::find_leaders`], and also returns the changes of leaders.
-    #[doc(hidden)]
     pub async fn elect_due_leaders(
         &self,
         election: Election,
@@ -355,7 +344,6 @@ impl Controller {
     }
 
     /// Returns the actions that were still valid.
-    #[doc(hidden)]
     pub async fn apply_balancing(
         &self,
         actions: Actions,
@@ -443,7 +431,6 @@ impl Controller {
     }
 
     /// Elects leaders. An unclean election takes the `replica` that the operator has named, if there is one.
-    #[doc(hidden)]
     pub async fn run_elections(
         &self,
         election: Election,
@@ -458,7 +445,6 @@ impl Controller {
     }
 
     /// Calls `read` with the image and the brokers' log reports. Only the active controller has reports.
-    #[doc(hidden)]
     pub fn with_reports<T>(
         &self,
         read: impl FnOnce(&ClusterImage, &Reports) -> T,

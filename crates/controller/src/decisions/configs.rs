@@ -43,7 +43,6 @@ pub trait ConfigRules: Send + Sync {
     }
 
     /// The limits on topics according to this node's config file alone, like [`Self::static_value`].
-    #[doc(hidden)]
     fn static_topic_limits(&self) -> TopicLimits {
         TopicLimits::default()
     }
@@ -55,7 +54,6 @@ pub trait ConfigRules: Send + Sync {
 
     /// Whether the topic is the exception to [`Self::forbids_unclean_elections`]: it describes remote segments, and a tool can rebuild its
     /// lost records. An operator may then force an election that waits for no broker.
-    #[doc(hidden)]
     fn is_rebuilt_from_bucket(&self, _topic: &str) -> bool {
         false
     }

@@ -94,7 +94,7 @@ mod tests {
                     Some(_) => (Ok(()), vec![record]),
                     None => (Err(Reason::UnsupportedVersion), Vec::new()),
                 };
-                let outcome = decision.response().clone().map_err(|it| it.reason);
+                let outcome = decision.response.clone().map_err(|it| it.reason);
                 assert_eq!((outcome, decision.records), expected, "level {level}");
             }
         }

@@ -22,7 +22,6 @@ use super::{
     recovery::{Intact, Loss, Reports, compares_logs, is_in_isr_or_elr, last_resort},
 };
 use crate::error::{Reason, Refusal};
-pub use crate::released::decisions_leaders::*;
 
 /// Which partitions to elect leaders for; `None` for all of them.
 pub type Targets = Option<Vec<(String, Vec<i32>)>>;

@@ -225,7 +225,7 @@ mod tests {
         ] {
             let image = ClusterImage::empty("c");
             let decision = alter(&image, &[alteration(entity, limit)], false);
-            let got = match &decision.response()[0] {
+            let got = match &decision.response[0] {
                 Ok(()) => "ok",
                 Err(refusal) => refusal.message.as_deref().unwrap_or_default(),
             };
@@ -258,7 +258,7 @@ mod tests {
             alteration("user=a", "producer_byte_rate=2"),
         ];
         let decision = alter(&ClusterImage::empty("c"), &request, false);
-        assert!(decision.response()[0].is_ok() && decision.response()[1].is_err());
+        assert!(decision.response[0].is_ok() && decision.response[1].is_err());
         assert_eq!(decision.records.len(), 1);
     }
 

@@ -14,7 +14,6 @@ use security::sasl::scram::{Credential, Hash, ITERATIONS};
 
 use super::Decision;
 use crate::error::{Reason, Refusal};
-pub use crate::released::decisions_scram::*;
 
 /// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;

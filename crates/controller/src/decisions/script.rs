@@ -296,7 +296,7 @@ impl Cluster {
                 self.decide(|ctx| {
                     let decided =
                         leaders::elect(ctx, election, &targets, kind.parse().ok(), &reports);
-                    let elected = decided.response()[0].partitions[0].1.clone();
+                    let elected = decided.response[0].partitions[0].1.clone();
                     (decided.records, elected.map_or_else(refused, |()| ok()))
                 })
             }
@@ -495,7 +495,7 @@ impl Cluster {
         let reports = self.disks.clone();
         let altered = self.decide(|ctx| {
             let decided = isr::alter(ctx, broker, epoch(ctx, broker), &[proposal], &reports);
-            let granted = decided.response().clone().unwrap().remove(0);
+            let granted = decided.response.clone().unwrap().remove(0);
             (decided.records, granted.map_or_else(refused, |_| ok()))
         });
         if altered == ok() { self.show_partition(target) } else { altered }

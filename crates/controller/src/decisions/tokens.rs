@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 120));
         let renewed = renew(&image, "t", "User:alice", 0, LIFETIMES, NOW + 90);
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 150));
-        assert_eq!(remove_expired(&image, NOW + 150).response(), &0);
+        assert_eq!(remove_expired(&image, NOW + 150).response, 0);
         let swept = remove_expired(&image, NOW + 151);
         assert_eq!(apply(&mut image, swept), 1);
         assert!(image.delegation_tokens.is_empty());
@@ -198,7 +198,7 @@ mod tests {
         let mut image = image();
         let stranger = "User:admin";
         let refused = |decision: Decision<Result<i64, Refusal>>| {
-            reason(decision.response().clone()).unwrap_err()
+            reason(decision.response.clone()).unwrap_err()
         };
         let mismatch = Reason::DelegationTokenOwnerMismatch;
         assert_eq!(refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)), mismatch);

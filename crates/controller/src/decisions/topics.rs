@@ -20,7 +20,6 @@ use super::{
     topic_policy::TopicPolicy,
 };
 use crate::error::{Reason, Refusal};
-pub use crate::released::decisions_topics::*;
 
 /// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;

@@ -21,8 +21,6 @@ use cluster::{Broker, ClusterImage};
 
 pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
 
-pub use crate::released::decisions_witnesses::*;
-
 /// A broker that registers this feature has witnesses, and is a witness. No controller finalizes it.
 pub const FEATURE: &str = "sordini.witness";
 

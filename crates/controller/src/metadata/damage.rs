@@ -15,8 +15,6 @@ use tokio::sync::Notify;
 
 use crate::error::Error;
 
-const LOG: &str = "sordini_replication::controller::repair";
-
 /// How much of the log is read at a time.
 pub(crate) const READ_SIZE: usize = 4 << 20;
 
@@ -31,7 +29,7 @@ pub(crate) struct Damage {
 impl Damage {
     pub(crate) fn report(&self, reason: &dyn Display) {
         if !self.is_logged.swap(true, Relaxed) {
-            tracing::error!(target: LOG, %reason, "a file of the metadata is damaged: writing a new snapshot. Check the disk");
+            tracing::error!(%reason, "a file of the metadata is damaged: writing a new snapshot. Check the disk");
         }
         // Notify every time, because openraft ignores the request while it is still writing an earlier snapshot.
         self.reported.notify_one();
@@ -65,7 +63,6 @@ pub(crate) fn truncate_at_damage(log: &Log, dir: &Path, from: i64) -> Result<(),
             Err(err) => return Err(err.into()),
         };
         tracing::warn!(
-            target: LOG,
             dir = %dir.display(),
             from = valid_end,
             to = end,

@@ -41,8 +41,6 @@ use super::{
 };
 use crate::error::Error;
 
-const LOG: &str = "sordini_replication::metadata::follower";
-
 /// How long a controller may delay a Fetch response while it has no new records.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
@@ -287,9 +285,9 @@ impl LeaderSearch {
     fn note(&mut self, why: &dyn fmt::Display) {
         if self.next_warning <= self.began.elapsed() {
             self.next_warning *= 2;
-            tracing::warn!(target: LOG, %why, "no active controller is found");
+            tracing::warn!(%why, "no active controller is found");
         } else {
-            tracing::debug!(target: LOG, %why, "trying another controller");
+            tracing::debug!(%why, "trying another controller");
         }
     }
 }
@@ -396,7 +394,7 @@ impl MetadataFetcher {
         let response = tokio::select! {
             response = call(peer, version, &request, WAIT_MAX + REQUEST_TIMEOUT, &self.monitor) => response?,
             other = replaced => {
-                tracing::info!(target: LOG, "the controller at {address} does not respond, and the one at {other} knows its successor");
+                tracing::info!("the controller at {address} does not respond, and the one at {other} knows its successor");
                 self.controllers.switch_to(other);
                 return Err(peer::Error::Silent { address, waited: OVERDUE }.into());
             }
@@ -506,7 +504,6 @@ impl MetadataFetcher {
             // The controller checks its file when a transfer begins, and replaces a damaged one.
             let controller = peer.address();
             tracing::warn!(
-                target: LOG,
                 controller,
                 ?id,
                 why,

@@ -14,11 +14,7 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use protocol::batch::Batch;
-use storage::{
-    config::{Config, LogSettings},
-    disk::Disk,
-    log::Log,
-};
+use storage::{config::LogSettings, disk::Disk, log::Log};
 
 use super::{
     batches::replay,
@@ -335,12 +331,12 @@ impl MetadataLog {
 }
 
 /// Turns off retention by age and size: records are deleted only when a snapshot covers them.
-pub(crate) fn log_settings(config: &Config) -> LogSettings {
+pub(crate) fn log_settings(config: &LogSettings) -> LogSettings {
     LogSettings {
         retention_ms: -1,
         retention_bytes: -1,
         delete: true,
         compact: false,
-        ..config.clone().into()
+        ..config.clone()
     }
 }

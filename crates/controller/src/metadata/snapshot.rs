@@ -33,8 +33,6 @@ use super::{
 };
 use crate::error::Error;
 
-const LOG: &str = "sordini_replication::controller::checkpoint";
-
 const SUFFIX: &str = ".checkpoint";
 
 /// The bootstrap records of a cluster. `kafka-storage format` writes this file into the log directory itself, at least up to Kafka 4.x.
@@ -174,7 +172,7 @@ impl SnapshotFile {
         match snapshot_image(&bytes, self.id(), cluster_id) {
             Some(image) => Ok(Some(image)),
             None => {
-                tracing::warn!(target: LOG, path = %self.path.display(), "skipping a damaged snapshot");
+                tracing::warn!(path = %self.path.display(), "skipping a damaged snapshot");
                 Ok(None)
             }
         }

@@ -9,7 +9,6 @@ use network::mutex::lock;
 
 /// The state of a node in the quorum, and its counters since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Status {
     pub role: Role,
     pub leader: Option<i32>,

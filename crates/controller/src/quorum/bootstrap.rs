@@ -28,8 +28,6 @@ use super::{
 };
 use crate::error::Error;
 
-const LOG: &str = "sordini_replication::controller::voters::joining";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a voter is waited for before the first log line, and the time between such lines.
@@ -101,7 +99,7 @@ impl Bootstrap {
                 }
             }
             if have_all_responded && next_log <= Instant::now() {
-                error!(target: LOG, "{why}");
+                error!("{why}");
                 next_log = Instant::now() + WARNING_INTERVAL;
             }
             sleep(POLL_INTERVAL).await;
@@ -119,10 +117,10 @@ impl Bootstrap {
         let vote = (0 < term).then(|| Vote::new(term, self.node.id));
         let membership = membership_of(self.membership.voter_set().ids());
         let Some(lost_end) = lost_end else {
-            info!(target: LOG, "no voter has any metadata: a new cluster begins");
+            info!("no voter has any metadata: a new cluster begins");
             return Ok(Some((vote, Start::NewCluster(membership))));
         };
-        info!(target: LOG, epoch = term, "other voters have metadata: this one gets it from their leader");
+        info!(epoch = term, "other voters have metadata: this one gets it from their leader");
         Ok(Some((vote, Start::Rejoin(lost_end, membership))))
     }
 
@@ -135,13 +133,15 @@ impl Bootstrap {
             let reports = match self.poll_all(|it| it.has_opened_log).await {
                 Ok(reports) => reports,
                 Err(VotersChanged { voters, .. }) => {
-                    info!(target: LOG, "the voters have changed to {voters:?} since this node was configured: it starts as an observer");
+                    info!(
+                        "the voters have changed to {voters:?} since this node was configured: it starts as an observer"
+                    );
                     return Ok(None);
                 }
             };
             if let Some(lost) = self.lost_majority(&reports).filter(|_| own.is_none()) {
                 if next_log <= Instant::now() {
-                    error!(target: LOG, "{}. {RECOVERY_ADVICE}", lost_majority_text(&lost));
+                    error!("{}. {RECOVERY_ADVICE}", lost_majority_text(&lost));
                     next_log = Instant::now() + WARNING_INTERVAL;
                 }
                 sleep(POLL_INTERVAL).await;
@@ -184,7 +184,9 @@ impl Bootstrap {
             last_log_id: log.last(),
             ..VoterStatus::default()
         };
-        info!(target: LOG, "this node was the only controller. It goes on when all nodes of controller.quorum.voters run");
+        info!(
+            "this node was the only controller. It goes on when all nodes of controller.quorum.voters run"
+        );
         self.node.set_state(NodeState::Expanding(own.clone()));
         for id in self.membership.others() {
             let (cluster_id, status) = self.poll_new_voter(id).await;
@@ -198,7 +200,7 @@ impl Bootstrap {
                 )));
             }
         }
-        info!(target: LOG, "the other controllers have joined, and get the metadata from this one");
+        info!("the other controllers have joined, and get the metadata from this one");
         Ok(())
     }
 
@@ -213,7 +215,7 @@ impl Bootstrap {
                 }
             }
             if WARNING_INTERVAL <= logged_at.elapsed() {
-                info!(target: LOG, "waiting for the controller {id}");
+                info!("waiting for the controller {id}");
                 logged_at = Instant::now();
             }
             sleep(POLL_INTERVAL).await;
@@ -244,9 +246,9 @@ impl Bootstrap {
                 Ok(Some(Err(panicked))) => std::panic::resume_unwind(panicked.into_panic()),
                 Ok(None) => return Ok(reports),
                 Err(_) if reports.iter().any(|it| it.status.last_log_id.is_some()) => {
-                    warn!(target: LOG, "{}. {RECOVERY_ADVICE}", waiting(&missing));
+                    warn!("{}. {RECOVERY_ADVICE}", waiting(&missing));
                 }
-                Err(_) => info!(target: LOG, "{}", waiting(&missing)),
+                Err(_) => info!("{}", waiting(&missing)),
             }
         }
     }
@@ -324,7 +326,7 @@ impl Bootstrap {
             self.node.id
         );
         if self.node.is_new_warning(&why) {
-            warn!(target: LOG, "{why}");
+            warn!("{why}");
         }
     }
 }

@@ -53,7 +53,7 @@ impl Fixture {
             cluster_id: CLUSTER.to_owned(),
             directory: Arc::new(directory),
             disk: disk.clone(),
-            log: storage::config::Config::default(),
+            log: storage::config::LogSettings::default(),
             history: History { bytes: 0, ms: -1 },
             metadata_versions: None,
         };

@@ -55,8 +55,6 @@ use super::{
 };
 use crate::error::Error;
 
-const LOG: &str = "sordini_replication::controller::raft_log";
-
 /// The file of the Raft log, in the metadata folder.
 pub(crate) const JOURNAL: &str = "raft.journal";
 /// The folder in which format version 1 kept the Raft log.
@@ -119,7 +117,6 @@ impl RaftLog {
             None => match format_1::read(&*disk, dir)? {
                 Some(records) => {
                     tracing::info!(
-                        target: LOG,
                         dir = %dir.display(),
                         "converting the controller's database of format version 1 to {JOURNAL}"
                     );
@@ -455,7 +452,7 @@ impl RaftLog {
             let first = failed.is_none();
             if first {
                 // Log the cause before openraft's more verbose errors.
-                tracing::error!(target: LOG, "{why}");
+                tracing::error!("{why}");
             }
             failed.get_or_insert(why);
             first

@@ -14,8 +14,6 @@ use crate::{
     metadata::{Address, Images, MetadataFetcher, ObservedLeader, Setup},
 };
 
-const LOG: &str = "sordini_replication::quorum::voters::kafka";
-
 pub(crate) struct Observer {
     node: Arc<LocalNode>,
     membership: Arc<MembershipState>,
@@ -109,7 +107,6 @@ impl Observer {
             last.is_some_and(|it| it.leader_id.term < u64::from(kafka.epoch.unsigned_abs()));
         if is_later && self.election.note_superseded() {
             warn!(
-                target: LOG,
                 epoch = kafka.epoch,
                 "Apache Kafka's controllers lead again, with node {} as the active one. This node follows it and has no vote. Stop it \
                  and run `sordini migrate revert` before you start either program on it",

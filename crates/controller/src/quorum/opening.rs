@@ -48,8 +48,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::controller::opening";
-
 /// A marker file in the metadata folder, while `sordini migrate revert` appends entries to the log that may not be committed.
 pub(super) const REVERTING: &str = "raft.reverting";
 
@@ -114,7 +112,6 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
 }
 
 /// The cluster that the Raft log in `log_dir` belongs to, if there is one of this node. No other process may use the directory.
-#[doc(hidden)]
 pub fn cluster_of_journal(disk: Arc<dyn Disk>, log_dir: &Path, node_id: NodeId) -> Option<String> {
     let (journal, _) = RaftLog::open(disk, &log_dir.join(LOG_NAME)).ok()??;
     let owner = journal.owner();
@@ -131,7 +128,7 @@ pub(crate) struct Setup {
     /// The log directory with the metadata log, and the disk that it is on.
     pub(crate) directory: Arc<Directory>,
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) log: storage::config::Config,
+    pub(crate) log: storage::config::LogSettings,
     pub(crate) history: History,
     /// The lowest and the highest `metadata.version` that can be read and written.
     pub(crate) metadata_versions: Option<(i16, i16)>,
@@ -163,7 +160,7 @@ pub(crate) async fn open(
         if voters.membership.voter_set().is_voter(setup.node_id)
             && (found == Opening::Formatted || !voters.are_several())
         {
-            info!(target: LOG, dir = %log_dir.display(), "{found}");
+            info!(dir = %log_dir.display(), "{found}");
         }
         match setup.disk.create_dir(&dir) {
             Err(err) if err.kind() != std::io::ErrorKind::AlreadyExists => {
@@ -180,7 +177,7 @@ pub(crate) async fn open(
             dir.display()
         )));
     } else if found == Opening::Ours {
-        info!(target: LOG, dir = %log_dir.display(), "{found}");
+        info!(dir = %log_dir.display(), "{found}");
     }
     let log = {
         let setup = setup.clone();
@@ -200,7 +197,9 @@ pub(crate) async fn open(
         None if found != Opening::Kafkas => match create_raft_log(setup, &log).await? {
             None => {
                 voters.become_observer();
-                info!(target: LOG, "this controller has no metadata and no vote: it follows the active controller as an observer");
+                info!(
+                    "this controller has no metadata and no vote: it follows the active controller as an observer"
+                );
                 return Ok((log, StartMode::Observer(None)));
             }
             created => created,
@@ -242,7 +241,7 @@ pub(super) fn check_not_recovering(disk: &dyn Disk, log_dir: &Path) -> Result<()
 pub(super) fn open_log(
     directory: &Directory,
     disk: Arc<dyn Disk>,
-    config: &storage::config::Config,
+    config: &storage::config::LogSettings,
     history: History,
 ) -> Result<Arc<MetadataLog>, Error> {
     let log = directory.load_log(LOG_NAME, log_settings(config), now())?;
@@ -325,7 +324,9 @@ async fn init_membership(
     let is_catching_up = journal.lost_end().is_some() && known.len() < 2;
     if known == configured || configured.is_empty() || is_dynamic(&membership) || is_catching_up {
         if known != configured && !configured.is_empty() && is_dynamic(&membership) {
-            warn!(target: LOG, "controller.quorum.voters is ignored: the voters have changed, and are {known:?}");
+            warn!(
+                "controller.quorum.voters is ignored: the voters have changed, and are {known:?}"
+            );
         }
         voters.membership.init(&membership);
         if is_catching_up {
@@ -370,7 +371,6 @@ fn resume_or_inherit(
         // Each record in the log of the only voter is committed, so the log can stand in for the journal.
         Writer::LaterJournal if journal.membership().voter_ids().eq([setup.node_id]) => {
             warn!(
-                target: LOG,
                 dir = %log.dir().display(),
                 "raft.journal is older than the metadata log, as in a copy of a running node: making a new one from the log"
             );
@@ -384,7 +384,6 @@ fn resume_or_inherit(
     let (_, theirs) = log.log().end_offset_for_epoch(i32::try_from(term).unwrap_or(i32::MAX));
     let ours = journal.position()?.end_offset;
     warn!(
-        target: LOG,
         ours,
         theirs,
         end = log.end_offset(),
@@ -472,7 +471,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
     let membership = inherited_membership(setup, log, &image, state.as_ref())?;
     let term = state.map(|it| it.epoch);
     if membership.voter_ids().eq([node_id]) {
-        info!(target: LOG, dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
+        info!(dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
         return take_over_alone(setup, log, image, membership, term).map(StartMode::Journal);
     }
     // Apache Kafka writes `quorum-state` before any record of an epoch.
@@ -498,12 +497,13 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
         CommittedMetadata::open(setup.disk.clone(), setup.directory.path(), &setup.cluster_id)?,
     ));
     if !is_voter {
-        info!(target: LOG, "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote");
+        info!(
+            "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote"
+        );
         voters.become_observer();
         return Ok(StartMode::Observer(Some(inherited)));
     }
     info!(
-        target: LOG,
         epoch = image.epoch,
         end_offset = image.offset + 1,
         "found the metadata of an Apache Kafka voter: this controller follows the active one, and changes nothing until sordini runs a \

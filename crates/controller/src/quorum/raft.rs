@@ -15,9 +15,6 @@ use super::{
     voters::Voters,
 };
 use crate::error::Error;
-pub use crate::released::quorum_raft::*;
-
-const LOG: &str = "sordini_replication::controller::raft";
 
 /// openraft's timeout for AppendEntries. It is long enough never to expire.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -103,7 +100,7 @@ pub(crate) async fn failed(mut metrics: Metrics) -> QuorumFailure {
 }
 
 pub(crate) fn fatal(err: &impl std::error::Error) -> Error {
-    tracing::error!(target: LOG, error = %err, "the controller's Raft has failed");
+    tracing::error!(error = %err, "the controller's Raft has failed");
     Error::Stopped
 }
 

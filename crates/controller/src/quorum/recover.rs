@@ -194,7 +194,8 @@ impl Plan {
             seal(&**disk, &dir)?;
             mark_several_voters(&**disk, log_dir)?;
         }
-        let log = open_log(directory, disk.clone(), &storage::config::Config::default(), HISTORY)?;
+        let log =
+            open_log(directory, disk.clone(), &storage::config::LogSettings::default(), HISTORY)?;
         let snapshot = SnapshotFile::write(&**disk, &dir, &self.image)?;
         log.continue_after(snapshot.id())?;
         log.flush()?;

@@ -27,8 +27,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::controller::voters::reception";
-
 /// In bytes.
 const CHUNK_SIZE: usize = 1 << 20;
 
@@ -76,7 +74,10 @@ impl SnapshotTransfer {
         let Some(received) = self.receive(chunk).await? else {
             return Ok(vote);
         };
-        info!(target: LOG, end_offset = received.end_offset, "installing a snapshot of the metadata from the leader");
+        info!(
+            end_offset = received.end_offset,
+            "installing a snapshot of the metadata from the leader"
+        );
         let snapshot = Snapshot {
             meta: SnapshotMeta {
                 last_log_id: Some(last),
@@ -136,7 +137,6 @@ impl SnapshotTransfer {
         let snapshot_file = snapshot.snapshot.clone();
         if let Ok(false) = blocking(move || snapshot_file.is_intact(metadata.disk())).await {
             error!(
-                target: LOG,
                 "this node's snapshot, which another controller needs, is damaged: writing a new one"
             );
             // If Raft has stopped, another task reports that.

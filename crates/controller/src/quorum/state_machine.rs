@@ -25,8 +25,6 @@ use crate::{
     metadata::{Images, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
 };
 
-const LOG: &str = "sordini_replication::controller::raft_state";
-
 pub(crate) struct State {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
@@ -70,7 +68,6 @@ impl State {
         };
         if end_offset < log.end_offset() {
             tracing::info!(
-                target: LOG,
                 from = log.end_offset(),
                 to = end_offset,
                 "truncating the metadata log to its committed records"
@@ -158,7 +155,7 @@ impl RaftStateMachine<TypeConfig> for State {
                 EntryPayload::Normal(batches) => self
                     .append(entry.log_id.leader_id.term, batches)
                     .map_err(|err| {
-                        tracing::error!(target: LOG, error = %err, entry = %entry.log_id, "cannot apply a committed entry");
+                        tracing::error!(error = %err, entry = %entry.log_id, "cannot apply a committed entry");
                         StorageIOError::apply(entry.log_id, AnyError::new(&err))
                     })?,
             });
@@ -288,7 +285,7 @@ fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<
 }
 
 fn snapshot_failed<E: std::error::Error + 'static>(err: &E) -> StorageError<NodeId> {
-    tracing::error!(target: LOG, error = %err, "cannot write or install a snapshot of the metadata");
+    tracing::error!(error = %err, "cannot write or install a snapshot of the metadata");
     StorageIOError::write_snapshot(None, AnyError::new(err)).into()
 }
 

@@ -119,7 +119,6 @@ impl Voters {
     }
 
     /// Reaches these nodes at `host:port` in place of their recorded addresses, until the next call. It adds no node to the quorum.
-    #[doc(hidden)]
     pub fn override_addresses(&self, addresses: BTreeMap<i32, String>) {
         self.membership.override_addresses(addresses);
     }
@@ -160,14 +159,12 @@ impl Voters {
     }
 
     /// While the metadata directory hangs, this voter does not lead, and refuses the requests of the others.
-    #[doc(hidden)]
     pub fn set_disk_hung(&self, is_hung: bool) {
         self.node.set_disk_hung(is_hung);
     }
 
     /// Whether nothing can be committed without this node knowing. That holds for one of two voters, unless it has accepted an entry
     /// and has not learned of its commit.
-    #[doc(hidden)]
     pub fn knows_all_decisions(&self) -> bool {
         let own = self.node.id;
         let voter_set = self.membership.voter_set();

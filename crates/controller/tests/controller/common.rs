@@ -650,7 +650,7 @@ fn config(
         cluster_id: CLUSTER.to_owned(),
         directory: directory.clone(),
         disk,
-        log: storage::config::Config::default(),
+        log: storage::config::LogSettings::default(),
         history: History { bytes: 0, ms: -1 },
         snapshot_bytes,
         snapshot_interval_ms: 3_600_000,

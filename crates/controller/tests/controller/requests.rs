@@ -609,7 +609,7 @@ impl Node {
             cluster_id: CLUSTER.to_owned(),
             directory: directory.clone(),
             disk,
-            log: storage::config::Config::default(),
+            log: storage::config::LogSettings::default(),
             history: History { bytes: 100 << 20, ms: -1 },
             snapshot_bytes: 20 << 20,
             snapshot_interval_ms: 3_600_000,
@@ -628,25 +628,22 @@ impl Node {
         Ok(Node { controller, directory })
     }
 
-    #[expect(deprecated, reason = "it needs no earlier broker epoch")]
     async fn register(&self) -> i64 {
         let features =
             features().into_iter().map(|(name, max)| SupportedFeature { name, min: 0, max });
-        self.controller
-            .register_broker(Registration {
-                broker_id: NODE,
-                cluster_id: CLUSTER.to_owned(),
-                incarnation_id: Uuid::new_v4(),
-                endpoints: vec![endpoint("PLAINTEXT", 9092)],
-                features: features.collect(),
-                rack: None,
-                log_dirs: vec![self.directory.id()],
-                previous_epoch: self.directory.previous_broker_epoch().unwrap_or(-1),
-                ready: true,
-            })
-            .await
-            .unwrap()
-            .unwrap()
+        let replaced = self.controller.image().brokers.get(&NODE).map(|it| it.epoch);
+        let registration = Registration {
+            broker_id: NODE,
+            cluster_id: CLUSTER.to_owned(),
+            incarnation_id: Uuid::new_v4(),
+            endpoints: vec![endpoint("PLAINTEXT", 9092)],
+            features: features.collect(),
+            rack: None,
+            log_dirs: vec![self.directory.id()],
+            previous_epoch: self.directory.previous_broker_epoch().unwrap_or(-1),
+            ready: true,
+        };
+        self.controller.admit_broker(replaced, registration, None).await.unwrap().unwrap()
     }
 
     async fn create(&self, name: &str, partition_count: i32) {

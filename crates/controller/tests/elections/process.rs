@@ -107,7 +107,7 @@ impl Process {
             cluster_id: CLUSTER.to_owned(),
             directory: Arc::new(open(&self.disk, self.id)?),
             disk: self.disk.disk(),
-            log: storage::config::Config::default(),
+            log: storage::config::LogSettings::default(),
             history: History { bytes: 0, ms: -1 },
             snapshot_bytes,
             snapshot_interval_ms: 3_600_000,

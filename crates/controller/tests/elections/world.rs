@@ -427,8 +427,7 @@ async fn create(controller: &Controller, name: &str) -> bool {
             previous_epoch: -1,
             ready: true,
         };
-        #[expect(deprecated, reason = "it needs no earlier broker epoch")]
-        if let Ok(registered) = controller.register_broker(registration).await {
+        if let Ok(registered) = controller.admit_broker(None, registration, None).await {
             registered.unwrap();
         }
     }

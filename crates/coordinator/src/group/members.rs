@@ -17,8 +17,6 @@ use super::{
 };
 use crate::Env;
 
-const LOG: &str = "sordini::coordinator::group::members";
-
 /// When a removal is tried again that could not be written down.
 const RETRY_MS: i32 = 1000;
 
@@ -214,14 +212,7 @@ impl GroupCoordinator {
             return Effects::default();
         };
         let client_id = member.client_id;
-        tracing::info!(
-            target: LOG,
-            ?group_id,
-            ?member_id,
-            client_id,
-            reason,
-            "a member is removed"
-        );
+        tracing::info!(?group_id, ?member_id, client_id, reason, "a member is removed");
         let removal = match group {
             Group::Share(group) => Effects::write(group.removal(group_id, member_id, env)),
             Group::Streams(group) => Effects::write(group.removal(group_id, member_id)),

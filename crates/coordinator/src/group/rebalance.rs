@@ -28,7 +28,6 @@ pub struct Culprit {
 }
 
 /// The causes of a rebalance that change a group's members. Each has one clause, with which [`Rebalance::cause`] begins.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     Join,

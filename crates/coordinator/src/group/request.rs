@@ -29,7 +29,6 @@ use super::{
     streams::Heartbeat,
 };
 use crate::Machine;
-pub use crate::released::group_request::*;
 
 /// A request's body and its sender.
 #[derive(Debug, Clone)]

@@ -38,7 +38,6 @@ use super::{
     },
 };
 use crate::Env;
-pub use crate::released::group_share::*;
 
 /// The only state that a member has after it joins.
 const STABLE: i8 = 0;

@@ -140,7 +140,6 @@ impl GroupCoordinator {
     }
 
     /// The topics to which the members of a classic group subscribe. Empty for other groups, and if a subscription cannot be read.
-    #[doc(hidden)]
     pub fn classic_subscription(&self, group_id: &str) -> Vec<String> {
         match self.groups.get(group_id) {
             Some(Group::Classic(group)) => group.subscribed_topics().map(str::to_owned).collect(),
@@ -156,7 +155,6 @@ impl GroupCoordinator {
 
     /// Works like [`Self::show`], with one room for the groups that have members, and one for the others. Abandoned groups then never
     /// displace one that is in use.
-    #[doc(hidden)]
     pub fn show_apart(&self, to: &mut View, [with_members, empty]: &mut [usize; 2]) {
         to.offset_count += self.offsets.count();
         self.show_where(to, with_members, |group| 0 < group.member_count());

@@ -15,7 +15,6 @@ pub struct Key {
 }
 
 impl Key {
-    #[doc(hidden)]
     pub fn new(group_id: &Arc<str>, topic_id: Uuid, partition: i32) -> Self {
         Self { group_id: Arc::clone(group_id), topic_id, partition }
     }

@@ -89,7 +89,6 @@ pub struct Transaction {
 }
 
 /// The aborts since the id's last commit, as far as this coordinator has seen them. No decision depends on them.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Aborts {
     pub count: u32,

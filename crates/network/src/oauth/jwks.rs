@@ -29,8 +29,6 @@ use self::missing::MissingKeys;
 use super::source::Source;
 use crate::mutex::lock;
 
-const LOG: &str = "sordini::jwks";
-
 /// The shortest time between two refreshes that unknown keys have caused.
 const BETWEEN_EARLY: Duration = Duration::from_secs(10);
 
@@ -186,10 +184,9 @@ impl Issuer {
                 let has_keys = !keys.is_empty();
                 match (is_new || failure.is_some(), has_keys) {
                     (true, true) => {
-                        info!(target: LOG, %source, "the keys of signed tokens are read")
+                        info!(%source, "the keys of signed tokens are read")
                     }
                     (true, false) => warn!(
-                        target: LOG,
                         "the JWK set of {source} has no public key for signatures, so every signed token is refused"
                     ),
                     (false, _) => (),
@@ -205,13 +202,9 @@ impl Issuer {
                     "no client can authenticate by a signed token until they are"
                 };
                 if failure.as_ref() == Some(&why) {
-                    debug!(
-                        target: LOG,
-                        "the keys of signed tokens still cannot be read from {source}: {why}"
-                    );
+                    debug!("the keys of signed tokens still cannot be read from {source}: {why}");
                 } else {
                     error!(
-                        target: LOG,
                         "the keys of signed tokens cannot be read from {source}: {why}; {meanwhile}"
                     );
                 }

@@ -23,8 +23,6 @@ use tracing::{info, warn};
 use super::source::Source;
 use crate::clock;
 
-const LOG: &str = "sordini::own_token";
-
 /// Less than a tool waits for a connection. The error then names the silent issuer, and not the broker.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -102,9 +100,9 @@ async fn stay_current(
         let outcome = call(source, grant).await;
         let logged_failure = cache.borrow().failure().map(str::to_owned);
         match &outcome {
-            Ok(_) if logged_failure.is_some() => info!(target: LOG, "got a token from {source}"),
+            Ok(_) if logged_failure.is_some() => info!("got a token from {source}"),
             Err(why) if logged_failure.as_ref() != Some(why) => {
-                warn!(target: LOG, "cannot get a token from {source}: {why}; trying again");
+                warn!("cannot get a token from {source}: {why}; trying again");
             }
             _ => (),
         }

@@ -1,8 +1,6 @@
 //! The failures of a request to a peer.
-//!
-//! The enum is released, and its variants can name only a released API. A later API gets the nearest variant that names it in a text.
 
-use std::{fmt::Debug, io, time::Duration};
+use std::{io, time::Duration};
 
 use protocol::api::ApiKey;
 
@@ -20,7 +18,7 @@ pub enum Error {
     Silent { address: String, waited: Duration },
     /// The connection closed while a response was awaited.
     #[error("{address} closed the connection instead of responding to {request:?}")]
-    Closed { address: String, request: protocol::ApiKey },
+    Closed { address: String, request: ApiKey },
     /// Reading or writing failed.
     #[error("the connection to {address} broke")]
     Io { address: String, source: io::Error },
@@ -29,7 +27,7 @@ pub enum Error {
     Handshake { address: String, reason: String },
     /// SASL authentication has failed.
     #[error("authentication at {address} is refused: {reason}")]
-    Login { address: String, reason: String }, // A released name.
+    Authentication { address: String, reason: String },
     /// The received bytes are not the expected response: the listener is not a broker, or it expects TLS.
     #[error("{address} does not respond in Kafka's protocol: {reason}")]
     NotKafka { address: String, reason: String },
@@ -37,50 +35,16 @@ pub enum Error {
     #[error("the broker at {address} {}", support_for(.request, .served))]
     Unserved {
         address: String,
-        request: protocol::ApiKey,
+        request: ApiKey,
         /// The range of versions that the peer serves.
         served: Option<(i16, i16)>,
     },
     /// This side cannot encode the request in the chosen version.
     #[error("cannot send {request:?}: {reason}")]
-    Unsendable { request: protocol::ApiKey, reason: String },
+    Unsendable { request: ApiKey, reason: String },
 }
 
-impl Error {
-    pub(super) fn closed(address: &str, request: ApiKey) -> Self {
-        let address = address.to_owned();
-        match request.as_released() {
-            Some(request) => Self::Closed { address, request },
-            None => {
-                let reason = format!("it was closed before the response to {request:?}");
-                Self::Io { address, source: io::Error::new(io::ErrorKind::UnexpectedEof, reason) }
-            }
-        }
-    }
-
-    pub(super) fn unserved(address: &str, request: ApiKey, served: Option<(i16, i16)>) -> Self {
-        let address = address.to_owned();
-        match request.as_released() {
-            Some(request) => Self::Unserved { address, request, served },
-            None => {
-                Self::NotKafka { address, reason: format!("it {}", support_for(&request, &served)) }
-            }
-        }
-    }
-
-    pub(super) fn unsendable(address: &str, request: ApiKey, reason: String) -> Self {
-        match request.as_released() {
-            Some(request) => Self::Unsendable { request, reason },
-            None => {
-                let reason = format!("cannot send {request:?}: {reason}");
-                let source = io::Error::new(io::ErrorKind::InvalidInput, reason);
-                Self::Io { address: address.to_owned(), source }
-            }
-        }
-    }
-}
-
-fn support_for(request: &impl Debug, served: &Option<(i16, i16)>) -> String {
+fn support_for(request: &ApiKey, served: &Option<(i16, i16)>) -> String {
     match served {
         None => format!("does not serve {request:?}"),
         Some((min, max)) => {

@@ -29,8 +29,6 @@ use tracing::debug;
 use super::{Error, Peer, common_version, timed_out};
 use crate::run_queue;
 
-const LOG: &str = "sordini::broker::link";
-
 /// The time for which the peer may be silent before it is pinged, while calls are waiting for responses.
 const BUSY_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// The same time while no call is waiting.
@@ -93,7 +91,7 @@ impl Multiplexer {
         };
         run_queue::spawn_detached(async move {
             if let Err(err) = connection.run(receiver).await {
-                debug!(target: LOG, %err, "the connection for calls to another broker has ended");
+                debug!(%err, "the connection for calls to another broker has ended");
             }
         });
         multiplexer
@@ -121,7 +119,7 @@ impl Multiplexer {
         let mut body = BytesMut::new();
         request
             .encode_body(&mut body, version)
-            .map_err(|err| Error::unsendable(&self.address, R::key(), err.to_string()))?;
+            .map_err(|err| Error::Unsendable { request: R::key(), reason: err.to_string() })?;
         let body = self.exchange(R::key(), version, body, timeout).await?;
         R::decode_response(body, version).map_err(|err| self.not_kafka(R::key(), &err))
     }
@@ -140,7 +138,7 @@ impl Multiplexer {
         let mut frame = tokio::time::timeout(timeout, received)
             .await
             .map_err(|_| timed_out(&self.address, timeout))?
-            .map_err(|_| Error::closed(&self.address, key))?;
+            .map_err(|_| Error::Closed { address: self.address.clone(), request: key })?;
         ResponseHeader::decode(&mut frame, key.response_header_version(version))
             .map_err(|err| self.not_kafka(key, &err))?;
         Ok(frame)

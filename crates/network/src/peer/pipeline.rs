@@ -18,7 +18,6 @@ use nix::sys::socket::{setsockopt, sockopt};
 use protocol::message::Message;
 
 use super::{Error, Peer, Transport, timed_out};
-pub use crate::released::peer_pipeline::*;
 use crate::stream::Stream;
 
 /// The settings for all requests of a [`Pipeline`].

@@ -57,7 +57,6 @@ impl TurnHistory {
 
 /// Lets other tasks run if this one has had a long turn. A loop whose length a client chooses calls it at each step, at the cost of reading
 /// the clock. Outside the run queue, tokio's cooperative budget applies instead.
-#[doc(hidden)]
 pub async fn yield_if_due() {
     match TURN_STARTED_AT.get().map(|began| LONG_TURN <= began.elapsed()) {
         Some(true) => wake_self().await,

@@ -91,7 +91,7 @@ pub(super) async fn authenticate(
 }
 
 fn failure(reason: String) -> ConnectError {
-    ConnectError::Login(reason) // A released name.
+    ConnectError::Authentication(reason)
 }
 
 /// The connection while its SASL requests are sent.

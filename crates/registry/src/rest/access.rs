@@ -43,13 +43,11 @@ pub trait Authorizer {
     fn shows(&self, topic: &str) -> bool;
 
     /// The checks of the topic's records, which limit what the principal may register. There are none if the topic does not exist.
-    #[doc(hidden)]
     fn validation(&self, _topic: &str) -> Validation {
         Validation::default()
     }
 
     /// Whether the schemas of the topic's keys or values are a contract, which its producers may not change.
-    #[doc(hidden)]
     fn is_contract(&self, _topic: &str, _part: Part) -> bool {
         false
     }

@@ -31,7 +31,6 @@ use super::{
     list::Acls,
 };
 use crate::principal::Principal;
-pub use crate::released::acl_access::*;
 
 /// The authorizer of this node, with the counts of its decisions.
 #[derive(Debug, Default)]
@@ -78,13 +77,11 @@ struct Requester {
 const OBSERVED_MAX: u32 = 10;
 
 /// Hears of a request's denials as they happen. Checks that only filter a response are no denials.
-#[doc(hidden)]
 pub trait DenialObserver: Send + Sync {
     fn denied(&self, denial: &AccessDenial<'_>);
 }
 
 /// An operation that a client has requested and may not do.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct AccessDenial<'a> {
     pub api_key: ApiKey,
@@ -140,7 +137,6 @@ impl Authorization {
     }
 
     /// The permissions of a client that sends a request now.
-    #[doc(hidden)]
     pub fn access_for(
         self: &Arc<Self>,
         acls: Arc<Acls>,

@@ -13,7 +13,6 @@ use std::{
 use super::{
     Acl, PatternType, Permission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL, filter::Filter,
 };
-pub use crate::released::acl_list::*;
 
 /// Into how many pieces each map is cut.
 const PIECES: usize = 1024;

@@ -3,7 +3,6 @@
 use std::{fmt, pin::Pin, sync::Arc};
 
 use super::{Mechanism, Secret, gssapi, jaas, oauthbearer, plain, scram};
-pub use crate::released::sasl_client::*;
 
 /// How long a token lives that this side makes for itself, if nothing else is said.
 const UNSECURED_LIFETIME_SECONDS: i64 = 3600;

@@ -20,7 +20,6 @@ mod library;
 
 use self::library::Context;
 use super::{AuthenticationRefusal, Secret, jaas, kerberos::Rules};
-pub use crate::released::sasl_gssapi::*;
 
 /// Can this program do it? It needs the system's Kerberos library, so it is a feature of the build.
 pub const IS_PRESENT: bool = library::IS_PRESENT;
@@ -267,7 +266,6 @@ impl Client {
 }
 
 impl Error {
-    #[doc(hidden)]
     pub fn keytab(&self) -> Option<&std::path::Path> {
         let name = self.keytab.as_deref()?;
         Some(name.trim_prefix("FILE:").as_ref())

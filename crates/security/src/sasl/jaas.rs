@@ -122,7 +122,6 @@ pub fn parse(text: &str) -> Result<Entry, Error> {
 const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
 
 /// The user and the password for ZooKeeper in a JAAS file.
-#[doc(hidden)]
 pub fn zookeeper_entry(text: &str) -> Option<Entry> {
     let contexts = parse_file(&text.replace(DIGEST_MODULE, MODULES[0].0));
     let mut entries = contexts.ok()?.remove("Client")?.into_iter();

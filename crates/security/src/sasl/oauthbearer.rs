@@ -19,7 +19,6 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD_INDIFFERENT as BAS
 use serde_json::{Map, Value, json};
 
 use super::{AuthenticationRefusal, jaas, shown};
-pub use crate::released::sasl_oauthbearer::*;
 
 /// The message that a client sends when it has read why its token is refused.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";

@@ -18,7 +18,6 @@ use aws_lc_rs::{constant_time, digest, hmac, pbkdf2, rand};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{AuthenticationRefusal, Secret, shown};
-pub use crate::released::sasl_scram::*;
 
 /// The iteration counts that Kafka accepts for a new account.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16_384;

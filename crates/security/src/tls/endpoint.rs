@@ -90,7 +90,6 @@ type FileStamp = (PathBuf, Option<(i64, i64, u64, u64)>);
 
 /// The client's or the server's side, which builds a configuration of rustls from the stores' contents.
 pub trait Side: Sized {
-    #[doc(hidden)]
     fn build(settings: &Settings, read: StoreContents) -> Result<Self, Error>;
 }
 
@@ -123,7 +122,6 @@ impl<C: Side> Endpoint<C> {
     }
 
     /// When the first of the revocation lists in use expires, in seconds since the epoch.
-    #[doc(hidden)]
     pub fn lists_expire_at(&self) -> Option<u64> {
         self.current.load().lists_expire_at
     }

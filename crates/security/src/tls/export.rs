@@ -9,7 +9,6 @@ use super::{
     endpoint::{TRUSTSTORE, keys_of, trusted},
 };
 
-#[doc(hidden)]
 impl Settings {
     /// Reads the stores, and returns the settings that hold their contents. Those name no file and need no password.
     pub fn stores_as_pem(&self) -> Result<Vec<(&'static str, String)>, Error> {

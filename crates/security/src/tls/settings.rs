@@ -199,7 +199,6 @@ impl Settings {
     }
 
     /// Are the certificates of peers checked against revocation lists?
-    #[doc(hidden)]
     pub fn checks_revocation(&self) -> bool {
         !self.crl_files.is_empty()
     }

@@ -10,7 +10,6 @@ use crate::{
     segment::Segment,
 };
 
-#[doc(hidden)]
 impl Bucket {
     /// The histories of finished segments of one partition, the one with the latest upload first. Damage is no error: leader epochs alone
     /// then decide.

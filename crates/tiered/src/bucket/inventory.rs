@@ -33,7 +33,6 @@ pub struct ListedSegment {
     sizes: [Option<u64>; 3],
 }
 
-#[doc(hidden)]
 impl Bucket {
     /// The segments of one topic name or of all, by partition and start offset. Objects with names of another form are left out.
     ///

@@ -26,7 +26,6 @@ struct Reader<'a> {
     next_offset: i64,
 }
 
-#[doc(hidden)]
 impl Bucket {
     /// Works like [`Self::describe`], and checks the index files and the manifest's end offset too. Downloads only the end of the log.
     ///

@@ -196,7 +196,6 @@ impl Settings {
     }
 
     /// The bucket's path, if it is a directory.
-    #[doc(hidden)]
     pub fn directory(&self) -> Option<&str> {
         let root = self.values.get(ROOT).map(String::as_str);
         root.filter(|_| self.kind == Kind::Directory)

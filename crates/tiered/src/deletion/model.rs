@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proptest::prelude::*;
-use storage::config::Config;
+use storage::config::LogSettings;
 use uuid::Uuid;
 
 use super::{Verdict, of_unfinished};
@@ -278,7 +278,7 @@ impl Cluster {
     }
 
     fn plan_deletion(&mut self, now: i64) -> Option<Round> {
-        let config = Config { retention_ms: RETENTION_MS, ..Config::default() };
+        let config = LogSettings { retention_ms: RETENTION_MS, ..LogSettings::default() };
         let mut retention = Retention {
             lineage: &self.lineage,
             config: &config,

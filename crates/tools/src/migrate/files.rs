@@ -165,8 +165,8 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
     let to_controllers = config.controller_listener_name.as_deref().unwrap_or_default();
     let to_brokers = &config.inter_broker_listener_name;
     let ways: [(_, _, AddressOf); 2] = [
-        (to_controllers, &config.controller_login, |it| it.controller_address.clone()), // A released name.
-        (to_brokers, &config.inter_broker_login, |it| it.inter_broker_address.clone()), // A released name.
+        (to_controllers, &config.controller_credentials, |it| it.controller_address.clone()),
+        (to_brokers, &config.inter_broker_credentials, |it| it.inter_broker_address.clone()),
     ];
     for (listener, credentials, address) in ways.into_iter().take(1 + usize::from(config.is_broker))
     {
@@ -205,5 +205,5 @@ fn security(
 ) -> Result<ConnectionSecurity, tls::Error> {
     let tls = config.tls.get(listener).cloned().map(tls::Client::open);
     let tls = tls.transpose()?.map(Arc::new);
-    Ok(ConnectionSecurity { tls, login: credentials }) // A released name.
+    Ok(ConnectionSecurity { tls, credentials })
 }

@@ -227,7 +227,7 @@ fn of_super_users(files: &[NodeFile]) -> Vec<Finding> {
 
 /// A controller's principal at the others. `None` if a certificate, a token or Kerberos decides it.
 fn principal(config: &Config) -> Option<Principal> {
-    let credentials = &config.controller_login; // A released name.
+    let credentials = &config.controller_credentials;
     if let Some(credentials) = credentials {
         let is_named = matches!(credentials.mechanism(), Mechanism::Plain | Mechanism::Scram(_));
         return is_named.then(|| Principal::user(credentials.user()));

@@ -29,7 +29,7 @@ const LOG_FILE: &str = "server.log";
 const SETTINGS_FILE: &str = "server.properties";
 
 /// The texts that precede a warning about the settings in the log.
-const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::broker::start: "];
+const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::node::start: "];
 
 /// How much of the log's end an error quotes.
 const LOG_TAIL_BYTES: u64 = 4096;

@@ -3,7 +3,6 @@ use std::path::Path;
 use protocol::batch::BatchBuilder;
 use storage::{
     config::Tiering,
-    error::ErrorClass,
     log::LogState,
     producers::{AppendOrigin, ProducerTable},
 };
@@ -30,10 +29,10 @@ const TIMESTAMP: i64 = 1000;
 fn only_the_mirror_takes_offsets() {
     let dir = tempdir().unwrap();
     let partition = with_open_transaction(dir.path());
-    assert_eq!(produce(&partition).unwrap_err().kind(), ErrorClass::Mirrored);
-    assert_eq!(partition.delete_records(1).unwrap_err().kind(), ErrorClass::Mirrored);
+    assert!(matches!(produce(&partition), Err(Error::Mirrored)));
+    assert!(matches!(partition.delete_records(1), Err(Error::Mirrored)));
     let guard = partition.verification_guard(PRODUCER, 0, false, 0);
-    assert_eq!(guard.unwrap_err().kind(), ErrorClass::Mirrored);
+    assert!(matches!(guard, Err(Error::Mirrored)));
     let marker = partition.append_marker(&MARKER, 0).unwrap();
     assert!(partition.is_committed(&marker, true));
     assert_eq!(describe(&partition), ["0..1 records"]);

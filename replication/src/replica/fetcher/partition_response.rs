@@ -23,9 +23,9 @@ use super::Fetcher;
 use crate::{
     partition::{Error as PartitionError, LeaderPurge, Partition},
     replica::{
-        answer::{FetchError, PartitionResponse}, // A released name.
         fetchers::FetcherKind,
         follower::{FetchPosition, OutOfRangeAction, PartitionRequest, out_of_range_action},
+        response::{FetchError, PartitionResponse},
     },
 };
 
@@ -212,7 +212,7 @@ impl Fetcher {
             .with_topics(vec![topic])
             .with_unknown_tagged_field(tag, Bytes::new());
         let response = peer
-            .call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request, settings.socket_timeout())
+            .call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request, settings.socket_timeout)
             .await
             .map_err(retry_later)?;
         let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -242,7 +242,7 @@ impl Fetcher {
             .with_topics(vec![topic]);
         let version =
             peer.version::<ListOffsetsRequest>(LIST_OFFSETS_VERSION_MAX).map_err(retry_later)?;
-        let timeout = self.context.settings.socket_timeout();
+        let timeout = self.context.settings.socket_timeout;
         // After a failure the connection is unusable. The next Fetch notices that and reconnects.
         let response = peer.call(version, &request, timeout).await.map_err(retry_later)?;
         match response.topics.iter().flat_map(|topic| &topic.partitions).next() {

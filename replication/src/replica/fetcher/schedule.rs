@@ -6,8 +6,8 @@ use super::{FLUSH_CHECK_MS, Fetcher, ReceivedPartition};
 use crate::{
     partition::Partition,
     replica::{
-        answer::FetchError, // A released name.
         follower::{FetchPosition, PartitionKey},
+        response::FetchError,
     },
 };
 

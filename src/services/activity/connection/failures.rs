@@ -68,10 +68,8 @@ impl Activity {
     }
 
     pub(crate) fn record_failed_authentication(&self, mechanism: &str, reason: &str) {
-        use Kind::FailedLogin as FailedAuthentication; // A released name.
-
         let key = ("authentication", &self.listener, mechanism, reason);
-        self.record(key, |client| FailedAuthentication {
+        self.record(key, |client| Kind::FailedAuthentication {
             client: Client { principal: String::new(), ..client },
             listener: self.listener.to_string(),
             mechanism: mechanism.to_owned(),

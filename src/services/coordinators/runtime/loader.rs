@@ -16,8 +16,6 @@ use tracing::{error, info};
 
 use super::{Active, Runtime, Shard, State};
 
-const LOG: &str = "sordini::coordinator::runtime::loading";
-
 /// The size of one read while a log is loaded.
 const LOAD_BYTES: usize = 4 << 20;
 
@@ -58,13 +56,11 @@ impl<M: Machine> Runtime<M> {
                     Err(err) if err.is_cancelled() => return,
                     Ok(Err(err)) => {
                         error!(
-                            target: LOG,
                             %partition, %err, rest = ?backoff, "cannot read a coordinator's log; trying again"
                         );
                     }
                     Err(err) => {
                         error!(
-                            target: LOG,
                             %partition, %err, rest = ?backoff, "a coordinator panicked while it was loaded; trying again"
                         );
                     }
@@ -98,13 +94,12 @@ impl<M: Machine> Runtime<M> {
                 *state = State::Active(active);
                 if record_count > 0 {
                     let took_ms = started.elapsed().as_millis();
-                    info!(target: LOG, %partition, record_count, took_ms, "coordinator loaded");
+                    info!(%partition, record_count, took_ms, "coordinator loaded");
                 }
             }
             Err(LoadError::Storage(err)) => return Err(err),
             Err(LoadError::Record(err)) => {
                 error!(
-                    target: LOG,
                     %partition, %err, "cannot understand a coordinator's log; what it stores is not served"
                 );
                 *state = State::Unloaded;
@@ -176,7 +171,6 @@ fn skip_damage<M: Machine>(
 ) -> Result<i64, Error> {
     let next_offset = log.next_batch(offset)?;
     error!(
-        target: LOG,
         partition = %shard.partition.name(),
         offset,
         next_offset,

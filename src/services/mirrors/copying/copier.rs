@@ -35,8 +35,6 @@ use super::{
 };
 use crate::{host::Host, process::log_throttle::LogThrottle};
 
-const LOG: &str = "sordini::mirrors";
-
 /// With two connections to a broker, one response travels while the other is appended, and TCP has two windows for a long link.
 const CONNECTIONS_PER_BROKER: i32 = 2;
 
@@ -258,7 +256,12 @@ impl Copier {
         };
         let why = shortened(why);
         if is_notable && self.log_throttle.should_log(&why) {
-            warn!(target: LOG, mirror = self.mirror, topic = topic.name, index, "a partition is not being copied: {why}");
+            warn!(
+                mirror = self.mirror,
+                topic = topic.name,
+                index,
+                "a partition is not being copied: {why}"
+            );
         }
         partition.target.status().error = Some(why);
         partition.target.status().awaited_start_offset = match setback {
@@ -424,7 +427,7 @@ impl Copier {
         if WARN_AFTER_FAILURES as usize <= self.lookup_failures
             && self.log_throttle.should_log(&why)
         {
-            warn!(target: LOG, mirror = self.mirror, "the source cannot be reached: {why}");
+            warn!(mirror = self.mirror, "the source cannot be reached: {why}");
         }
     }
 

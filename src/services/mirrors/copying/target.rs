@@ -5,10 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use cluster::mirrors::{Mark, MirroredTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use replication::partition::{AppendedBatch, Error, MirrorPosition, Partition};
-use storage::{
-    directory::space::WritePurpose,
-    error::{Error as StorageError, ErrorClass},
-};
+use storage::{directory::space::WritePurpose, error::Error as StorageError};
 
 use super::cursor::{Cursor, Setback, Step, failed};
 use crate::{host::Host, process::lock};
@@ -152,7 +149,7 @@ fn refused(err: Error) -> Setback {
 fn retry(err: Error) -> Setback {
     Setback::Retry(match err {
         Error::FencedLeaderEpoch => "the copy has a new leader epoch".to_owned(),
-        err if err.kind() == ErrorClass::NoRoom => DISK_FULL.to_owned(),
+        err if err.is_no_room() => DISK_FULL.to_owned(),
         err => format!("the copy cannot be written: {err}"),
     })
 }

@@ -25,8 +25,6 @@ use crate::{
     services::mirrors::{Mirrors, nodes},
 };
 
-const LOG: &str = "sordini::mirrors";
-
 /// The pause after a round is as long as its reads took, within these bounds. A large source is then read at most half of the time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -304,7 +302,7 @@ impl<'a> Runner<'a> {
 
     fn warn(&self, problem: &str, why: &str) {
         if self.mirrors.host.should_log_fault(&format!("mirror {} {problem}", self.name)) {
-            warn!(target: LOG, mirror = self.name, why = shortened(why), "a mirror {problem}");
+            warn!(mirror = self.name, why = shortened(why), "a mirror {problem}");
         }
     }
 

@@ -92,7 +92,6 @@ impl Log {
 
     /// Works like [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. `original` is the other log's
     /// producer state at `new_start` or later. This log takes from it what it says about the batches before `new_start`.
-    #[doc(hidden)]
     pub fn truncate_fully_with_producers(
         &self,
         new_start: i64,
@@ -143,7 +142,6 @@ impl Log {
     }
 
     /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. Otherwise only the next write would.
-    #[doc(hidden)]
     pub fn roll_if_overdue(&self, now: i64) -> Result<(), Error> {
         let settings = self.settings();
         if settings.max_compaction_lag_ms == i64::MAX {
@@ -163,13 +161,11 @@ impl Log {
     }
 
     /// Discards the result of a compaction in progress, and of all later ones, so that the log keeps its size.
-    #[doc(hidden)]
     pub fn end_compaction(&self) {
         self.compaction.end(&RemovalGuard::lock(self));
     }
 }
 
-#[doc(hidden)]
 impl Log {
     /// Sets whether later compactions keep tombstones and markers beyond `delete.retention.ms`.
     pub fn set_keeps_tombstones(&self, keeps: bool) {

@@ -17,7 +17,6 @@ use crate::{
 };
 
 /// The scrub and repairs.
-#[doc(hidden)]
 impl Log {
     /// Returns the first of these offsets at which a segment begins. The active segment counts only if it was last written before
     /// `written_before`, in ms since the epoch.
@@ -69,7 +68,6 @@ impl Log {
 }
 
 /// Segments that were removed while the log was closed.
-#[doc(hidden)]
 impl Log {
     /// Treats the oldest records as missing (a hole) if their segment files were removed, so that a repair brings them back. A leader would
     /// otherwise have its followers delete their copies.
@@ -95,7 +93,6 @@ impl Log {
 }
 
 /// Followers of a compacted log, which must not miss a tombstone or a marker that the leader has purged.
-#[doc(hidden)]
 impl Log {
     /// Returns the extent of this log's purges. The first call may read a file.
     pub fn purges(&self) -> Result<PurgeState, Error> {

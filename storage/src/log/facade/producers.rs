@@ -33,19 +33,16 @@ impl Log {
     }
 
     /// The latest epoch in which the producer has written here.
-    #[doc(hidden)]
     pub fn producer_epoch(&self, producer_id: i64, now: i64) -> Result<Option<i16>, Error> {
         Ok(self.writer()?.producers(now)?.get(producer_id).map(|producer| producer.epoch))
     }
 
     /// A copy of the producer state, for a log that copies this one.
-    #[doc(hidden)]
     pub fn clone_producer_table(&self, now: i64) -> Result<ProducerTable, Error> {
         self.writer()?.producers(now).cloned()
     }
 
     /// The number of producer ids in memory. It is 0 until the producer state is loaded. Takes no lock.
-    #[doc(hidden)]
     pub fn producer_count(&self) -> usize {
         self.producer_summary.producer_count()
     }
@@ -66,7 +63,6 @@ impl Log {
     }
 
     /// Takes over the verification guards, pending batches and purges of `original`, which this complete copy is about to replace.
-    #[doc(hidden)]
     pub fn take_over_from(&self, original: &Log, now: i64) -> Result<(), Error> {
         let in_flight = original.clone_producer_table(now)?.in_flight;
         self.writer()?.producers(now)?.in_flight = in_flight;
@@ -75,7 +71,6 @@ impl Log {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     /// Whether the log has the seal of the mirror's stop that began `leader_epoch`. It loads the producer state.
     pub fn is_sealed_since(&self, leader_epoch: i32, now: i64) -> Result<bool, Error> {

@@ -51,7 +51,6 @@ impl Log {
 
     /// Takes the log's directory offline, because a write would corrupt the log. Only a bug may lead here: invalid input from a peer is
     /// rejected earlier. Other replicas take over, and the next start checks the directory as after a power cut.
-    #[doc(hidden)]
     #[cold]
     pub fn fail_invariant(&self, what: fmt::Arguments<'_>) -> Error {
         let why = format!("an invariant is broken, which is a bug in sordini: {what}");
@@ -59,7 +58,6 @@ impl Log {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     /// Appends batches at their own offsets as the leader of a mirror: those of the source, and those of a seal. They get this leader
     /// epoch, and no producer's sequence is checked.

@@ -173,6 +173,6 @@ pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
     {
         Ok(())
     } else {
-        Err(Error::no_room(&volume.root))
+        Err(Error::NoRoom { dir: volume.root.to_path_buf() })
     }
 }

@@ -20,7 +20,6 @@ const SKIPPED_MAX: usize = 4096;
 /// A walk over the headers reads this many bytes at a time.
 const CHUNK: usize = 16 << 10;
 
-#[doc(hidden)]
 impl LogSlice {
     /// The offset after the empty batches with which the slice begins, if there are any. They may go on beyond the slice's end.
     pub fn offset_after_empty_batches(&self) -> Result<Option<i64>, Error> {

@@ -1,6 +1,6 @@
 //! The list of ACLs: all of them, a principal's, or those that apply to a topic.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::{
     Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, filter::Filter,
 };
@@ -63,7 +63,7 @@ pub(super) async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).body(table(&cx, acls.collect(), empty)))
 }
 
-fn table(cx: &Cx, acls: Vec<&Acl>, empty: Markup) -> Markup {
+fn table(cx: &Cx, acls: Vec<&Acl>, empty: Html) -> Html {
     Table::new(cx, "", acls)
         .search(|acl| &acl.principal)
         .search(|acl| &acl.name)
@@ -89,7 +89,7 @@ fn table(cx: &Cx, acls: Vec<&Acl>, empty: Markup) -> Markup {
         .render()
 }
 
-fn pattern(acl: &Acl) -> Markup {
+fn pattern(acl: &Acl) -> Html {
     let name = &*acl.name;
     match (acl.pattern_type, acl.resource_type) {
         (PatternType::PREFIXED, _) => html! { (name) span.muted { " (prefix)" } },
@@ -100,7 +100,7 @@ fn pattern(acl: &Acl) -> Markup {
     }
 }
 
-fn default_rule(cx: &Cx) -> Markup {
+fn default_rule(cx: &Cx) -> Html {
     let is_open = cx.config().authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     html! {
         @if is_open { "Every client has access, because " code { "allow.everyone.if.no.acl.found" } " is true." }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::{
     acl::{
         CLUSTER_NAME, Operation, ResourceType,
@@ -90,7 +90,7 @@ fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding 
     Finding { level: if rule.allows() { Level::Good } else { Level::Critical }, sentence }
 }
 
-fn form(cx: &Cx) -> Markup {
+fn form(cx: &Cx) -> Html {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).unwrap_or(Operation::WRITE);
     let operations = Operation::ALL_NAMES.iter().filter(|(it, _)| is_requestable(it));

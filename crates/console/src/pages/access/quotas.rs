@@ -1,7 +1,7 @@
 //! The list of client quotas.
 
 use cluster::QuotaEntity;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::{
     acl::Operation,
     quotas::key::{CLIENT_ID, IP, Key, USER},
@@ -67,7 +67,7 @@ impl<'a> Row<'a> {
         name.map_or("", |name| name.as_deref().unwrap_or(DEFAULT))
     }
 
-    fn change(&self, cx: &Cx) -> Markup {
+    fn change(&self, cx: &Cx) -> Html {
         let value = self.value.to_string();
         let params = [
             ("user", self.name(USER)),

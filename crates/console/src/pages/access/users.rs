@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::{
     DescribeDelegationTokenRequest, describe_delegation_token_response::DescribedDelegationToken,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::{acl::Operation, sasl::scram::Hash};
 
 use super::frame;
@@ -31,7 +31,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     }))
 }
 
-fn users(cx: &Cx) -> Markup {
+fn users(cx: &Cx) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
@@ -78,7 +78,7 @@ fn users(cx: &Cx) -> Markup {
 }
 
 /// The tokens that the broker shows to this user. `None` if tokens are off.
-async fn tokens(cx: &Cx) -> Option<Markup> {
+async fn tokens(cx: &Cx) -> Option<Html> {
     cx.config().delegation_tokens.as_ref()?;
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
     let response = match cx.client().any(3, &request).await {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     create_acls_request::AclCreation,
     delete_acls_request::DeleteAclsFilter,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::{
     acl::{Acl, CLUSTER_NAME, Operation, Parts, PatternType, Permission, ResourceType, WILDCARD},
     principal::Principal,
@@ -216,7 +216,7 @@ fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
 }
 
 /// `allows User:alice READ on the topic orders, from any host`
-fn rule(acl: &Acl) -> Markup {
+fn rule(acl: &Acl) -> Html {
     let kind = acl.resource_type.name().to_lowercase().replace('_', " ");
     html! {
         @if acl.permission == Permission::ALLOW { "allows " } @else { "denies " }

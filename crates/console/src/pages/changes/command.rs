@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::escape::is_special;
 
 use crate::{context::Cx, ui};
@@ -76,7 +76,7 @@ impl Command {
         self
     }
 
-    pub(super) fn card(&self) -> Markup {
+    pub(super) fn card(&self) -> Html {
         let body = html! {
             @if self.exists {
                 (ui::command(self))

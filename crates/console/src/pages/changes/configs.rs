@@ -12,7 +12,7 @@ use kafka_protocol::{
     },
     protocol::{Request, StrBytes},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     Action,
@@ -94,7 +94,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
     };
     let new_value = value.as_deref().or(fallback.and_then(|it| it.value.as_deref()));
-    let mut facts: Vec<(&str, Markup)> = vec![
+    let mut facts: Vec<(&str, Html)> = vec![
         (
             "Now",
             html! { (shown(old_value)) @if !has_own && old_value.is_some() { span.muted { " inherited" } } },

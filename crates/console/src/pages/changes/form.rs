@@ -1,6 +1,6 @@
 //! The fields of a change, and their values (pure).
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::escape::is_special;
 
 use super::{configs, plan::invalid};
@@ -109,7 +109,7 @@ pub(super) fn check(fields: &[Field], values: &Params) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Markup {
+pub(super) fn render(path: &str, fields: &[Field], values: &Params) -> Html {
     let filled = || fields.iter().map(|field| (field, values.get(field.name)));
     let fixed = filled().filter(|(field, value)| field.is_fixed(value));
     let fixed: Vec<_> = fixed.map(|(field, value)| (field.name, value)).collect();

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use chrono::NaiveDateTime;
 use client::{CommittedOffset, Committer, Error, Partition, refused};
 use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::error::ErrorCode;
 
 use super::{
@@ -307,7 +307,7 @@ impl Goal {
 }
 
 impl Move {
-    fn row(&self, (topic, index): &Partition) -> [Markup; 4] {
+    fn row(&self, (topic, index): &Partition) -> [Html; 4] {
         let count = ui::fmt::count(self.distance.abs());
         let effect = match (self.old, self.distance) {
             (None, _) => "starts here".to_owned(),

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     describe_log_dirs_request::DescribableLogDirTopic,
     elect_leaders_request::TopicPartitions,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::error::ErrorCode;
 use serde_json::json;
 
@@ -356,7 +356,7 @@ fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
 }
 
 /// `node 1`, `nodes 2, 3`.
-fn nodes(ids: &[i32]) -> Markup {
+fn nodes(ids: &[i32]) -> Html {
     let list: Vec<String> = ids.iter().map(i32::to_string).collect();
     html! { "node" @if ids.len() != 1 { "s" } " " (list.join(", ")) }
 }

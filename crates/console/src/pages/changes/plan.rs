@@ -5,7 +5,7 @@ use std::{fmt::Display, time::Duration};
 use axum::http::StatusCode;
 use client::Client;
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::sasl::Secret;
 
 use super::command::Command;
@@ -31,7 +31,7 @@ pub(super) struct Plan {
     /// The effect, and then its risks.
     pub(super) findings: Vec<Finding>,
     /// The title and the body of a card.
-    pub(super) details: Option<(&'static str, Markup)>,
+    pub(super) details: Option<(&'static str, Html)>,
     pub(super) command: Command,
     /// The facts that the effect depends on, such as a topic's id or the old value.
     pub(super) basis: String,
@@ -73,11 +73,11 @@ impl Plan {
         }
     }
 
-    pub(super) fn effect(self, sentence: Markup) -> Self {
+    pub(super) fn effect(self, sentence: Html) -> Self {
         self.findings([finding(Level::Info, sentence)])
     }
 
-    pub(super) fn warning_if(self, holds: bool, sentence: Markup) -> Self {
+    pub(super) fn warning_if(self, holds: bool, sentence: Html) -> Self {
         self.findings(holds.then(|| finding(Level::Warning, sentence)))
     }
 
@@ -86,7 +86,7 @@ impl Plan {
         self
     }
 
-    pub(super) fn details(mut self, title: &'static str, body: Markup) -> Self {
+    pub(super) fn details(mut self, title: &'static str, body: Html) -> Self {
         self.details = Some((title, body));
         self
     }
@@ -122,8 +122,8 @@ pub(super) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
 /// A table without links for sorting and paging, because no URL leads to a preview.
 pub(super) fn table<const N: usize>(
     headings: [&str; N],
-    rows: impl ExactSizeIterator<Item = [Markup; N]>,
-) -> Markup {
+    rows: impl ExactSizeIterator<Item = [Html; N]>,
+) -> Html {
     let hidden_count = rows.len().saturating_sub(ROWS_MAX);
     html! {
         div.table { div.scroll { table {

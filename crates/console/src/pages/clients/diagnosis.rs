@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster::{ClusterImage, ResourceKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::error::ErrorCode;
 use security::{
     acl::{
@@ -58,7 +58,7 @@ pub(super) struct Facts<'a> {
 pub(super) struct Cause {
     pub(super) level: Level,
     pub(super) label: &'static str,
-    pub(super) sentence: Markup,
+    pub(super) sentence: Html,
     pub(super) remedies: Vec<Remedy>,
 }
 
@@ -67,12 +67,12 @@ enum Outlook {
     /// The same request would pass now, for this reason.
     Resolved(&'static str),
     /// With further sentences, if the state explains more.
-    Open(Markup, Vec<Remedy>),
+    Open(Html, Vec<Remedy>),
 }
 
 impl Cause {
     /// Without remedies.
-    pub(super) fn new(level: Level, label: &'static str, sentence: Markup) -> Self {
+    pub(super) fn new(level: Level, label: &'static str, sentence: Html) -> Self {
         Self { level, label, sentence, remedies: Vec::new() }
     }
 }
@@ -119,7 +119,7 @@ impl<'a> Facts<'a> {
     }
 
     fn outlook(&self, kind: &Kind) -> Outlook {
-        let open = |remedies| Outlook::Open(Markup::default(), remedies);
+        let open = |remedies| Outlook::Open(Html::default(), remedies);
         match kind {
             Kind::RefusedBatch { topic, partition, reason, .. } => match (reason, reason.code()) {
                 (Reason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
@@ -207,12 +207,12 @@ impl<'a> Facts<'a> {
                 ("value", proposed.unwrap_or(i32::MAX).to_string()),
             ],
         };
-        Outlook::Open(Markup::default(), vec![remedy])
+        Outlook::Open(Html::default(), vec![remedy])
     }
 
     fn of_replicas(&self, topic: &str, required: usize) -> Outlook {
         let Some(topic) = self.image.topic(topic) else {
-            return Outlook::Open(Markup::default(), Vec::new());
+            return Outlook::Open(Html::default(), Vec::new());
         };
         let short = topic.partitions.values().filter(|it| it.isr.len() < required);
         if short.clone().next().is_none() {
@@ -297,7 +297,7 @@ fn merged(events: &[BrokerEvent]) -> Vec<Event> {
         let detail = match &event.kind {
             Kind::Denial { operation, resource_type, .. } => (&**operation, &**resource_type),
             Kind::RefusedBatch { reason: Reason::Other { code, .. }, .. } => (&**code, ""),
-            Kind::FailedLogin { listener, reason, .. } => (&**listener, &**reason),
+            Kind::FailedAuthentication { listener, reason, .. } => (&**listener, &**reason),
             _ => ("", ""),
         };
         let cause = (label(&event.kind).1, events::resource(&event.kind), detail);
@@ -350,7 +350,7 @@ mod tests {
         let causes = causes(&Authorizer::default(), &events);
         let levels: Vec<Level> = causes.iter().map(|it| it.level).collect();
         assert_eq!(levels, [Level::Critical, Level::Info]);
-        assert!(causes[0].sentence.0.contains("4 times since"));
+        assert!(causes[0].sentence.clone().into_string().contains("4 times since"));
         let remedies: Vec<&str> = causes[0].remedies.iter().map(|it| &*it.label).collect();
         assert_eq!(remedies, ["Allow WRITE", "Allow READ"]);
     }

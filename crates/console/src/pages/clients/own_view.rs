@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::diagnosis::Cause;
 use crate::{
@@ -85,7 +85,7 @@ impl OwnView {
         causes.into_iter().flatten().collect()
     }
 
-    pub(super) fn table(&self, cx: &Cx) -> Markup {
+    pub(super) fn table(&self, cx: &Cx) -> Html {
         let mut table = Table::new(cx, "instances", self.instances.iter().collect())
             .column("Instance", |it| html! {
                 span.mono { (it.id) } br; span.muted { (it.host) ", " @if it.is_closed { "closed " } (fmt::time(it.received_ms)) }
@@ -190,7 +190,7 @@ fn value(instance: &Instance, name: &str) -> Option<f64> {
     instance.values.get(name).copied()
 }
 
-fn name(instance: &Instance) -> Markup {
+fn name(instance: &Instance) -> Html {
     html! { "the instance " span.mono { (instance.id) } " at " (instance.host) }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::{
     api::ApiKey,
     error::{self, ErrorCode},
@@ -76,7 +76,7 @@ pub(super) fn throttling(refusals: &[BrokerRefusals]) -> Option<Throttling> {
 }
 
 /// Every error, also those that are no trouble.
-pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Markup {
+pub(super) fn table(cx: &Cx, refusals: Vec<BrokerRefusals>) -> Html {
     let rows = refusals.into_iter().map(|(node, series)| {
         let (request, error) = names(series.item.error);
         (request, error, node, series)
@@ -199,7 +199,7 @@ fn label(refused: &RefusedRequest) -> (Level, &'static str) {
     }
 }
 
-fn sentence(refused: &RefusedRequest) -> Markup {
+fn sentence(refused: &RefusedRequest) -> Html {
     let (request, error) = names(refused.error);
     html! {
         (subject(&refused.client))
@@ -216,7 +216,7 @@ fn sentence(refused: &RefusedRequest) -> Markup {
     }
 }
 
-fn explanation(api_key: ApiKey, code: ErrorCode) -> Markup {
+fn explanation(api_key: ApiKey, code: ErrorCode) -> Html {
     use ErrorCode as E;
     html! {
         @match (api_key, code) {
@@ -257,7 +257,7 @@ fn api_name(api_key: i16) -> String {
     ApiKey::try_from(api_key).map_or_else(|_| format!("API {api_key}"), |it| format!("{it:?}"))
 }
 
-fn resource(resource: &Resource) -> Markup {
+fn resource(resource: &Resource) -> Html {
     html! {
         @match resource {
             Resource::Unnamed => {}
@@ -344,6 +344,6 @@ mod tests {
         };
         let causes = causes(&refusals, &[(1, event)], NOW);
         assert_eq!(causes.len(), 1);
-        assert!(causes[0].sentence.0.contains("InvalidTimestamp"));
+        assert!(causes[0].sentence.clone().into_string().contains("InvalidTimestamp"));
     }
 }

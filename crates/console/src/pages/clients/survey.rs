@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 use security::acl::Operation;
 
@@ -68,9 +68,9 @@ type Key = (String, String);
 #[derive(Default)]
 struct UnattributedTroubles {
     /// Failed authentications, by client id.
-    of_ids: BTreeMap<String, Markup>,
+    of_ids: BTreeMap<String, Html>,
     /// The schema registry's refusals, by principal and host.
-    of_hosts: BTreeMap<(String, IpAddr), Markup>,
+    of_hosts: BTreeMap<(String, IpAddr), Html>,
 }
 
 impl Survey {

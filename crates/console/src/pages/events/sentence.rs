@@ -1,7 +1,7 @@
 //! Each event as a sentence with links.
 
 use cluster::NO_LEADER;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     pages::{
@@ -29,7 +29,7 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
         Kind::OversizedRequest { .. } => (Warning, "Request too large"),
         Kind::InvalidRequest { .. } => (Warning, "Invalid request"),
         Kind::Denial { .. } => (Warning, "Denied"),
-        Kind::FailedLogin { .. } => (Warning, "Authentication failed"),
+        Kind::FailedAuthentication { .. } => (Warning, "Authentication failed"),
         Kind::Rebalance { .. } => (Info, "Rebalance"),
         Kind::LeaderChange { to: NO_LEADER, .. } => (Critical, "Leader lost"),
         Kind::LeaderChange { .. } => (Info, "Leader changed"),
@@ -40,7 +40,7 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
     }
 }
 
-pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
+pub(in crate::pages) fn sentence(kind: &Kind) -> Html {
     match kind {
         Kind::RefusedBatch { client, reason, .. } if kind.is_of_fenced_producer() => html! {
             (subject(client)) " could not go on with its transaction: " (refusal("", reason)) "."
@@ -65,7 +65,7 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
                 None => { "no ACL allows it." }
             }
         },
-        Kind::FailedLogin { client, listener, mechanism, reason } => html! {
+        Kind::FailedAuthentication { client, listener, mechanism, reason } => html! {
             (subject(client)) " failed to authenticate by " (mechanism) " at the listener " (listener) ": " (reason) "."
         },
         Kind::Rebalance { group, member, cause } => html! {
@@ -93,19 +93,19 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
 }
 
 /// Follows the sentence of an event that has happened more than once.
-pub(in crate::pages) fn repeats(event: &Event) -> Markup {
+pub(in crate::pages) fn repeats(event: &Event) -> Html {
     html! { @if 1 < event.count { " " span.muted { (count(event.count)) " times since " (fmt::time(event.first_ms)) "." } } }
 }
 
 /// Reads `node 2` or `nodes 2, 3`.
-pub(in crate::pages) fn nodes(ids: &[i32]) -> Markup {
+pub(in crate::pages) fn nodes(ids: &[i32]) -> Html {
     html! {
         @if ids.len() == 1 { "node " } @else { "nodes " }
         @for (at, id) in ids.iter().enumerate() { @if 0 < at { ", " } (link::node(*id)) }
     }
 }
 
-pub(in crate::pages) fn subject(client: &Client) -> Markup {
+pub(in crate::pages) fn subject(client: &Client) -> Html {
     let Client { id, principal, host } = client;
     html! {
         @if id.is_empty() { "A client" } @else { "The client " (link::client(id, principal)) }
@@ -113,7 +113,7 @@ pub(in crate::pages) fn subject(client: &Client) -> Markup {
     }
 }
 
-fn refusal(topic: &str, reason: &Reason) -> Markup {
+fn refusal(topic: &str, reason: &Reason) -> Html {
     match reason {
         Reason::TooLarge { size, max } => html! {
             "its batch is too large. It has " (count(*size)) " bytes, and " code { "max.message.bytes" } " is " (count(*max))
@@ -130,7 +130,7 @@ fn refusal(topic: &str, reason: &Reason) -> Markup {
     }
 }
 
-fn listed(partitions: &Partitions) -> Markup {
+fn listed(partitions: &Partitions) -> Html {
     let named = &partitions.named[..partitions.named.len().min(NAMED_MAX)];
     let more = partitions.count.saturating_sub(named.len());
     html! {

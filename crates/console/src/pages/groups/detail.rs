@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use futures_util::future::join3;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     coordinator_of,
@@ -70,7 +70,7 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
     Ok(page.into_response())
 }
 
-fn stats(facts: &Facts<'_>) -> Markup {
+fn stats(facts: &Facts<'_>) -> Html {
     let committed = || facts.partitions.iter().filter(|it| it.is_committed());
     let lag = committed().filter_map(Partition::lag).reduce(i64::saturating_add);
     let is_partial = lag.is_some() && committed().any(|it| it.log.is_none());
@@ -85,9 +85,9 @@ fn stats(facts: &Facts<'_>) -> Markup {
     ])
 }
 
-fn charts(lines: &Lines) -> Markup {
+fn charts(lines: &Lines) -> Html {
     let (Some(lag), Some(consumed)) = (lines.get(LAG), lines.get(CONSUMED)) else {
-        return Markup::default();
+        return Html::default();
     };
     // What arrives is either consumed or added to the lag. Both lines have the same times.
     let growths = lag.values.array_windows().map(|&[before, after]| Some(after? - before?));
@@ -100,7 +100,7 @@ fn charts(lines: &Lines) -> Markup {
     })
 }
 
-fn partitions_card(cx: &Cx, facts: &Facts<'_>) -> Markup {
+fn partitions_card(cx: &Cx, facts: &Facts<'_>) -> Html {
     let owner = |it: &Partition| facts.members.get(it.owner?);
     let table = Table::new(cx, "", facts.partitions.iter().collect())
         .search(|it| &it.commit.position.topic)
@@ -124,7 +124,7 @@ fn partitions_card(cx: &Cx, facts: &Facts<'_>) -> Markup {
 }
 
 /// A link, if the offset has a record.
-fn offset_cell(partition: &Partition) -> Markup {
+fn offset_cell(partition: &Partition) -> Html {
     let at = &partition.commit.position;
     match partition.log.map(|log| log.next) {
         Some(Next::Record { offset, .. }) if offset == at.offset => {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::future::{join, join_all};
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 
 use super::{
@@ -238,7 +238,7 @@ impl Listing {
         findings
     }
 
-    pub(super) fn table(self, cx: &Cx, empty: Markup) -> Markup {
+    pub(super) fn table(self, cx: &Cx, empty: Html) -> Html {
         let note = self.note();
         let findings = self.headlines("/groups");
         let rate = |rate: Option<f64>| known(rate.map(fmt::rate));
@@ -266,7 +266,7 @@ impl Listing {
     }
 
     /// Explains the marks that the rows have.
-    pub(in crate::pages) fn note(&self) -> Markup {
+    pub(in crate::pages) fn note(&self) -> Html {
         let has = |is_it: fn(&Row) -> bool| self.rows.iter().any(is_it);
         html! {
             @if has(|row| Some(0) < row.lag()) {
@@ -288,7 +288,7 @@ impl Row {
         self.group.topics.iter().map(|(_, lag)| *lag).reduce(i64::saturating_add)
     }
 
-    pub(in crate::pages) fn link(&self) -> Markup {
+    pub(in crate::pages) fn link(&self) -> Html {
         if self.group.kind == SHARE {
             link::queue(&self.group.id)
         } else {
@@ -296,7 +296,7 @@ impl Row {
         }
     }
 
-    pub(in crate::pages) fn health_cell(&self) -> Markup {
+    pub(in crate::pages) fn health_cell(&self) -> Html {
         match &self.verdicts {
             Some(all) => verdicts::badges(all),
             None => ui::badge(Level::Unknown, "not checked"),
@@ -311,14 +311,14 @@ impl Row {
         0 < self.group.member_count
     }
 
-    pub(in crate::pages) fn lag_cell(&self) -> Markup {
+    pub(in crate::pages) fn lag_cell(&self) -> Html {
         html! {
             @if self.group.is_partial { "≥ " } (known(self.lag().map(fmt::count)))
             @if 0 < self.uncommitted { " " span.muted { "and " (fmt::count(self.uncommitted)) " without a commit" } }
         }
     }
 
-    pub(in crate::pages) fn topics_cell(&self) -> Markup {
+    pub(in crate::pages) fn topics_cell(&self) -> Html {
         topic_links(self.group.topics.iter().map(|(topic, _)| topic.as_str()))
     }
 
@@ -360,7 +360,7 @@ impl Age {
         }
     }
 
-    pub(in crate::pages) fn cell(self) -> Markup {
+    pub(in crate::pages) fn cell(self) -> Html {
         let mark = match self {
             Self::AtLeast(_) => "≥ ",
             Self::Estimated(_) => "≈ ",
@@ -387,7 +387,7 @@ pub(super) fn records_of(log: &Log) -> i64 {
     }
 }
 
-pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Markup {
+pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Html {
     known(ms.map(|ms| if ms == 0 { "0 s".to_owned() } else { fmt::duration(ms) }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::HashMap};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 
 use super::some_of;
@@ -76,7 +76,7 @@ pub(in crate::pages) fn with_connections(
 
 impl Member {
     /// Its client id, as a link if the client has a page.
-    pub(super) fn client(&self) -> Markup {
+    pub(super) fn client(&self) -> Html {
         match &self.principal {
             Some(principal) => link::client(&self.facts.client_id, principal),
             None => html! { (self.facts.client_id) },
@@ -84,11 +84,11 @@ impl Member {
     }
 
     /// Reads `billing-1 at 10.0.0.7`.
-    pub(super) fn name(&self) -> Markup {
+    pub(super) fn name(&self) -> Html {
         html! { (self.client()) " at " (self.facts.host) }
     }
 
-    fn assignment(&self) -> Markup {
+    fn assignment(&self) -> Html {
         let topics = self.facts.assignment.iter();
         let topics = topics
             .map(|(topic, indexes)| html! { (link::topic(topic)) " (" (ranges(indexes)) ")" });
@@ -96,7 +96,7 @@ impl Member {
     }
 }
 
-pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Markup {
+pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Html {
     let count = |it: &&Member| it.facts.assignment.iter().map(|it| it.1.len()).sum::<usize>();
     let table = Table::new(cx, "members", members.iter().collect())
         .search(|it| &it.facts.client_id)
@@ -124,9 +124,9 @@ pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Markup {
     ui::card("Members", table.render())
 }
 
-pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]>) -> Markup {
+pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]>) -> Html {
     let Some(rebalances) = rebalances else {
-        return Markup::default();
+        return Html::default();
     };
     let table = Table::new(cx, "rebalances", rebalances.iter().collect())
         .column("Time", |it| fmt::time(it.time_ms))
@@ -141,7 +141,7 @@ pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]
 }
 
 /// Reads `0–3, 7`.
-fn ranges(indexes: &[i32]) -> Markup {
+fn ranges(indexes: &[i32]) -> Html {
     let mut indexes = indexes.to_vec();
     indexes.sort_unstable();
     let runs: Vec<&[i32]> = indexes.chunk_by(|a, b| a.checked_add(1) == Some(*b)).collect();

@@ -8,7 +8,7 @@ mod loss;
 #[cfg(test)]
 mod tests;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     list::{age_ms, records_of},
@@ -57,7 +57,7 @@ pub(super) struct Facts<'a> {
     pub(super) skips: &'a [Skip],
     pub(super) open: &'a OpenTransactions,
     /// The button that moves the group past a record.
-    pub(super) skip: &'a (dyn Fn(&Position) -> Markup + Sync),
+    pub(super) skip: &'a (dyn Fn(&Position) -> Html + Sync),
 }
 
 /// A partition of a topic that the members read, or one with a committed offset.
@@ -143,7 +143,7 @@ impl Partition {
         age_ms(self.log.as_ref().filter(|_| self.is_committed()), now)
     }
 
-    pub(super) fn link(&self) -> Markup {
+    pub(super) fn link(&self) -> Html {
         link::partition(&self.commit.position.topic, self.commit.position.partition)
     }
 
@@ -169,7 +169,7 @@ impl Partition {
     }
 
     /// Reads `record 7 of orders-0`.
-    fn record(&self, offset: i64) -> Markup {
+    fn record(&self, offset: i64) -> Html {
         let at = &self.commit.position;
         html! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
     }
@@ -520,10 +520,10 @@ fn time_ms(amount: f64, per_second: f64) -> Option<i64> {
     (0.0 < per_second).then(|| (amount / per_second * 1000.0) as i64)
 }
 
-fn links(partitions: &[&Partition]) -> Markup {
+fn links(partitions: &[&Partition]) -> Html {
     some_of(partitions.iter().map(|it| it.link()), NAMED)
 }
 
-fn names(members: &[&Member]) -> Markup {
+fn names(members: &[&Member]) -> Html {
     some_of(members.iter().map(|it| it.name()), NAMED)
 }

@@ -6,7 +6,7 @@ use balancer::{
     Move,
     status::{BrokerState, BrokerStatus, Call, Load, Status},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     context::Cx,
@@ -53,7 +53,7 @@ pub(in crate::pages) fn remaining(status: &Status) -> String {
 }
 
 /// A broker's value, and that after the moves if it differs.
-pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> String) -> Markup {
+pub(in crate::pages) fn change(broker: &BrokerStatus, cell: impl Fn(&Load) -> String) -> Html {
     let now = cell(&broker.now);
     let after = cell(&broker.after);
     html! { (now) @if now != after { " → " (after) } }
@@ -70,7 +70,7 @@ fn findings(status: &Status) -> Vec<ui::Finding> {
     notes.chain(status.obstacles.iter().map(|it| finding(Level::Warning, html! { (it) }))).collect()
 }
 
-fn brokers(cx: &Cx, status: &Status) -> Markup {
+fn brokers(cx: &Cx, status: &Status) -> Html {
     let state = |it: &&BrokerStatus| {
         let level = match it.state {
             BrokerState::Active => Level::Good,
@@ -103,7 +103,7 @@ fn brokers(cx: &Cx, status: &Status) -> Markup {
         .render()
 }
 
-fn moves(cx: &Cx, status: &Status) -> Markup {
+fn moves(cx: &Cx, status: &Status) -> Html {
     let moving = status.moving.iter().map(|it| (&it.started, Some(it.copied_bytes)));
     let rows: Vec<(&Move, Option<u64>)> =
         moving.chain(status.planned.iter().map(|it| (it, None))).collect();

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use config::TopicSettings;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::survey::Broker;
 use crate::{
@@ -96,7 +96,7 @@ impl<'a> Disk<'a> {
     }
 }
 
-pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
+pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Html {
     Table::new(cx, "disks", disks)
         .column("Node", |it| link::node(it.node))
         .sorted_by(|it| it.node)
@@ -135,7 +135,7 @@ pub(crate) fn table(cx: &Cx, disks: Vec<Disk<'_>>) -> Markup {
 }
 
 /// The topics of one node. `connections` are that node's.
-pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection]) -> Markup {
+pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection]) -> Html {
     let image = cx.image();
     let config = cx.config();
     let access = cx.access();
@@ -257,7 +257,7 @@ pub(crate) fn retention(config: &TopicSettings) -> String {
     }
 }
 
-fn producers(topic: &str, connections: &[Connection]) -> Markup {
+fn producers(topic: &str, connections: &[Connection]) -> Html {
     let writers = writers(topic, connections);
     let named = writers.iter().take(PRODUCERS_MAX);
     html! {
@@ -281,7 +281,7 @@ fn writers<'a>(topic: &str, connections: &'a [Connection]) -> Vec<(&'a str, &'a 
     clients.filter(|client| seen.insert(*client)).collect()
 }
 
-fn growth(trend: Option<Trend>) -> Markup {
+fn growth(trend: Option<Trend>) -> Html {
     known(trend.map(|it| html! {
         span title={ "In the last " (fmt::duration(it.over_ms)) } { (fmt::byte_rate(it.per_second)) }
     }))

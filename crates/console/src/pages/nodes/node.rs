@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use cluster::Endpoint;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::Operation;
 
 use super::{
@@ -150,7 +150,7 @@ fn frame(cx: &Cx, id: i32) -> Page {
     if cx.image().brokers.contains_key(&id) { page.tabs(&tabs) } else { page }
 }
 
-fn last_state(cx: &Cx, state: &LastState) -> Markup {
+fn last_state(cx: &Cx, state: &LastState) -> Html {
     let directories = Table::new(cx, "disks", state.directories.iter().collect())
         .column("Directory", |it| html! { span.mono { (it.path) } })
         .number("Free", |it| match it.space {
@@ -167,7 +167,7 @@ fn last_state(cx: &Cx, state: &LastState) -> Markup {
     }
 }
 
-fn charts(broker: &Broker) -> Markup {
+fn charts(broker: &Broker) -> Html {
     let none = Line::default();
     let line = |metric: &str| broker.lines.get(metric).unwrap_or(&none);
     ui::grid(html! {
@@ -181,7 +181,7 @@ fn charts(broker: &Broker) -> Markup {
     })
 }
 
-fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Markup {
+fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Html {
     const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
     let endpoints: Vec<Endpoint> =
         cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();

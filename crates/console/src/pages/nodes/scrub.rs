@@ -1,7 +1,7 @@
 //! The results of a node's scrub: the data that it has checked, found damaged and repaired (pure).
 
 use client::scrub::Status;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     pages::words::{counted, finding, node},
@@ -19,7 +19,7 @@ pub(super) fn finding_of(id: i32, status: &Status) -> Option<Finding> {
     (0 < status.damaged_count).then(|| finding(Level::Critical, sentence))
 }
 
-pub(super) fn card(statuses: &[Status]) -> Markup {
+pub(super) fn card(statuses: &[Status]) -> Html {
     let of = |status: &Status| {
         html! {
             (ui::facts(&[

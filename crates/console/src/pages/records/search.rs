@@ -8,7 +8,7 @@ use std::{
 use axum::http::StatusCode;
 use chrono::NaiveDateTime;
 use futures_util::future::join_all;
-use maud::Markup;
+use maud::Html;
 use security::acl::Operation;
 
 use super::progress::{Place, Progress};
@@ -58,7 +58,7 @@ pub(super) struct Search {
     /// The offsets that a tail has yet to read.
     pub(super) lag: u64,
     /// The sentence about the groups that have passed the first hit, once it is known.
-    pub(super) readers: Option<Markup>,
+    pub(super) readers: Option<Html>,
     detail: Detail,
     /// They are searched before the others.
     likely_partitions: Vec<i32>,

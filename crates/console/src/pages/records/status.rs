@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     PATH,
@@ -28,7 +28,7 @@ pub(super) enum Activity {
     Failed(Failure),
 }
 
-pub(super) async fn render(search: &mut Search, activity: Activity) -> Markup {
+pub(super) async fn render(search: &mut Search, activity: Activity) -> Html {
     if let Activity::Failed(failure) = &activity {
         let what = if search.is_tail() { "tail" } else { "search" };
         let sentence = html! { "The " (what) " has ended. " (failure.message) };
@@ -121,7 +121,7 @@ fn gaps(search: &Search) -> Vec<Finding> {
     sentences.map(|it| finding(Level::Warning, it)).collect()
 }
 
-fn extent(search: &Search, activity: &Activity) -> Markup {
+fn extent(search: &Search, activity: &Activity) -> Html {
     let progress = &search.progress;
     let all = progress.offset_count;
     let size = ui::fmt::bytes(progress.counts.size);
@@ -159,7 +159,7 @@ fn extent(search: &Search, activity: &Activity) -> Markup {
     }
 }
 
-fn following(search: &Search) -> Markup {
+fn following(search: &Search) -> Html {
     let progress = &search.progress;
     let newest = [("name", &*search.topic), ("filter", &*search.filter)];
     html! {
@@ -181,7 +181,7 @@ fn following(search: &Search) -> Markup {
     }
 }
 
-fn nothing(search: &Search) -> Markup {
+fn nothing(search: &Search) -> Html {
     let cx = &search.cx;
     let server = cx.address_of(cx.config().node_id).unwrap_or_default();
     let command = format!("sordini produce --bootstrap-server {server} --topic {}", search.topic);
@@ -198,7 +198,7 @@ fn nothing(search: &Search) -> Markup {
 }
 
 /// The words that narrow "all records" down, with a space before them.
-fn scope(search: &Search) -> Markup {
+fn scope(search: &Search) -> Html {
     let partition = search.cx.params.get("partition");
     html! {
         @if !partition.is_empty() { " in partition " (partition) }

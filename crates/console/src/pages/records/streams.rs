@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response, Sse, sse::Event},
 };
 use futures_util::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     HITS_MAX,
@@ -94,10 +94,11 @@ impl Stream {
             let rows = html! { @for hit in &hits { (view::row(&self.search, hit, is_only)) } };
             events.push(event(name, rows));
         }
+        let shown = status.clone().into_string();
         if !goes_on {
             events.push(event("end", status));
-        } else if status.0 != self.last_status {
-            self.last_status.clone_from(&status.0);
+        } else if shown != self.last_status {
+            self.last_status = shown;
             events.push(event("status", status));
         }
         // The first event has the id, so that a browser that reconnects gets no hit twice.
@@ -139,6 +140,6 @@ impl Stream {
     }
 }
 
-fn event(name: &str, markup: Markup) -> Event {
+fn event(name: &str, markup: Html) -> Event {
     Event::default().event(name).data(ui::fragment(markup))
 }

@@ -1,6 +1,6 @@
 //! A record as HTML.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use registry::json::Json;
 
 use super::search::Search;
@@ -17,7 +17,7 @@ const SUMMARY_SIZE_MAX: usize = 300;
 /// Deep nesting makes indented JSON a hundred times larger.
 const INDENTED_SIZE_MAX: usize = 4 * PREVIEW_SIZE_MAX;
 
-pub(super) fn heading() -> Markup {
+pub(super) fn heading() -> Html {
     html! {
         .record-line.record-heading aria-hidden="true" {
             span { "Timestamp" } span.number { "Partition" } span.number { "Offset" } span { "Key" } span { "Value" }
@@ -26,7 +26,7 @@ pub(super) fn heading() -> Markup {
 }
 
 /// One line, which opens to the whole record.
-pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Markup {
+pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Html {
     let mut decoders =
         Vec::from(["key_as", "value_as"].map(|name| (name, search.cx.params.get(name))));
     decoders.retain(|(_, decoder)| !decoder.is_empty());
@@ -49,7 +49,7 @@ pub(super) fn row(search: &Search, hit: &Hit, is_open: bool) -> Markup {
 }
 
 /// The key, the value and the headers.
-pub(super) fn contents(topic: &str, hit: &Hit) -> Markup {
+pub(super) fn contents(topic: &str, hit: &Hit) -> Html {
     let download = |part: &str| url("/record/download", topic, hit, &[("part", part)]);
     html! {
         (part("Key", hit.key.as_ref(), &download("key")))
@@ -86,7 +86,7 @@ pub(super) fn url(path: &str, topic: &str, hit: &Hit, more: &[(&str, &str)]) -> 
     ui::url(path, &[&place[..], more].concat())
 }
 
-fn part(label: &str, data: Option<&Data>, download: &str) -> Markup {
+fn part(label: &str, data: Option<&Data>, download: &str) -> Html {
     let Some(data) = data else {
         return html! { h3 { (label) " " span.muted { "null" } } };
     };
@@ -112,7 +112,7 @@ fn indented(data: &Data) -> Option<String> {
     Some(indented).filter(|it| it.len() <= INDENTED_SIZE_MAX)
 }
 
-fn summary(data: Option<&Data>) -> Markup {
+fn summary(data: Option<&Data>) -> Html {
     let Some(data) = data else {
         return html! { span.muted { "null" } };
     };
@@ -132,7 +132,7 @@ fn in_line(data: &Data, text: &str) -> String {
     }
 }
 
-fn mark(hit: &Hit) -> Markup {
+fn mark(hit: &Hit) -> Html {
     let has_failed = (hit.key.iter().chain(&hit.value)).any(|it| it.failure.is_some());
     html! {
         @if hit.transaction == Some(Outcome::Aborted) { (ui::badge(Level::Critical, "aborted")) " " }

@@ -1,6 +1,6 @@
 //! The difference between two texts, by lines (pure).
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The most pairs of lines that are compared. Beyond, all lines between the first and the last change count as changed.
 const PAIRS_MAX: usize = 1 << 20;
@@ -15,7 +15,7 @@ enum Change {
     Added,
 }
 
-pub(crate) fn render(old: &str, new: &str) -> Markup {
+pub(crate) fn render(old: &str, new: &str) -> Html {
     let lines = compare(old, new);
     let is_shown = |at: usize| {
         let near = &lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)];

@@ -4,7 +4,7 @@ use std::{cell::LazyCell, collections::BTreeMap};
 
 use cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
 use config::{Config, TopicSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     pages::words::{counted, finding, naming},
@@ -82,7 +82,7 @@ impl State {
         }
     }
 
-    pub(crate) fn badge(self) -> Markup {
+    pub(crate) fn badge(self) -> Html {
         let label = match self {
             Self::Healthy => "in sync",
             Self::UnderReplicated => "under-replicated",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::mirrors::{
     Call, MirrorDescription, MirrorSummary, PartitionDescription, PartitionMark, PartitionState,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use network::clock;
 
 use super::command;
@@ -83,7 +83,7 @@ fn total_lag(mirror: &MirrorDescription) -> Option<i64> {
     copied.map(|it| it.lag).reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
-fn table(cx: &Cx, mirror: &MirrorDescription) -> Markup {
+fn table(cx: &Cx, mirror: &MirrorDescription) -> Html {
     let start = format!("--start --mirror {} --topics '.*'", mirror.name);
     let start = command(cx, "cluster-mirrors", &start);
     Table::new(cx, "", Vec::from_iter(&mirror.partitions))
@@ -102,7 +102,7 @@ fn table(cx: &Cx, mirror: &MirrorDescription) -> Markup {
         .render()
 }
 
-fn state(partition: &PartitionDescription) -> Markup {
+fn state(partition: &PartitionDescription) -> Html {
     let of_state = match (partition.state, &partition.error) {
         (PartitionState::Stopped, _) => Level::Info,
         (PartitionState::Mirroring, None) => Level::Good,

@@ -3,7 +3,7 @@
 use client::refused;
 use controller::decisions::recovery::description::{self, Description, Replica};
 use kafka_protocol::messages::ElectLeadersRequest;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     context::Cx,
@@ -51,7 +51,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .body(table))
 }
 
-fn replica(replica: &Replica) -> Markup {
+fn replica(replica: &Replica) -> Html {
     let log = replica.log.map(|log| {
         html! { "ends at " (fmt::count(log.end_offset)) ", and would give up " (fmt::count(log.given_up)) }
     });

@@ -1,7 +1,7 @@
 //! A topic at a glance: its findings, its traffic and its policy.
 
 use config::TopicSettings;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     checks::Checks,
@@ -98,7 +98,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(cx: &Cx, topic: &str, config: &TopicSettings) -> Markup {
+fn policy(cx: &Cx, topic: &str, config: &TopicSettings) -> Html {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use cluster::PartitionInfo;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     frame,
@@ -82,7 +82,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(add).missing(&logs.missing).live().body(table))
 }
 
-fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Markup {
+fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Html {
     let info = row.info;
     let index = row.index.to_string();
     let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();

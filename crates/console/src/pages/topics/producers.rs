@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster::Topic;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use security::acl::{Operation, ResourceType};
 
 use super::frame;
@@ -103,7 +103,7 @@ async fn describe(cx: &Cx, topic: &Topic, first: i32) -> BrokerReports<Vec<Produ
     gathered
 }
 
-fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
+fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Html {
     // Open transactions come first.
     rows.sort_by_key(|(_, it)| {
         (it.current_txn_start_offset < 0, std::cmp::Reverse(it.last_timestamp))
@@ -133,7 +133,7 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
         .render()
 }
 
-fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Markup {
+fn clients(cx: &Cx, topic: &str, writers: &BrokerReports<ConnectionReport>) -> Html {
     let mut rows = Vec::new();
     for (node, report) in &writers.reports {
         for connection in &report.connections {

@@ -1,6 +1,6 @@
 //! A tiered topic: the local and remote ranges of its partitions, and the remote segments of one of them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{frame, leaders_logs};
 use crate::{
@@ -47,7 +47,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 /// A row is a log, its tiered part and its leader.
-fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Markup {
+fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Html {
     Table::new(cx, "", rows)
         .column("Partition", |(log, ..)| {
             let index = log.index.to_string();
@@ -67,7 +67,7 @@ fn ranges(cx: &Cx, topic: &str, rows: Vec<(&Log, TieringStatus, i32)>) -> Markup
         .render()
 }
 
-fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSegment>) -> Markup {
+fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSegment>) -> Html {
     let last = segments.get(SEGMENTS_MAX - 1);
     let next = last.map(|it| it.end_offset.saturating_add(1).to_string());
     let table = Table::new(cx, "segments", segments)
@@ -91,6 +91,6 @@ fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSeg
 }
 
 /// The first and the last offset before `end`.
-fn range(start: i64, end: i64) -> Markup {
+fn range(start: i64, end: i64) -> Html {
     known((start < end).then(|| format!("{} to {}", fmt::count(start), fmt::count(end - 1))))
 }

@@ -35,8 +35,6 @@ use crate::{
     wait::{LOOK_INTERVAL_MS, Wait},
 };
 
-const LOG: &str = "sordini_replication::controller::voters::campaign";
-
 /// The timeout of a new connection to the leader, with its first request, and the pause before the next attempt.
 const RECONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
@@ -93,7 +91,7 @@ impl Campaign {
             if node.set_leader(leader, term)
                 && let Some(id) = leader
             {
-                info!(target: LOG, epoch = term, "node {id} is the active controller");
+                info!(epoch = term, "node {id} is the active controller");
             }
             leaders.borrow_and_update();
             if leader.is_none() && !election.is_elected(&self.member) && is_voter {
@@ -138,7 +136,7 @@ impl Campaign {
         self.election.state().note_leader_lost(term);
         // The leader sends nothing to a node that was removed.
         if let Some(address) = self.election.membership.address_of(leader).filter(|_| is_voter) {
-            warn!(target: LOG, leader, epoch = term, "the active controller, at {address}, {why}");
+            warn!(leader, epoch = term, "the active controller, at {address}, {why}");
         }
     }
 

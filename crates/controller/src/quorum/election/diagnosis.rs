@@ -14,8 +14,6 @@ use crate::quorum::{
     types::NodeId,
 };
 
-const LOG: &str = "sordini_replication::controller::voters::waiting";
-
 /// How long there may be no leader before the first warning, and the time between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -35,7 +33,7 @@ pub(crate) async fn run(election: &Election, observer: &Observer, member: &Membe
                 let others = statuses(election).await;
                 let own = election.status(member, None).await;
                 if let Some(why) = obstacle(election.node.id, own, others) {
-                    warn!(target: LOG, "there is no active controller: {why}. {RECOVERY_ADVICE}");
+                    warn!("there is no active controller: {why}. {RECOVERY_ADVICE}");
                 }
             }
         }

@@ -24,8 +24,6 @@ use crate::quorum::{
     types::{NodeId, Vote},
 };
 
-const LOG: &str = "sordini_replication::controller::voters::heartbeats";
-
 /// How often a voter that runs Apache Kafka is told who leads.
 const KAFKA_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -56,7 +54,6 @@ impl Heartbeats {
             let is_stalled = self.election.is_disk_stalled(&self.member);
             if is_stalled && !was_stalled {
                 error!(
-                    target: LOG,
                     waited_ms = self.member.log.sync_wait().as_millis(),
                     "the disk of the metadata log does not respond: this controller stops its heartbeats, so that another one is elected"
                 );

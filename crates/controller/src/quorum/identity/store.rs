@@ -29,8 +29,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::quorum::voters::credentials";
-
 pub(crate) struct IdentityStore {
     node: Arc<LocalNode>,
     peers: Arc<Peers>,
@@ -243,7 +241,6 @@ impl IdentityStore {
         *lock(&self.current) = Arc::new(known);
         if let Some(successor) = successor.filter(|_| !was_replaced) {
             warn!(
-                target: LOG,
                 "this metadata of node {id} has been replaced by a newer one, in the directory {}: this controller is only an observer. \
                  To give it a vote again, start it on that disk. If that disk is lost and the other voters have a leader, stop this \
                  node, move its folder __cluster_metadata-0 out of the log directory and keep it, and start the node again. In a \

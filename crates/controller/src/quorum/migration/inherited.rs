@@ -26,8 +26,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::quorum::inherited";
-
 pub(crate) struct InheritedQuorum {
     node_id: NodeId,
     cluster_id: Arc<str>,
@@ -158,11 +156,7 @@ impl InheritedQuorum {
         snapshot_file.finalize(self.log.disk(), self.log.dir())?;
         self.log.reset_to_newer_snapshot()?;
         own.position = offered;
-        info!(
-            target: LOG,
-            epoch = term,
-            "this controller has the metadata of node {leader}, which takes over"
-        );
+        info!(epoch = term, "this controller has the metadata of node {leader}, which takes over");
         Ok(true)
     }
 
@@ -228,7 +222,7 @@ impl InheritedQuorum {
         let dir = self.log.dir();
         let image = self.log.load(&self.cluster_id)?;
         let path = SnapshotFile::write_copy(disk, dir, &image)?;
-        info!(target: LOG, path = %path.display(), "a copy of the metadata that Apache Kafka has left here is kept");
+        info!(path = %path.display(), "a copy of the metadata that Apache Kafka has left here is kept");
         Ok(())
     }
 

@@ -24,8 +24,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::quorum::voters::kafka";
-
 /// A candidate of Apache Kafka 3.9 goes on raising its epoch while the next leader is elected here.
 const EPOCH_MARGIN: u64 = 10;
 
@@ -53,12 +51,12 @@ impl<'a> KafkaVoter<'a> {
         let id = self.id;
         match self.begin_quorum_epoch(term).await {
             Ok(theirs) if term < theirs && validation::is_plausible_term(term, theirs) => {
-                warn!(target: LOG, "the controller {id} is in epoch {theirs}: electing a leader above it");
+                warn!("the controller {id} is in epoch {theirs}: electing a leader above it");
                 return Some(theirs + EPOCH_MARGIN);
             }
             Ok(_) => (),
             Err(err) => {
-                debug!(target: LOG, %err, "cannot send BeginQuorumEpoch to the controller {id}")
+                debug!(%err, "cannot send BeginQuorumEpoch to the controller {id}")
             }
         }
         None

@@ -13,7 +13,6 @@ use protocol::batch::Batch;
 use storage::{directory::Directory, disk::Disk, properties::NodeIdentity};
 
 use super::quorum_state::{self, QuorumState};
-pub use crate::released::quorum_migration_revert::*;
 use crate::{
     error::Error,
     metadata::{
@@ -90,7 +89,7 @@ fn revert_in(
     identity: &NodeIdentity,
     newest_metadata_version: i16,
 ) -> Result<RevertOutcome, Error> {
-    let log = open_log(directory, disk.clone(), &storage::config::Config::default(), HISTORY)?;
+    let log = open_log(directory, disk.clone(), &storage::config::LogSettings::default(), HISTORY)?;
     let marker = directory.path().join(LOG_NAME).join(REVERTING);
     let mut reverted = RevertOutcome::Unchanged;
     if let Some((journal, _)) = RaftLog::open(disk.clone(), log.dir())? {

@@ -41,8 +41,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::quorum::takeover";
-
 /// How far sordini's first epoch is above Apache Kafka's. An isolated voter of Apache Kafka may raise its epoch every second, and ignores
 /// leaders of lower epochs.
 const EPOCH_GAP: u64 = 1000;
@@ -129,7 +127,7 @@ pub(crate) async fn run(
         };
         if let Some(journal) = journal {
             voters.identities.renew_after(term).await?;
-            info!(target: LOG, "sordini has taken over the quorum, and this controller is one of its voters");
+            info!("sordini has taken over the quorum, and this controller is one of its voters");
             return Ok(journal);
         }
         if voters.observer.watch_leader().borrow().is_some() {
@@ -211,7 +209,6 @@ async fn campaign(
         return Ok(None);
     }
     info!(
-        target: LOG,
         epoch = term,
         end_offset = position.end_offset,
         "sordini runs a majority of the voters, and this one has the newest log: taking over"
@@ -227,11 +224,7 @@ async fn campaign(
     else {
         return Ok(None);
     };
-    info!(
-        target: LOG,
-        epoch = term,
-        "this controller is elected, and sends its metadata to the others"
-    );
+    info!(epoch = term, "this controller is elected, and sends its metadata to the others");
     let snapshot = Snapshot {
         meta: SnapshotMeta {
             last_log_id: base.applied,
@@ -307,7 +300,6 @@ fn warn_of_no_leader(
             format!("Start sordini on the voters {absent:?}, which may have them")
         };
         warn!(
-            target: LOG,
             "there is no active controller, and no take-over: this node has seen the metadata committed up to offset {} in epoch {}, \
              and the newest log of the voters that run sordini ends at offset {} in epoch {}. The records in between are missing, as after \
              a restore from a backup. {advice}. If no disk has them any more, see `sordini metadata recover` in docs/recovery.md",
@@ -328,7 +320,6 @@ fn warn_of_no_leader(
     };
     let others: Vec<String> = voters.membership.others().into_iter().map(describe).collect();
     warn!(
-        target: LOG,
         "there is no active controller, and one program must run a majority of the voters {:?} to elect one: {}. Start the missing voters",
         voters.membership.voter_set().ids(),
         others.join(", ")

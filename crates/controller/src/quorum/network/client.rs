@@ -19,8 +19,6 @@ use crate::quorum::{
     types::{NodeId, Position, TypeConfig, Vote},
 };
 
-const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
-
 pub(crate) struct Client {
     pub(crate) node: Arc<LocalNode>,
     pub(crate) peers: Arc<Peers>,
@@ -143,9 +141,9 @@ impl Client {
         };
         if peer.note_reachability(outcome) {
             match &response {
-                Ok(_) => info!(target: LOG, "the controller {id} responds again"),
+                Ok(_) => info!("the controller {id} responds again"),
                 Err(err) => {
-                    warn!(target: LOG, %err, address = peer.address, "the controller {id} does not respond")
+                    warn!(%err, address = peer.address, "the controller {id} does not respond")
                 }
             }
         }
@@ -184,7 +182,7 @@ impl Client {
             && self.node.is_new_warning(why)
         {
             let address = self.membership.address_of(id).unwrap_or_default();
-            warn!(target: LOG, "the controller {id} at {address} refuses the requests of this one: {why}");
+            warn!("the controller {id} at {address} refuses the requests of this one: {why}");
         }
         Ok(response)
     }

@@ -26,8 +26,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::quorum::voters::kafka";
-
 /// Idle connections that are kept to each node.
 const IDLE_MAX: usize = 4;
 
@@ -267,7 +265,7 @@ impl RemoteNode {
         let connected = self.connect_as_kafka(timeout).await;
         if (connected.as_ref()).is_ok_and(|it| Program::of(it.versions()) == Program::Kafka) {
             if !matches!(before, Some((Software::Kafka, _))) {
-                info!(target: LOG, "the controller at {} runs Apache Kafka", self.address);
+                info!("the controller at {} runs Apache Kafka", self.address);
             }
             self.set_program(Some(Software::Kafka));
             return Err(is_kafka());

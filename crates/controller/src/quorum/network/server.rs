@@ -27,8 +27,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
-
 pub(crate) struct Server {
     pub(crate) node: Arc<LocalNode>,
     pub(crate) peers: Arc<Peers>,
@@ -166,7 +164,7 @@ impl Server {
             _ => false,
         };
         if is_logged && self.node.is_new_warning(why) {
-            warn!(target: LOG, "refused a request of the controller {}: {why}", header.sender);
+            warn!("refused a request of the controller {}: {why}", header.sender);
         }
     }
 

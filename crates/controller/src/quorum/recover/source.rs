@@ -27,7 +27,6 @@ use crate::{
 
 /// The metadata that was read from one path.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Source {
     pub path: PathBuf,
     /// Everything that could be read, committed or not.

@@ -23,8 +23,6 @@ use crate::{
     },
 };
 
-const LOG: &str = "sordini::coordinator::group::classic::leave";
-
 impl GroupCoordinator {
     pub(in crate::group) fn leave(
         &mut self,
@@ -105,7 +103,6 @@ impl ClassicGroup {
         let reason = cut(member.reason.as_deref().unwrap_or("not provided"));
         let client_id = self.client_id(&member_id);
         info!(
-            target: LOG,
             group_id = ?turn.group_id, ?member_id, client_id, reason, "a member leaves"
         );
         let culprit = self.culprit(&member_id);

@@ -21,8 +21,6 @@ use crate::group::{
     request::Response,
 };
 
-const LOG: &str = "sordini::coordinator::group::classic::rebalance";
-
 /// The minimum wait for static members when none has rejoined (ms). A client may set its timeout to 0, and a timer that
 /// is always due again at once would keep the broker from all other work.
 const WAIT_AGAIN_MIN_MS: i32 = 1000;
@@ -65,7 +63,7 @@ impl ClassicGroup {
         let group_id = &turn.group_id;
         let state = self.state;
         let generation = self.generation;
-        info!(target: LOG, ?group_id, %state, generation, reason, "preparing to rebalance");
+        info!(?group_id, %state, generation, reason, "preparing to rebalance");
         turn.effects.tasks.push(Task::Report(Rebalance {
             group_id: Arc::clone(group_id),
             member,
@@ -134,7 +132,6 @@ impl ClassicGroup {
         for member_id in late {
             let client_id = self.client_id(&member_id);
             info!(
-                target: LOG,
                 group_id = ?turn.group_id, ?member_id, client_id, "a member did not join in time"
             );
             self.remove(turn, &member_id);
@@ -156,7 +153,7 @@ impl ClassicGroup {
         let group_id = &turn.group_id;
         let generation = self.generation;
         let member_count = self.members.len();
-        info!(target: LOG, ?group_id, generation, member_count, "a generation begins");
+        info!(?group_id, generation, member_count, "a generation begins");
         if self.members.is_empty() {
             self.enter(State::Empty, turn.now);
             let record = self.record(group_id, |_, member| member.assignment.clone());
@@ -251,7 +248,6 @@ impl ClassicGroup {
         for member_id in late {
             let client_id = self.client_id(&member_id);
             info!(
-                target: LOG,
                 group_id = ?turn.group_id, ?member_id, client_id, "a member did not sync in time"
             );
             self.remove(turn, &member_id);
@@ -270,7 +266,6 @@ impl ClassicGroup {
         }
         let client_id = self.client_id(member_id);
         info!(
-            target: LOG,
             group_id = ?turn.group_id, ?member_id, client_id, "a member's session has timed out"
         );
         let culprit = self.culprit(member_id);

@@ -20,8 +20,6 @@ use crate::{
     group::{Effects, Group, GroupCoordinator, Task, request::Response},
 };
 
-const LOG: &str = "sordini::coordinator::group::consumer::resolution";
-
 /// Expressions are resolved again when topics have changed, at most this often, and in any case after so long (ms).
 const REFRESH_MIN_MS: i64 = 10_000;
 const REFRESH_MAX_MS: i64 = 600_000;
@@ -168,7 +166,6 @@ impl GroupCoordinator {
                 group.looked.regexes_at_once = 1;
                 if let Some((pattern, topic_count)) = &alone {
                     warn!(
-                        target: LOG,
                         ?group_id,
                         ?pattern,
                         topic_count,

@@ -20,7 +20,6 @@ const RECORD_BYTES: usize = 80;
 /// The size at which a batch takes no further record.
 const BATCH_BYTES: usize = 256 << 10;
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct MirroredOffset<'a> {
     pub group_id: &'a str,
@@ -31,7 +30,6 @@ pub struct MirroredOffset<'a> {
     pub kind: MirroredOffsetKind,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirroredOffsetKind {
@@ -46,7 +44,6 @@ pub enum MirroredOffsetKind {
 }
 
 /// A group's offset in this cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct LocalOffset<'a> {
     pub offset: i64,
@@ -71,7 +68,6 @@ impl MirroredOffset<'_> {
     }
 }
 
-#[doc(hidden)]
 impl GroupCoordinator {
     /// Commits one batch, and leaves in `offsets` those that it has no room for.
     pub fn commit_mirrored(

@@ -8,17 +8,13 @@ use std::ops::Range;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::Batch, error::ErrorCode};
-use storage::{
-    directory::space::WritePurpose,
-    error::{Error as StorageError, ErrorClass},
-};
+use storage::{directory::space::WritePurpose, error::Error as StorageError};
 
 use super::follower::{
     self, EpochEnd, FetchPosition, FollowerSession, OutOfRangeAction, PartitionKey,
     PartitionRequest,
 };
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
-pub use crate::released::answer::*; // A released name.
 
 /// The leader's response for one partition.
 #[derive(Debug)]
@@ -71,7 +67,7 @@ impl FetchError {
 
     /// Whether this broker's disk has no room for the records.
     pub(super) fn is_no_room(&self) -> bool {
-        matches!(self, Self::Here(local_error) if local_error.kind() == ErrorClass::NoRoom)
+        matches!(self, Self::Here(local_error) if local_error.is_no_room())
     }
 }
 
@@ -141,7 +137,8 @@ impl PartitionResponse {
                 {
                     // The leader's log start offset is still applied, because it may free space.
                     partition.append_fetched(request, &[], leader, now)?;
-                    let no_room = StorageError::no_room(location.directory.path());
+                    let no_room =
+                        StorageError::NoRoom { dir: location.directory.path().to_owned() };
                     return Err(FetchError::Here(no_room.into()));
                 }
                 partition.append_fetched(request, &batches, leader, now)
