@@ -30,8 +30,17 @@ use std::{
 use cluster::ClusterImage;
 use controller::active::Controller;
 use coordinator::group::GroupCoordinator;
+use coordinators::{runtime::Runtime, share::Shares, transactions::Transactions};
+use disks::Disks;
+use host::{
+    Host,
+    metrics::Metrics,
+    process::{lock, log_throttle::LogThrottle},
+    request::{Context, quotas::Quotas},
+};
 use network::{clock, oauth::jwks};
 use replication::replica::throttle::Throttle;
+use tiering::Tiering;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::parts::BrokerParts;
@@ -46,25 +55,13 @@ use self::{
     probes::Probes,
     refusals::RefusalLog,
 };
-use crate::{
-    host::Host,
-    metrics::Metrics,
-    process::{lock, log_throttle::LogThrottle},
-    request::{Context, quotas::Quotas},
-    services::{
-        Services,
-        coordinators::{runtime::Runtime, transactions::Transactions},
-        disks::Disks,
-        share::Shares,
-        tiering::Tiering,
-    },
-};
+use crate::services::Services;
 
 /// The reason that the readiness check gives while the node stops.
 pub(crate) const STOPPING: &str = "the node is shutting down";
 
 /// The state that request handlers share. It dereferences to its [`Host`].
-pub struct Broker {
+pub(crate) struct Broker {
     pub(crate) host: Arc<Host>,
     pub(crate) services: Arc<Services>,
     membership: Membership,
@@ -135,7 +132,7 @@ impl Broker {
         lock(&self.leader_throttle)
     }
 
-    pub fn metrics(&self) -> &Metrics {
+    pub(crate) fn metrics(&self) -> &Metrics {
         self.host.metrics()
     }
 

@@ -19,6 +19,7 @@ use std::{
 use ::console::node::Visitor;
 use axum::Router;
 use bytes::Bytes;
+use host::process::log_throttle::LogThrottle;
 use hyper::{
     Request,
     server::conn::http1,
@@ -33,8 +34,6 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
-
-use crate::{metrics::Metrics, process::log_throttle::LogThrottle};
 
 /// The addresses of Kafka clients that have connected here.
 static MISTAKES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
@@ -73,12 +72,12 @@ impl Limits {
     }
 }
 
-/// A bound address. Nothing is served before [`Endpoint::serve`].
-pub struct Endpoint(pub(crate) TcpListener);
+/// A bound address. Nothing is served before [`Endpoint::serve_routes`].
+pub(crate) struct Endpoint(pub(crate) TcpListener);
 
 /// The encryption and authentication of an [`Endpoint`]. The default has neither.
 #[derive(Debug, Default)]
-pub struct Access {
+pub(crate) struct Access {
     /// `None`: connections are not encrypted.
     pub tls: Option<Arc<tls::Server>>,
     /// The credentials that a scrape needs. Probes need none.
@@ -91,18 +90,12 @@ struct Connection {
 }
 
 impl Endpoint {
-    pub async fn bind(address: SocketAddr) -> io::Result<Endpoint> {
+    pub(crate) async fn bind(address: SocketAddr) -> io::Result<Endpoint> {
         TcpListener::bind(address).await.map(Endpoint)
     }
 
-    pub fn address(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
-    }
-
-    /// Serves scrapes until it is dropped. There is no node behind it, so it is always ready.
-    pub async fn serve(self, metrics: Arc<Metrics>, access: Access) {
-        let routes = monitoring::routes(metrics, access.readers, |_| async { Ok(()) });
-        self.serve_routes(routes, access.tls, Limits::MONITORING).await;
     }
 
     /// Serves `routes` until it is dropped. They authenticate their requests themselves.

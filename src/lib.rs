@@ -27,49 +27,24 @@
 
 mod api;
 mod broker;
-pub mod cli;
-mod controller;
-mod host;
 mod http;
 mod node;
-mod process;
-mod request;
 mod server;
 mod services;
-pub mod version;
 
-/// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
-pub mod metrics {
-    pub use crate::{
-        http::{Access, Endpoint},
-        internal::metrics::*,
-    };
+pub use config::Config;
+pub use host::Failure;
+
+pub use self::node::{Running, StartError, start, start_on};
+
+/// The log of the process.
+pub mod logging {
+    pub use host::process::logging::init;
 }
 
-/// Loads `src/metrics.rs` under another path. It must not import `http`, which the public `metrics` includes.
-#[path = "."]
-mod internal {
-    pub(crate) mod metrics;
-}
-
-pub use self::process::{paths, systemd};
-pub use self::{
-    config::Config,
-    host::Failure,
-    node::{Running, StartError, start, start_on},
-    process::{descriptors, logging, memory, resident, workers},
-};
-
-/// The configuration of a node. [`Config::single_node`] and [`Config::load`] make one.
-pub mod config {
-    pub use ::config::{
-        Compression, Config, ConfigRefusal, ConsoleConfig, ConsumerGroupConfig, DelegationTokens,
-        Entry, Error, FirstTopic, Groups, HttpListener, IgnoredValue, Key, Kind, Layer, Listener,
-        MigrationPolicy, Offer, OffsetReset, Origin, Problem, Protocol, QuotaWindows,
-        RegistryConfig, ReplicaFetchConfig, Sasl, ShareGroupConfig, ShareGroups, Sockets, Source,
-        Sources, StreamsGroupConfig, StreamsGroups, Synonym, Transactions, Update, Users, Value,
-        Voter, is_throttled, java_property,
-    };
+/// The open files of the process.
+pub mod descriptors {
+    pub use host::process::descriptors::raise_limit;
 }
 
 #[cfg(feature = "jemalloc")]
@@ -80,4 +55,4 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// pages that an idle broker would rather give back.
 #[cfg(feature = "jemalloc")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-pub static MALLOC_CONF: &[u8; 47] = b"narenas:2,dirty_decay_ms:5000,tcache_max:16384\0";
+static MALLOC_CONF: &[u8; 47] = b"narenas:2,dirty_decay_ms:5000,tcache_max:16384\0";

@@ -3,14 +3,20 @@
 use std::{mem, path::PathBuf, process::ExitCode, ptr, time::Duration};
 
 use controller::error::Error;
-use nix::libc;
-use sordini::{
-    Config, Failure, StartError,
-    cli::{self, Exit},
-    descriptors, logging, memory, paths, resident, systemd, version, workers,
+use host::process::{
+    descriptors, logging, memory, paths, resident, systemd, version::Build, workers,
 };
+use nix::libc;
+use sordini::{Config, Failure, StartError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tools::cli::{self, Exit};
 use tracing::{error, info, warn};
+
+/// `scripts/with-version` tells the compiler which build this is.
+const BUILD: Build = match (option_env!("SORDINI_VERSION"), option_env!("SORDINI_COMMIT")) {
+    (Some(version), Some(commit)) => Build { version, commit },
+    _ => Build::UNKNOWN,
+};
 
 /// The time for which the process waits for leftover blocking tasks before it exits.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -19,13 +25,14 @@ fn main() -> ExitCode {
     #[cfg(feature = "gssapi")]
     name_kerberos_settings();
     memory::follow_limit();
-    cli::run(start)
+    BUILD.install();
+    cli::run(BUILD.to_string().leak(), start)
 }
 
 /// Java is told by an option where `krb5.conf` is, and the system's Kerberos library by the environment.
 #[cfg(feature = "gssapi")]
 fn name_kerberos_settings() {
-    if let Some(path) = sordini::config::java_property("java.security.krb5.conf") {
+    if let Some(path) = config::java_property("java.security.krb5.conf") {
         // SAFETY: there is no other thread yet that could read the environment.
         unsafe { std::env::set_var("KRB5_CONFIG", path) };
     }
@@ -35,7 +42,7 @@ fn start(config: Config) -> Exit {
     #[cfg(target_env = "gnu")]
     save_address_space();
     logging::init();
-    info!("sordini {}", version::text());
+    info!("sordini {BUILD}");
     for warning in config.warnings() {
         warn!("{warning}");
     }

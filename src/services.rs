@@ -1,37 +1,30 @@
-//! The features of a broker that have state and tasks of their own.
+//! The services of a broker, wired together. Each is a crate in `services/`.
 //!
 //! A service takes a [`Host`] and the services that it needs, and never the broker. It calls other nodes by the host's router, and
 //! reads an internal topic by its replay.
 
-pub(crate) mod activity;
-pub(crate) mod coordinators;
-pub(crate) mod disks;
-pub(crate) mod mirrors;
-pub(crate) mod registry;
-mod scrub;
-pub(crate) mod share;
-pub(crate) mod telemetry;
-pub(crate) mod tiering;
-pub(crate) mod undelete;
+#[cfg(test)]
+mod tests;
 
 use std::sync::{Arc, Mutex};
 
+use ::coordinators::{
+    regex_resolver::RegexResolver, runtime::Runtime, share::Shares, transactions::Transactions,
+};
+use activity::{
+    events::Events,
+    history::History,
+    last_states::{LastStates, Sources},
+    telemetry::Telemetry,
+};
 use console::slots::Slots;
 use coordinator::group::{GroupCoordinator, stats::Stats};
-
-use self::{
-    activity::{events::Events, history::History, last_states::LastStates},
-    coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
-    disks::Disks,
-    mirrors::Mirrors,
-    registry::Registry,
-    scrub::Scrub,
-    share::Shares,
-    telemetry::Telemetry,
-    tiering::{RemoteStorage, Tiering},
-    undelete::Undelete,
-};
-use crate::{host::Host, process::lock};
+use disks::{Disks, scrub::Scrub};
+use host::{Host, process::lock};
+use mirrors::Mirrors;
+use schemas::Registry;
+use tiering::{RemoteStorage, Tiering};
+use undelete::Undelete;
 
 /// The console's searches that may run at a time. The other CPUs are for producers and consumers.
 const SCANS_MAX: usize = 2;
@@ -54,7 +47,7 @@ pub(crate) struct Services {
     pub(crate) registry: Registry,
     pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
-    pub(crate) history: History,
+    pub(crate) history: Arc<History>,
     pub(crate) last_states: LastStates,
     pub(crate) scans: Slots,
     pub(crate) health_checks: Slots,
@@ -64,12 +57,16 @@ pub(crate) struct Services {
 impl Services {
     /// Builds each service after those that it needs.
     pub(crate) fn new(host: &Arc<Host>, remote_storage: Option<RemoteStorage>) -> Self {
-        let events = Arc::default();
+        let events = Arc::<Events>::default();
         let group_stats = Arc::default();
         let regex_resolver = RegexResolver::new(host.fixed_config().groups.background_threads);
         let tiering = remote_storage.map(|it| Tiering::new(host, it));
         let shares = Arc::new(Shares::new(host, tiering.clone()));
-        let groups = coordinators::groups(host, &group_stats, &regex_resolver, &shares, &events);
+        let report = {
+            let events = Arc::clone(&events);
+            move |rebalance| events.record_rebalance(rebalance)
+        };
+        let groups = coordinators::groups(host, &group_stats, &regex_resolver, &shares, report);
         Self {
             host: Arc::clone(host),
             transactions: Transactions::new(host, &groups),
@@ -85,12 +82,16 @@ impl Services {
             registry: Registry::new(host),
             telemetry: Telemetry::new(),
             events,
-            history: History::default(),
+            history: Arc::default(),
             last_states: LastStates::default(),
             scans: Slots::new(SCANS_MAX),
             health_checks: Slots::new(HEALTH_CHECKS_MAX),
             following: Mutex::default(),
         }
+    }
+
+    pub(crate) fn state_sources(&self) -> Sources<'_> {
+        Sources { host: &self.host, events: &self.events, history: &self.history }
     }
 
     /// Loads and drops the coordinators' partitions, by the newest image that the partitions have applied.

@@ -203,7 +203,7 @@ fn every_flag_is_taken() {
 
 #[test]
 fn every_metric_has_its_name() {
-    let names: BTreeSet<&str> = sordini::metrics::list::ALL.iter().map(|it| it.name).collect();
+    let names: BTreeSet<&str> = host::metrics::list::ALL.iter().map(|it| it.name).collect();
     for name in lines("metrics.txt") {
         assert!(names.contains(&*name), "{name}");
     }

@@ -484,7 +484,7 @@ fn no_test_sleeps_and_no_code_is_left_for_later() {
 
 #[test]
 fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
-    let known: Vec<&str> = sordini::metrics::list::ALL.iter().map(|metric| metric.name).collect();
+    let known: Vec<&str> = host::metrics::list::ALL.iter().map(|metric| metric.name).collect();
     let dashboard = read(&root().join("grafana/dashboards/sordini.json"));
     let queries = dashboard + &alerts::rules();
     let words = queries.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');

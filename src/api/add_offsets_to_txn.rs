@@ -10,14 +10,12 @@ use std::{
 };
 
 use coordinator::{Producer, transaction::request::Request};
+use host::request::{Context, audit};
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, audit},
-};
+use crate::broker::Broker;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;

@@ -23,6 +23,7 @@ use coordinator::{
         state::{BUMPING, Partitions},
     },
 };
+use host::request::Context;
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, TransactionalId,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
@@ -33,7 +34,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version in which leaders send many transactions in one request.
 const BATCHES: i16 = 4;

@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use controller::active::NewVoter;
+use host::{
+    CONTROLLER_TIMEOUT,
+    controller::ActiveController,
+    request::{Context, Error},
+};
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use security::acl::Operation;
 
 use super::common::kraft;
-use crate::{
-    broker::Broker,
-    controller::ActiveController,
-    host::CONTROLLER_TIMEOUT,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The longest wait for the new voter. The response says why it has timed out, so it must come before a forwarding broker gives up.
 const TIMEOUT_MAX: Duration = CONTROLLER_TIMEOUT.saturating_sub(Duration::from_secs(5));

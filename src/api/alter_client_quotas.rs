@@ -5,6 +5,7 @@
 //! Versions: v1 flexible.
 
 use controller::decisions::quotas::Alteration;
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
     alter_client_quotas_request::EntryData as RequestEntry,
@@ -13,10 +14,7 @@ use kafka_protocol::messages::{
 use security::acl::Operation;
 
 use super::common::config_resource::TAKING_EFFECT_MAX_MS;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -5,6 +5,7 @@
 //!
 //! A resource that occurs twice is refused twice. (Apache Kafka never responds to such a request.)
 
+use host::request::Context;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse,
     alter_configs_request::{AlterConfigsResource, AlterableConfig},
@@ -12,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::common::config_resource::{self, BROKER_LOGGER, Change, Value, invalid};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -6,6 +6,7 @@
 
 use balancer::status::{Call, Status};
 use controller::{decisions::reassignments::Reassignment, error::Refusal};
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     alter_partition_reassignments_response::{
@@ -16,10 +17,7 @@ use protocol::extensions::tag;
 use security::acl::Operation;
 use tracing::info;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,6 +10,7 @@
 use std::{path, sync::Arc};
 
 use client::scrub::{Call, Progress};
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
     alter_replica_log_dirs_response::{
@@ -24,10 +25,7 @@ use storage::directory::Directory;
 use tracing::warn;
 
 use super::common::merge::merged;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -15,6 +15,8 @@ use coordinator::{
         request::{Initial, Request},
     },
 };
+use coordinators::share;
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
@@ -29,7 +31,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::share_group_heartbeat::is_served;
-use crate::{broker::Broker, request::Context, services::share};
+use crate::broker::Broker;
 
 /// An error code and its message, for a request or a part of it.
 pub(super) struct Refusal {

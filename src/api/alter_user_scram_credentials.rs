@@ -3,16 +3,14 @@
 //! The client sends salt and salted password, never the password itself.
 
 use controller::decisions::scram::{Change, NewCredential};
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     alter_user_scram_credentials_response::AlterUserScramCredentialsResult,
 };
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -16,6 +16,7 @@
 
 use bytes::Bytes;
 use config::features;
+use host::request::{Context, NodeClient};
 use kafka_protocol::{
     messages::{
         ApiVersionsResponse,
@@ -34,10 +35,7 @@ use protocol::{
     program,
 };
 
-use crate::{
-    broker::Broker,
-    request::{Context, NodeClient},
-};
+use crate::broker::Broker;
 
 /// The first version with the name and version of the client's software, and with features.
 const CLIENT_SOFTWARE: i16 = 3;

@@ -5,10 +5,10 @@
 //!
 //! Versions: v1 directory ids and the leader's address (KIP-853).
 
+use host::{controller::ActiveController, request::Context};
 use kafka_protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse};
 
 use super::common::kraft::{Leader, leader_response, metadata_partition};
-use crate::{controller::ActiveController, request::Context};
 
 pub(crate) fn handle(
     controller: &ActiveController,

@@ -5,6 +5,7 @@ pub(crate) mod response;
 
 pub(crate) mod committed_topics;
 pub(crate) mod config_resource;
+mod controller_responses;
 pub(crate) mod group_descriptions;
 pub(crate) mod guards;
 pub(crate) mod kraft;

@@ -23,12 +23,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use console::reports::{self, Query, Refusal};
+use host::request::Context;
 use network::task;
 use protocol::{between_brokers::ConsoleResponse, error::ErrorCode};
 use security::acl::access::Access;
 use serde::Serialize;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// Runs the handler that has the query `$name`. A row is a query, and its handler: `async fn($at, &Context, Q) -> Result<Q::Report, Refusal>`.
 macro_rules! table {

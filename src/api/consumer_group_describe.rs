@@ -5,6 +5,7 @@
 //! Versions: v1 which protocol a member speaks (KIP-1099).
 
 use coordinator::group::request::DescribeConsumerGroups;
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
@@ -21,7 +22,7 @@ use super::{
     },
     consumer_group_heartbeat::is_served,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

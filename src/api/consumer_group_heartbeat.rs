@@ -11,15 +11,13 @@
 use std::time::Duration;
 
 use coordinator::group::request::ConsumerHeartbeat;
+use host::request::{Context, Software};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::leave_delivery;
-use crate::{
-    broker::Broker,
-    request::{Context, Software},
-};
+use crate::broker::Broker;
 
 /// The time for which a response with an assignment is held back from librdkafka, if its subscription has just changed.
 ///

@@ -1,11 +1,10 @@
 //! ControllerRegistration (key 70), v0: a controller tells the active one its endpoints and features (KIP-919).
 
+use host::{controller::ActiveController, request::Error};
 use kafka_protocol::messages::{ControllerRegistrationRequest, ControllerRegistrationResponse};
 use protocol::records::metadata::{
     ControllerEndpoint, ControllerFeature, RegisterControllerRecord,
 };
-
-use crate::{controller::ActiveController, request::Error};
 
 pub(crate) async fn handle(
     controller: &ActiveController,

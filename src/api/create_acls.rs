@@ -5,6 +5,7 @@
 //!
 //! Versions: v2 flexible, v3 users as resources.
 
+use host::request::{Context, Error};
 use kafka_protocol::{
     messages::{
         CreateAclsRequest, CreateAclsResponse, create_acls_request::AclCreation,
@@ -14,10 +15,7 @@ use kafka_protocol::{
 };
 use security::acl::{Acl, Operation, Parts};
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

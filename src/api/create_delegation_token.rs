@@ -3,6 +3,7 @@
 //! Versions: v3 for another owner than the client itself (KIP-373).
 
 use controller::decisions::tokens::NewToken;
+use host::request::Context;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use protocol::{error::ErrorCode, records::metadata::DelegationTokenRecord};
 use security::{acl::Operation, principal::Principal};
@@ -10,7 +11,7 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::common::tokens::{self, error_code};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version that names the requester of a token.
 pub(super) const REQUESTER: i16 = 3;

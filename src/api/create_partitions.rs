@@ -6,6 +6,7 @@
 
 use config::TopicChange;
 use controller::{decisions::topics::MorePartitions, error::Refusal};
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
     create_partitions_request::CreatePartitionsTopic,
@@ -15,10 +16,7 @@ use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 
 use super::common::{merge::set_repeated_apart, mutations::MutationQuota};
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The first version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const QUOTAS: i16 = 3;

@@ -10,15 +10,19 @@
 //!
 //! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the response (KIP-525), v7 topic ids.
 
-pub(crate) mod mirror_change;
+mod mirror_change;
 pub(crate) mod mirrors;
 pub(crate) mod undelete;
 
 use std::sync::Arc;
 
 use controller::{
-    decisions::topics::{CreatedTopic, NewTopic, PARTITIONS_MAX},
+    decisions::topics::{CreatedTopic, PARTITIONS_MAX},
     error::{Reason, Refusal},
+};
+use host::{
+    controller::handlers::create_topics::{new_topic, refused},
+    request::{Context, Error, Role},
 };
 use kafka_protocol::{
     messages::{
@@ -34,10 +38,7 @@ use security::acl::access::Forbidden;
 use super::common::{
     merge::set_repeated_apart, mutations::MutationQuota, payload_checks::NewPayloadChecks,
 };
-use crate::{
-    broker::Broker,
-    request::{Context, Error, Role},
-};
+use crate::broker::Broker;
 
 const TOPIC: Forbidden = Forbidden(ErrorCode::TopicAuthorizationFailed);
 
@@ -188,27 +189,6 @@ fn partition_count(topic: &CreatableTopic) -> i64 {
     }
 }
 
-pub(crate) fn new_topic(topic: &CreatableTopic) -> NewTopic {
-    NewTopic {
-        name: topic.name.to_string(),
-        partition_count: topic.num_partitions,
-        replication_factor: topic.replication_factor,
-        assignments: topic
-            .assignments
-            .iter()
-            .map(|assignment| {
-                let brokers = assignment.broker_ids.iter().map(|id| id.0).collect();
-                (assignment.partition_index, brokers)
-            })
-            .collect(),
-        configs: topic
-            .configs
-            .iter()
-            .map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned)))
-            .collect(),
-    }
-}
-
 fn described(
     broker: &Broker,
     ctx: &Context,
@@ -240,15 +220,6 @@ fn described(
             .with_is_sensitive(config.is_sensitive)
     });
     result.with_configs(Some(configs.collect()))
-}
-
-pub(crate) fn refused(name: &TopicName, err: &Error) -> CreatableTopicResult {
-    CreatableTopicResult::default()
-        .with_name(name.clone())
-        .with_error_code(err.code().code())
-        .with_error_message(err.message().map(StrBytes::from))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
 }
 
 impl_response!(CreateTopicsResponse, quota: throttled, errors: [topics.error_code]);

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DeleteAclsRequest, DeleteAclsResponse,
     delete_acls_request::DeleteAclsFilter,
@@ -13,10 +14,7 @@ use kafka_protocol::messages::{
 };
 use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::Filter};
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -12,6 +12,8 @@ use std::{
 };
 
 use coordinator::group::request::DeleteGroups;
+use coordinators::share;
+use host::request::Context;
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, GroupId,
     delete_groups_response::DeletableGroupResult,
@@ -19,7 +21,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context, services::share};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

@@ -13,6 +13,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use config::TopicChange;
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, TopicName,
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -23,10 +24,7 @@ use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
 use super::common::guards;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The `low_watermark` of a partition whose deletion has failed.
 const NO_WATERMARK: i64 = -1;

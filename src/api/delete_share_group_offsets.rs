@@ -12,6 +12,8 @@ use coordinator::{
     group::share::StatesChanged,
     share::{Key, request::Request},
 };
+use coordinators::share;
+use host::request::Context;
 use kafka_protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
@@ -21,7 +23,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::alter_share_group_offsets::{Refusal, empty_group};
-use crate::{broker::Broker, request::Context, services::share};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

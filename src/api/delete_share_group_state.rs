@@ -1,13 +1,14 @@
 //! DeleteShareGroupState (key 86), v0: delete the stored state of a share group's partitions (KIP-932).
 
 use coordinator::share::request::Request;
+use host::request::Context;
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
     delete_share_group_state_response::{DeleteStateResult, PartitionResult},
 };
 
 use super::common::share_state::ShareStates;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

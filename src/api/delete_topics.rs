@@ -17,6 +17,7 @@ use std::{
 use cluster::{ClusterImage, Topic};
 use config::TopicChange;
 use controller::{decisions::topics::TopicRef, error::Refusal};
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_request::DeleteTopicState,
     delete_topics_response::DeletableTopicResult,
@@ -27,10 +28,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use super::common::{guards, mutations::MutationQuota};
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The first version that may name a topic by its id.
 const TOPIC_IDS: i16 = 6;

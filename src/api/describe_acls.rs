@@ -4,16 +4,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DescribeAclsRequest, DescribeAclsResponse,
     describe_acls_response::{AclDescription, DescribeAclsResource},
 };
 use security::acl::{Acl, Operation, PatternType, Permission, ResourceType, filter::Filter};
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

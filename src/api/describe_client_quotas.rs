@@ -9,6 +9,7 @@ use controller::{
     decisions::quotas::{Filter, Match},
     error::{Reason, Refusal},
 };
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     describe_client_quotas_request::ComponentData,
@@ -19,10 +20,7 @@ use security::{
     quotas::key::{CLIENT_ID, IP, USER},
 };
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;

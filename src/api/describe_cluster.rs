@@ -13,6 +13,10 @@
 use std::collections::BTreeMap;
 
 use cluster::ClusterImage;
+use host::{
+    controller::ActiveController,
+    request::{Context, Error, Role},
+};
 use kafka_protocol::{
     messages::{
         BrokerId, DescribeClusterRequest, DescribeClusterResponse,
@@ -24,13 +28,9 @@ use protocol::{error::ErrorCode, extensions::tag};
 use security::acl::Operation;
 
 use super::common::operations;
-use crate::{
-    broker::{
-        Broker,
-        call_back::{BROKERS, CONTROLLERS},
-    },
-    controller::ActiveController,
-    request::{Context, Error, Role},
+use crate::broker::{
+    Broker,
+    call_back::{BROKERS, CONTROLLERS},
 };
 
 pub(crate) async fn handle(

@@ -19,6 +19,7 @@ use controller::{
     decisions::topics,
     error::{Reason, Refusal},
 };
+use host::request::{Context, Error};
 use kafka_protocol::{
     messages::{
         DescribeConfigsRequest, DescribeConfigsResponse,
@@ -37,10 +38,7 @@ use super::common::{
     loggers,
     repeat_budget::{self, RepeatBudget},
 };
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -4,6 +4,7 @@
 
 use config::DelegationTokens;
 use controller::decisions::tokens::is_owner_or_renewer;
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
     describe_delegation_token_response::{
@@ -14,7 +15,7 @@ use protocol::records::metadata::DelegationTokenRecord;
 use security::{acl::Operation, principal::Principal};
 
 use super::{common::tokens, create_delegation_token::REQUESTER};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -6,6 +6,7 @@
 //! Versions: v3 authorized operations (KIP-430), v4 static members (KIP-345), v6 GROUP_ID_NOT_FOUND (KIP-1043).
 
 use coordinator::group::request::DescribeGroups;
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
     describe_groups_response::DescribedGroup,
@@ -14,7 +15,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::{group_descriptions::describe, operations};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -16,6 +16,7 @@ use std::{
     sync::Arc,
 };
 
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
 };
@@ -33,7 +34,7 @@ use replication::{
 use security::acl::Operation;
 use storage::directory::Directory;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

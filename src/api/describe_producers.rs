@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerId,
     describe_producers_response::{PartitionResponse, ProducerState, TopicResponse},
@@ -14,10 +15,7 @@ use security::acl::Operation;
 use storage::producers::ProducerStateEntry;
 
 use super::common::repeat_budget::{self, RepeatBudget};
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The client's leader epoch, where the request has none.
 const NOT_KNOWN: i32 = -1;

@@ -13,6 +13,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use controller::active::{Quorum, VoterState};
+use host::{
+    controller::observers::Observer,
+    request::{Context, Error},
+};
 use kafka_protocol::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse,
     describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
@@ -24,11 +28,7 @@ use tracing::error;
 use uuid::Uuid;
 
 use super::common::kraft;
-use crate::{
-    broker::Broker,
-    controller::observers::Observer,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The first version with the controllers' addresses.
 const ADDRESSES: i16 = 2;

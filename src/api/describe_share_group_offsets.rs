@@ -18,6 +18,14 @@ use coordinator::{
         request::{Request, Response, Summary},
     },
 };
+use coordinators::{
+    share,
+    share::{
+        lag::{REQUEST_TIMEOUT, extents, lag},
+        session::TopicIdPartition,
+    },
+};
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
@@ -33,15 +41,7 @@ use super::{
     common::repeat_budget::{self, RepeatBudget},
     share_group_heartbeat::is_served,
 };
-use crate::{
-    broker::Broker,
-    request::Context,
-    services::share::{
-        self,
-        lag::{REQUEST_TIMEOUT, extents, lag},
-        session::TopicIdPartition,
-    },
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,

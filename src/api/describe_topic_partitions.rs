@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use cluster::{ClusterImage, PartitionInfo};
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
@@ -23,7 +24,7 @@ use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
 use super::common::operations;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

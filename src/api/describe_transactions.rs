@@ -5,6 +5,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use coordinator::transaction::request::{Request, Response};
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
     describe_transactions_response::TransactionState,
@@ -13,7 +14,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::repeat_budget::{self, RepeatBudget};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     describe_user_scram_credentials_response::{
@@ -13,10 +14,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

@@ -20,6 +20,7 @@ use controller::{
     },
     error::Refusal,
 };
+use host::request::{Context, Error};
 use kafka_protocol::{
     messages::{
         ElectLeadersRequest, ElectLeadersResponse, TopicName,
@@ -30,10 +31,7 @@ use kafka_protocol::{
 use protocol::extensions::tag;
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The first version with election types, and with a code for the request as a whole.
 const ELECTION_TYPES: i16 = 1;

@@ -14,11 +14,12 @@ use coordinator::{
     Producer,
     transaction::request::{Request, Response},
 };
+use host::request::Context;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED: i16 = 2;

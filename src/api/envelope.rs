@@ -5,7 +5,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use activity::connection::Activity;
 use bytes::Bytes;
+use host::request::Context;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use protocol::{
     api::versions,
@@ -15,7 +17,7 @@ use protocol::{
 };
 use security::principal::Principal;
 
-use crate::{broker::Broker, request::Context, services::activity::connection::Activity};
+use crate::broker::Broker;
 
 /// Bytes of the size that precedes a response on a connection, but not in an envelope.
 const SIZE_PREFIX: usize = 4;

@@ -1,10 +1,11 @@
 //! ExpireDelegationToken (key 40), v1-v2: make a token expire sooner, or at once. The request names the token by its HMAC.
 
+use host::request::Context;
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
 use super::common::tokens::{self, error_code};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

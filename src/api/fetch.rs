@@ -58,6 +58,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use host::request::{
+    Context, Error,
+    quotas::{QuotaUsage, Throttling},
+};
 use kafka_protocol::messages::FetchRequest;
 use protocol::fetch::FetchResponse;
 use replication::{
@@ -72,16 +76,10 @@ use self::{
     partition_read::PartitionRead,
 };
 use super::common::producer_state;
-use crate::{
-    broker::{
-        Broker,
-        budget::{HeldMemory, TICK},
-        fetch_sessions::{FetchClient, FetchPlan, SessionEntry, TopicIdPartition},
-    },
-    request::{
-        Context, Error,
-        quotas::{QuotaUsage, Throttling},
-    },
+use crate::broker::{
+    Broker,
+    budget::{HeldMemory, TICK},
+    fetch_sessions::{FetchClient, FetchPlan, SessionEntry, TopicIdPartition},
 };
 
 /// The first version that names topics by id.

@@ -2,6 +2,7 @@
 //!
 //! Versions: v1 may name the leader's endpoint (KIP-853). The responses leave it out.
 
+use host::controller::ActiveController;
 use kafka_protocol::messages::{
     BrokerId, FetchSnapshotRequest, FetchSnapshotResponse,
     fetch_snapshot_request::PartitionSnapshot as RequestedSnapshot,
@@ -9,8 +10,6 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 use tracing::error;
-
-use crate::controller::ActiveController;
 
 /// The limit on the snapshot bytes of one response, whatever the request allows.
 const SIZE_MAX: usize = 1 << 20;

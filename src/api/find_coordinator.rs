@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use host::request::{Context, audit};
 use kafka_protocol::{
     messages::{
         FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator,
@@ -20,10 +21,7 @@ use protocol::{
 };
 use security::acl::{Operation, access::Forbidden};
 
-use crate::{
-    broker::Broker,
-    request::{Context, audit},
-};
+use crate::broker::Broker;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

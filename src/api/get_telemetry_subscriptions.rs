@@ -5,13 +5,15 @@
 //! - Apache Kafka throttles a request that comes early. That is not done here, because a client whose response was lost would then wait
 //!   for five minutes.
 
+use activity::connection::Activity;
+use host::request::Context;
 use kafka_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
-use crate::{broker::Broker, request::Context, services::activity::connection::Activity};
+use crate::broker::Broker;
 
 /// zstd, lz4, gzip and snappy. A client takes the first that it has.
 const CODECS: [i8; 4] = [4, 3, 1, 2];

@@ -6,11 +6,12 @@
 //!
 //! Versions: v3 static members (KIP-345).
 
+use host::request::Context;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

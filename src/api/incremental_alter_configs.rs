@@ -9,6 +9,7 @@ use controller::{
     decisions::configs::{Operation, OperationKind},
     error::Refusal,
 };
+use host::request::Context;
 use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
@@ -19,7 +20,7 @@ use super::common::{
     config_resource::{self, Change, Value},
     loggers,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(super) const SET: i8 = 0;
 pub(crate) const DELETE: i8 = 1;

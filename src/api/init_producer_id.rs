@@ -17,15 +17,13 @@ use coordinator::{
     Producer,
     transaction::request::{Request, Response},
 };
+use host::request::{Context, Error};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 use tracing::info;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The producer id of a request that knows none, or of a response that gives none.
 const NO_ID: i64 = -1;

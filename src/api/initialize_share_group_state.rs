@@ -1,13 +1,14 @@
 //! InitializeShareGroupState (key 83), v0: a share group begins to read partitions (KIP-932).
 
 use coordinator::share::request::{Initial, Request};
+use host::request::Context;
 use kafka_protocol::messages::{
     InitializeShareGroupStateRequest, InitializeShareGroupStateResponse,
     initialize_share_group_state_response::{InitializeStateResult, PartitionResult},
 };
 
 use super::common::share_state::ShareStates;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -8,10 +8,11 @@
 //! Versions: v1 rebalance time-out, v4 an id before membership (KIP-394), v5 static members (KIP-345), v7 protocol type, v8
 //! reason (KIP-800), v9 a leader that need not assign (KIP-814).
 
+use host::request::Context;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version whose response may have a null protocol.
 const PROTOCOL_NULLABLE: i16 = 7;

@@ -6,6 +6,7 @@
 //!
 //! Versions: v3 several members, and static ones by their instance ids (KIP-345), v5 reason (KIP-800).
 
+use host::request::Context;
 use kafka_protocol::messages::{
     LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
 };
@@ -13,7 +14,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::leave_delivery;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version with several members.
 const MANY: i16 = 3;

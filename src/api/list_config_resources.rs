@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use cluster::{ClusterImage, ResourceKind};
+use host::request::Context;
 use kafka_protocol::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
     list_config_resources_response::ConfigResource,
@@ -17,7 +18,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version that lists other kinds than client metrics.
 const ALL_KINDS: i16 = 1;

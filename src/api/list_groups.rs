@@ -6,11 +6,12 @@
 //! Versions: v4 states (KIP-518), v5 types (KIP-848).
 
 use coordinator::group::request::ListFilter;
+use host::request::Context;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

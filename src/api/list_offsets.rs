@@ -28,6 +28,7 @@ use std::{
 };
 
 use foldhash::fast::RandomState;
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse,
     list_offsets_request::ListOffsetsPartition,
@@ -37,14 +38,11 @@ use network::run_queue::yield_if_due;
 use replication::partition::{FetchIsolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
+use tiering::{Tiering, offset_for_timestamp};
 use tokio::task::JoinSet;
 
 use super::common::producer_state;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-    services::tiering::{Tiering, offset_for_timestamp},
-};
+use crate::broker::Broker;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

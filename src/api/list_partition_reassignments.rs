@@ -3,6 +3,7 @@
 //! A null list of topics means all of them. The response leaves out a partition that is not moving, or does not exist.
 
 use cluster::{PartitionInfo, Topic};
+use host::request::{Context, Error};
 use kafka_protocol::{
     messages::{
         BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
@@ -14,10 +15,7 @@ use kafka_protocol::{
 };
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) fn handle(
     broker: &Broker,

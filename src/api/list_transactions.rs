@@ -12,11 +12,12 @@ use coordinator::transaction::{
     request::{ListFilter, Request, Response},
     state::Status,
 };
+use host::request::Context;
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::error::ErrorCode;
 use regex::{Regex, RegexBuilder};
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The limit on the memory of a compiled pattern.
 const COMPILED_BYTES_MAX: usize = 1 << 20;

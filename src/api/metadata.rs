@@ -14,7 +14,9 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use activity::connection::Activity;
 use cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
+use host::request::{Context, Error, audit};
 use kafka_protocol::messages::{
     MetadataRequest, MetadataResponse, TopicName,
     metadata_request::MetadataRequestTopic,
@@ -25,11 +27,7 @@ use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
 use super::common::operations;
-use crate::{
-    broker::Broker,
-    request::{Context, Error, audit},
-    services::activity::connection::Activity,
-};
+use crate::broker::Broker;
 
 /// The first version whose empty list means none.
 const NULL_IS_ALL: i16 = 1;

@@ -8,6 +8,7 @@
 //! Versions: v5 no retention of its own, v6 leader epoch, v7 group instance id (KIP-345), v9 member epochs and their
 //! errors (KIP-848), v10 topic ids instead of names (KIP-848).
 
+use host::request::Context;
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, offset_commit_request::OffsetCommitRequestTopic,
 };
@@ -16,7 +17,7 @@ use security::acl::Operation;
 use super::common::committed_topics::{
     RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version that names topics by their ids.
 const TOPIC_IDS: i16 = 10;

@@ -5,6 +5,7 @@
 //! - The partitions that the members of a live group read are refused one by one, with GROUP_SUBSCRIBED_TO_TOPIC.
 
 use cluster::ClusterImage;
+use host::request::Context;
 use kafka_protocol::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
@@ -14,7 +15,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::merge::merged;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -11,6 +11,7 @@
 use std::collections::HashSet;
 
 use coordinator::group::request::FetchOffsets;
+use host::{process::lock, request::Context};
 use kafka_protocol::{
     messages::{
         GroupId, OffsetFetchRequest, OffsetFetchResponse,
@@ -26,7 +27,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::repeat_budget::{self, RepeatBudget};
-use crate::{broker::Broker, process::lock, request::Context};
+use crate::broker::Broker;
 
 /// The first version whose response has a top-level error code.
 const OWN_CODE: i16 = 2;

@@ -14,6 +14,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     offset_for_leader_epoch_request::OffsetForLeaderPartition,
@@ -25,10 +26,7 @@ use replication::partition::{Error as PartitionError, LeaderPurge};
 use security::acl::Operation;
 use storage::log::Log;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// A follower accepts responses of 256 MiB. It must go on without the state of millions of producers, rather than stall.
 const SNAPSHOT_MAX: usize = 128 << 20;

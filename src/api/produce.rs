@@ -44,8 +44,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use activity::connection::Activity;
 use bytes::Bytes;
 use config::TopicChange;
+use coordinators::verification::Verification;
+use host::request::{Context, Error};
 use kafka_protocol::{
     messages::{
         ProduceRequest, ProduceResponse, TopicName,
@@ -65,11 +68,7 @@ use uuid::Uuid;
 
 use self::validation::RegistryView;
 use super::common::merge::merged;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-    services::{activity::connection::Activity, coordinators::verification::Verification},
-};
+use crate::broker::Broker;
 
 /// The first version that names topics by id.
 const TOPIC_IDS_VERSION: i16 = 13;

@@ -5,17 +5,15 @@
 //!   subscription at once, which is how it learns of a change.
 //! - A push that is refused changes nothing, also if it is terminating.
 
+use activity::{
+    connection::Activity,
+    telemetry::{count, instances::Push},
+};
+use host::request::Context;
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use protocol::{compression::Compression, error::ErrorCode};
 
-use crate::{
-    broker::Broker,
-    request::Context,
-    services::{
-        activity::connection::Activity,
-        telemetry::{count, instances::Push},
-    },
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 
 use coordinator::share::request::{Request, Response};
+use host::request::Context;
 use kafka_protocol::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateResponse,
     read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch},
@@ -15,7 +16,7 @@ use super::common::{
     repeat_budget::{self, RepeatBudget},
     share_state::ShareStates,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -5,6 +5,7 @@
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
 use coordinator::share::request::{Request, Response};
+use host::request::Context;
 use kafka_protocol::messages::ReadShareGroupStateSummaryRequest;
 use protocol::{
     error::ErrorCode,
@@ -12,7 +13,7 @@ use protocol::{
 };
 
 use super::common::share_state::ShareStates;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -3,15 +3,15 @@
 //! The active controller does not remove itself. It hands over and refuses, and `server::forwarding` passes the request on to its
 //! successor.
 
+use host::{
+    controller::ActiveController,
+    request::{Context, Error},
+};
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use security::acl::Operation;
 
 use super::common::kraft;
-use crate::{
-    broker::Broker,
-    controller::ActiveController,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// Serves a client's request.
 pub(crate) async fn serve(

@@ -1,10 +1,11 @@
 //! RenewDelegationToken (key 39), v1-v2: postpone the expiry of a token. The request names the token by its HMAC.
 
+use host::request::Context;
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
 use super::common::tokens::{self, error_code};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -3,14 +3,16 @@
 //! The request is not Kafka's and is not advertised. Its sender needs CLUSTER_ACTION, and vouches for the client's principal. The
 //! leader authorizes that principal.
 
+use host::request::Context;
 use hyper::http::{self, header};
 use protocol::{
     between_brokers::{SchemaRegistryRequest, SchemaRegistryResponse},
     error::ErrorCode,
 };
+use schemas::Call;
 use security::principal::Principal;
 
-use crate::{broker::Broker, request::Context, services::registry::Call};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -7,6 +7,8 @@
 
 use std::sync::Arc;
 
+use coordinators::share::{acknowledgement::AllowedAcknowledgements, group_config};
+use host::request::Context;
 use protocol::{
     error::ErrorCode,
     share::{
@@ -19,11 +21,7 @@ use super::{
     common::leader_hints,
     share_fetch::{NO_HINT, acknowledge, code_of, endpoint, leader, member},
 };
-use crate::{
-    broker::Broker,
-    request::Context,
-    services::share::{acknowledgement::AllowedAcknowledgements, group_config},
-};
+use crate::broker::Broker;
 
 /// The first version with renewals.
 const RENEWALS: i16 = 2;

@@ -19,6 +19,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+use activity::refusals::fields::{ErrorFields, NamedResource};
+use coordinators::share::{
+    Content, Delivery, Limits, Share, acknowledgement,
+    acknowledgement::AllowedAcknowledgements,
+    group_config,
+    partition::RecordLimits,
+    session::{Member, Plan, Refusal, TopicIdPartition},
+};
+use host::request::{
+    Context, Error,
+    quotas::{QuotaUsage, Throttling, throttle_time},
+};
 use protocol::{
     error::ErrorCode,
     fetch::Records,
@@ -44,21 +56,7 @@ use super::{
     },
     share_group_heartbeat::{is_member_id, is_served},
 };
-use crate::{
-    broker::Broker,
-    request::{
-        Context, Error,
-        quotas::{QuotaUsage, Throttling, throttle_time},
-    },
-    services::activity::refusals::fields::{ErrorFields, NamedResource},
-    services::share::{
-        Content, Delivery, Limits, Share,
-        acknowledgement::{self, AllowedAcknowledgements},
-        group_config,
-        partition::RecordLimits,
-        session::{Member, Plan, Refusal, TopicIdPartition},
-    },
-};
+use crate::broker::Broker;
 
 /// The first version with exact limits and renewals.
 const RENEWALS: i16 = 2;

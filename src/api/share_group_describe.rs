@@ -3,6 +3,7 @@
 //! - An unknown group, or one of another type, gets GROUP_ID_NOT_FOUND.
 
 use coordinator::group::request::DescribeShareGroups;
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -19,7 +20,7 @@ use super::{
     },
     share_group_heartbeat::is_served,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use host::request::Context;
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::leave_delivery;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// First level of `share.version` with share groups.
 const SHARE_GROUPS: i16 = 1;

@@ -6,6 +6,7 @@
 //! Versions: v1 the assignor. No group has a description of its topology beside the topology: Apache Kafka leaves those to a plugin.
 
 use coordinator::group::request::DescribeStreamsGroups;
+use host::request::Context;
 use protocol::{
     error::ErrorCode,
     streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
@@ -19,7 +20,7 @@ use super::{
     },
     streams_group_heartbeat::is_served,
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The status for a client that requests a description of the topology, when the group has none.
 const NOT_STORED: i8 = 1;

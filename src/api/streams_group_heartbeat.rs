@@ -10,6 +10,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use controller::{decisions::topics::NewTopic, error::Reason};
 use coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics};
+use host::request::{Context, audit};
 use protocol::{
     error::ErrorCode,
     records::group::StreamsGroupTopologyValue,
@@ -19,10 +20,7 @@ use protocol::{
 use security::acl::Operation;
 
 use super::common::leave_delivery;
-use crate::{
-    broker::Broker,
-    request::{Context, audit},
-};
+use crate::broker::Broker;
 
 /// A response names at most this many failures.
 const FAILURES_MAX: usize = 3;

@@ -5,11 +5,12 @@
 //!
 //! Versions: v3 static members (KIP-345), v5 the protocol, so that a mistake is noticed (KIP-559).
 
+use host::request::Context;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// From this version on the protocol may be null in the request's form, and must not be.
 const PROTOCOL_REQUIRED: i16 = 5;

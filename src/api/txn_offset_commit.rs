@@ -13,6 +13,11 @@ use std::{
 };
 
 use coordinator::Producer;
+use coordinators::{
+    verification,
+    verification::{Client, Verification},
+};
+use host::request::{Context, Error};
 use protocol::{
     error::ErrorCode,
     messages::{TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse},
@@ -24,11 +29,7 @@ use storage::producers::VerificationGuard;
 use super::common::committed_topics::{
     RequestedTopic, TopicKey, merge_responses, refuse, split_refused,
 };
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-    services::coordinators::verification::{self, Client, Verification},
-};
+use crate::broker::Broker;
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 4;

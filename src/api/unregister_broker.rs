@@ -2,13 +2,11 @@
 //!
 //! Its replicas stay assigned to it; what it led gets another leader where there is one.
 
+use host::request::{Context, Error};
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -2,13 +2,11 @@
 //!
 //! The request does not change the voters. RemoveRaftVoter does that.
 
+use host::request::{Context, Error};
 use protocol::kraft::{UnregisterControllerRequest, UnregisterControllerResponse};
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

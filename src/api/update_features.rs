@@ -9,16 +9,14 @@ use controller::{
     decisions::features::{Direction, Update},
     error::{Reason, Refusal},
 };
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, update_features_request::FeatureUpdateKey,
     update_features_response::UpdatableFeatureResult,
 };
 use security::acl::Operation;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// The first version that says what kind of downgrade is meant.
 const UPGRADE_TYPES: i16 = 1;

@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 
 use controller::active::NewVoter;
+use host::{controller::ActiveController, request::Error};
 use kafka_protocol::messages::{
     BrokerId, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
     update_raft_voter_response::CurrentLeader,
@@ -13,7 +14,6 @@ use protocol::error::ErrorCode;
 use replication::partition;
 
 use super::common::kraft::{self, Leader};
-use crate::{controller::ActiveController, request::Error};
 
 pub(crate) async fn handle(
     controller: &ActiveController,

@@ -3,6 +3,7 @@
 //! Versions: v1 how many records have a final outcome (KIP-1226).
 
 use coordinator::share::request::{Request, Write};
+use host::request::Context;
 use kafka_protocol::messages::{
     WriteShareGroupStateResponse,
     write_share_group_state_response::{PartitionResult, WriteStateResult},
@@ -10,7 +11,7 @@ use kafka_protocol::messages::{
 use protocol::share::WriteShareGroupStateRequest;
 
 use super::common::share_state::ShareStates;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -7,6 +7,8 @@
 
 use std::{mem, sync::Arc, time::Instant};
 
+use coordinators::markers;
+use host::request::{Context, Error};
 use kafka_protocol::messages::{
     ProducerId, TopicName, WriteTxnMarkersResponse,
     write_txn_markers_response::{
@@ -21,11 +23,7 @@ use replication::partition::{
 use security::acl::{Operation, access::Forbidden};
 
 use super::common::merge::merged;
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-    services::coordinators::markers,
-};
+use crate::broker::Broker;
 
 const CLUSTER: Forbidden = Forbidden(ErrorCode::ClusterAuthorizationFailed);
 
@@ -192,7 +190,7 @@ mod tests {
             now: clock::now(),
             version: 1,
             client_id: None,
-            software: crate::request::Software::Other,
+            software: host::request::Software::Other,
             node: None,
             principal: Principal::anonymous(),
             access: Default::default(),
@@ -201,7 +199,7 @@ mod tests {
             port: 0,
             listener: Arc::from("PLAINTEXT"),
             usage: None,
-            role: crate::request::Role::Broker,
+            role: host::request::Role::Broker,
             is_relayed: false,
         };
         let topic =

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use coordinator::group::request::TypedRequest;
+use host::request::{Context, Error};
 use protocol::error::ErrorCode;
 use replication::partition::Partition;
 use security::acl::{Operation, access::Forbidden};
 use tracing::warn;
 
 use super::Broker;
-use crate::request::{Context, Error};
 
 impl Broker {
     /// Authorizes a request of another node. A refusal is logged here with its remedy, because the other node can only retry.

@@ -27,9 +27,8 @@ use std::{
 };
 
 use config::Config;
+use host::process::{lock, memory};
 use tokio::sync::oneshot;
-
-use crate::process::{lock, memory};
 
 /// The interval at which a waiting holder of memory checks whether other requests need that memory.
 pub(crate) const TICK: Duration = Duration::from_millis(500);

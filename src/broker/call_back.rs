@@ -9,15 +9,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::{
+    request::{Context, Role},
+    router::{Route, check},
+};
 use kafka_protocol::messages::DescribeClusterRequest;
 use protocol::{extensions::tag, program::Part};
 use serde::{Deserialize, Serialize};
 
 use super::Broker;
-use crate::{
-    host::router::{Route, check},
-    request::{Context, Role},
-};
 
 /// The endpoint types of DescribeCluster.
 pub(crate) const BROKERS: i8 = 1;

@@ -21,6 +21,7 @@ use std::{
 
 use cluster::{ClusterImage, may_be_online};
 use config::Config;
+use host::process::lock;
 use network::{clock, task};
 use protocol::memory;
 use replication::partition::{LogLocation, Partition};
@@ -34,7 +35,6 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::Broker;
-use crate::process::lock;
 
 /// A batch that decompresses to more bytes is compacted as a stream, which decompresses it once more.
 const DECOMPRESSED_MAX: usize = 16 << 20;

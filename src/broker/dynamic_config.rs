@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use balancer::Mode;
 use cluster::{ClusterImage, ResourceKind};
 use config::{CORDONED_LOG_DIRS, Config, ConfigRefusal, IgnoredValue};
+use host::{controller::warnings, process::lock};
 use tracing::{error, warn};
 
 use super::{
     Broker,
     listeners::connections::{AddressLimits, UnresolvedHost},
 };
-use crate::{controller::warnings, process::lock};
 
 /// The dynamic configuration in the cluster's metadata: the defaults for all brokers, and the values for this one.
 #[derive(Debug, Default, PartialEq, Eq)]

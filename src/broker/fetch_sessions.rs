@@ -20,6 +20,7 @@ use std::{
     },
 };
 
+use host::process::lock;
 use kafka_protocol::messages::TopicName;
 use protocol::topic_name;
 use replication::{
@@ -33,7 +34,6 @@ use uuid::Uuid;
 
 use self::session::FetchSession;
 pub(crate) use self::session::StatusRecorder;
-use crate::process::lock;
 
 /// A new session may evict one that has been idle for this many milliseconds, if the cache is full. The value is Kafka's
 /// `min.incremental.fetch.session.eviction.ms`, which cannot be configured there either.

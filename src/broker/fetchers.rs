@@ -5,13 +5,12 @@ use std::sync::{Arc, atomic::AtomicI64};
 use arc_swap::ArcSwap;
 use cluster::ResourceKind;
 use config::Config;
+use host::router::Router;
 use network::{clock, stream::ConnectionSecurity};
 use replication::{
     partition::PartitionName,
     replica::fetchers::{FetcherSettings, Fetchers},
 };
-
-use crate::host::router::Router;
 
 pub(super) fn fetchers(
     dynamic: &Arc<ArcSwap<Config>>,

@@ -8,10 +8,10 @@ use controller::{
     decisions::topics::NewTopic,
     error::{Reason, Refusal},
 };
+use host::request::audit;
 use tracing::{info, warn};
 
 use super::Broker;
-use crate::request::audit;
 
 impl Broker {
     /// Creates these topics. A topic that needs more brokers than there are waits until they have joined.

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use host::process::lock;
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId,
     alter_partition_request::{self, BrokerState, TopicData},
@@ -26,7 +27,6 @@ use tracing::{debug, error, info, warn};
 use uuid::Uuid;
 
 use super::Broker;
-use crate::process::lock;
 
 /// The backoff before a failed proposal is sent again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

@@ -16,6 +16,7 @@ use std::{
 
 use cluster::Endpoint;
 use config::Config;
+use host::{process::lock, request::Role};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},
@@ -23,11 +24,7 @@ use tokio::{
 use tracing::{error, info};
 
 use self::certificates::Certificates;
-use crate::{
-    process::lock,
-    request::Role,
-    server::{Listener, ReservedPort},
-};
+use crate::server::{Listener, ReservedPort};
 
 #[derive(Debug)]
 pub(crate) struct Listeners {

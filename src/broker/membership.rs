@@ -34,6 +34,7 @@ use controller::{
     },
     error::{Error, Reason, Refusal},
 };
+use host::{Failure, Host};
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
@@ -47,7 +48,6 @@ use tracing::warn;
 
 use self::{departures::Departures, witness::Witness};
 use super::{Broker, STOPPING};
-use crate::host::{Failure, Host};
 
 /// The heartbeat interval of a broker that is catching up or shutting down.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);

@@ -8,9 +8,13 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::{Compression, Config, TopicSettings};
+use host::{
+    Host, Link, metrics::Metrics, process::log_throttle::LogThrottle, request::quotas::Quotas,
+};
 use network::oauth::jwks;
 use replication::{partition, partitions::Partitions};
 use storage::directory::Directory;
+use tiering::RemoteStorage;
 use tokio::sync::watch;
 
 use super::{
@@ -25,13 +29,7 @@ use super::{
     },
     membership::Membership,
 };
-use crate::{
-    host::{Host, Link},
-    metrics::Metrics,
-    process::log_throttle::LogThrottle,
-    request::quotas::Quotas,
-    services::{Services, tiering::RemoteStorage},
-};
+use crate::services::Services;
 
 /// The most partitions that all fetch sessions together may have. A partition costs about 200 bytes.
 const SESSION_PARTITIONS_MAX: usize = 1_000_000;

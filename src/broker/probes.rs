@@ -9,13 +9,12 @@ use std::{
     thread,
 };
 
+use host::process::lock;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     sync::oneshot,
     task::JoinSet,
 };
-
-use crate::process::lock;
 
 #[derive(Default)]
 pub(crate) struct Probes(Mutex<Weak<ProbeThread>>);

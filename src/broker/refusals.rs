@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use host::{process::lock, request::Error};
 use protocol::error::ErrorCode;
 use tracing::{error, warn};
 
 use super::Broker;
-use crate::{process::lock, request::Error};
 
 /// The most kinds of refusal that are counted separately in a minute, because clients can make up ids and topics. Further kinds share one
 /// count.

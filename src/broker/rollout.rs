@@ -4,10 +4,10 @@
 
 use cluster::PartitionInfo;
 use futures_util::future::join_all;
+use host::request::Role;
 use protocol::program::Part;
 
 use super::{Broker, call_back::Response};
-use crate::request::Role;
 
 /// The result of a call, by the id of the called node.
 type Calls = Vec<(i32, Result<Option<Response>, String>)>;

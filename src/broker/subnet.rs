@@ -6,10 +6,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cluster::Endpoint;
+use host::request::Context;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 
 use super::Broker;
-use crate::request::Context;
 
 impl Broker {
     /// The host of a broker's endpoint, for the sender of a request.

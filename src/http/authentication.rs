@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use activity::connection::Activity;
 use cluster::ClusterImage;
 use config::{HttpListener, Sasl, Users};
 use console::node::Visitor;
@@ -19,12 +20,9 @@ use security::{
 use tokio::sync::Semaphore;
 use tracing::info;
 
-use crate::{
-    broker::{
-        Broker,
-        accounts::{Accounts, Identity},
-    },
-    services::activity::connection::Activity,
+use crate::broker::{
+    Broker,
+    accounts::{Accounts, Identity},
 };
 
 pub(crate) struct Authenticator {

@@ -13,12 +13,12 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::stream;
+use host::metrics::Metrics;
 use network::task;
 use security::http::AllowedCredentials;
 use tokio::sync::Semaphore;
 
 use super::with_permit;
-use crate::metrics::Metrics;
 
 const LIVE: &str = "/health/live";
 

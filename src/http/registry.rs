@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use activity::connection::Activity;
 use axum::{
     Extension, Router,
     body::Body,
@@ -14,6 +15,7 @@ use config::HttpListener;
 use console::node::Visitor;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use registry::rest::{BODY_SIZE_MAX, Error};
+use schemas::Call;
 use security::{http::Credentials, principal::Principal};
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -22,10 +24,7 @@ use super::{
     origin::{self, Hosts},
     with_permit,
 };
-use crate::{
-    broker::Broker,
-    services::{activity::connection::Activity, registry::Call},
-};
+use crate::broker::Broker;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 

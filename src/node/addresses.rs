@@ -4,14 +4,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::Endpoint;
 use config::zookeeper::is_loopback;
+use host::process::{lock, paths};
 use tokio::time::timeout;
 use tracing::warn;
 
-use crate::{
-    broker::Broker,
-    process::{lock, paths},
-    server::is_own_address,
-};
+use crate::{broker::Broker, server::is_own_address};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use activity::{connection, history, last_states};
 use cluster::ClusterImage;
 use config::TopicChange;
 use network::{clock, task};
@@ -22,10 +23,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use crate::{
-    broker::{Broker, cleaner, handovers, isr},
-    services::activity::{connection, history, last_states},
-};
+use crate::broker::{Broker, cleaner, handovers, isr};
 
 /// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);
@@ -60,7 +58,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
         broker.spawn_until_stop(|broker| async move {
-            last_states::share_regularly(&broker.services).await
+            last_states::share_regularly(broker.services.state_sources()).await
         }),
         broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),
         broker.spawn_until_stop(|broker| async move { broker.services.mirrors.copy().await }),
@@ -161,8 +159,9 @@ async fn call_controller(broker: Arc<Broker>) {
 }
 
 async fn keep_history(broker: Arc<Broker>) {
-    let services = Arc::clone(&broker.services);
-    history::keep(services, || broker.connections.count()).await;
+    let services = &broker.services;
+    let (history, groups) = (Arc::clone(&services.history), Arc::clone(&services.groups));
+    history::keep(history, groups, || broker.connections.count()).await;
 }
 
 fn look_after_clients(broker: &Broker) {

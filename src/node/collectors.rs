@@ -25,16 +25,14 @@ use std::{
 };
 
 use controller::metadata::Task;
+use host::metrics::{Rate, Scrape, list};
 use network::clock;
 use replication::partition::{Leadership, Partition};
 
 use self::{fetchers::FetchRates, quorum::Quorum, stalls::Stalls, workers::Workers};
-use crate::{
-    broker::{
-        Broker,
-        late_transactions::{is_late, late_before},
-    },
-    metrics::{Rate, Scrape, list},
+use crate::broker::{
+    Broker,
+    late_transactions::{is_late, late_before},
 };
 
 /// Registers the broker's collectors. They do not keep the broker alive.

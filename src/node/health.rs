@@ -9,17 +9,16 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use host::{
+    metrics::{Metrics, list},
+    process::{log_throttle::LogThrottle, systemd, systemd::Step},
+};
 use tokio::sync::Mutex;
 use tracing::info;
 
 use crate::{
     broker::{Broker, STOPPING},
     http::monitoring::Probe,
-    metrics::{Metrics, list},
-    process::{
-        log_throttle::LogThrottle,
-        systemd::{self, Step},
-    },
 };
 
 /// How long the result of a probe holds if it calls other nodes. Probes need no credentials, so this bounds what they can cause.

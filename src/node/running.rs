@@ -2,11 +2,13 @@
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
+use activity::last_states;
+use host::Failure;
 use network::task;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use crate::{broker::Broker, host::Failure, services::activity::last_states};
+use crate::broker::Broker;
 
 /// How long a stopping broker waits for in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -21,8 +23,14 @@ pub struct Running {
 }
 
 impl Running {
-    pub fn broker(&self) -> &Arc<Broker> {
+    #[cfg(test)]
+    pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.broker
+    }
+
+    /// The text that a scrape would get, also without a metrics listener.
+    pub fn metrics(&self) -> String {
+        self.broker.metrics().render()
     }
 
     /// Where a listener is bound.
@@ -52,7 +60,11 @@ impl Running {
 
     /// Tells two other brokers why this one [has failed](Self::failed), for their consoles. It takes at most 500 ms.
     pub async fn announce(&self, failure: &Failure) {
-        Box::pin(last_states::share_last(&self.broker.services, failure.to_string())).await;
+        Box::pin(last_states::share_last(
+            self.broker.services.state_sources(),
+            failure.to_string(),
+        ))
+        .await;
     }
 
     /// Stops the broker: completes in-flight requests and closes the logs, so that the next start needs no recovery.

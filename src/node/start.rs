@@ -36,6 +36,15 @@ use controller::{
     metadata::{self, log::History},
     quorum::{existing_logs::check_logs_belong_to, voters::Voters},
 };
+use disks::space;
+use host::{
+    Link,
+    controller::{ActiveController, config_rules::ConfigValidator, warnings},
+    metrics::Metrics,
+    process::descriptors::DescriptorBudget,
+    request::Role,
+    router::Router,
+};
 use network::{clock, oauth::jwks, stream::ConnectionSecurity, task};
 use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
@@ -43,6 +52,7 @@ use storage::{
     disk::{self, Disk},
     properties::{self, NodeIdentity},
 };
+use tiering::RemoteStorage;
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -70,13 +80,7 @@ use crate::{
             outgoing::OutgoingSecurity,
         },
     },
-    controller::{ActiveController, config_rules::ConfigValidator, warnings},
-    host::{Link, router::Router},
-    metrics::Metrics,
-    process::descriptors::DescriptorBudget,
-    request::Role,
     server::EarlyListeners,
-    services::{disks::space, tiering::RemoteStorage},
 };
 
 const OWN_LIMITS: &str = "max.connections.per.ip.overrides";

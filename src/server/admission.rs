@@ -10,16 +10,14 @@ use std::{
 };
 
 use config::Config;
+use host::request::Role;
 use network::task;
 use tokio::{net::TcpStream, sync::oneshot, time::timeout};
 use tracing::{debug, info};
 
-use crate::{
-    broker::{
-        Broker,
-        listeners::connections::{ConnectionLimits, ConnectionPermit},
-    },
-    request::Role,
+use crate::broker::{
+    Broker,
+    listeners::connections::{ConnectionLimits, ConnectionPermit},
 };
 
 /// A provisional connection is closed if it has sent no request within this time.

@@ -13,7 +13,18 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use activity::{
+    connection::Activity,
+    refusals::{fields, fields::ErrorFields},
+};
 use bytes::Bytes;
+use host::{
+    process::lock,
+    request::{
+        Context, audit,
+        audit::{AuditLog, Caller, Change, Outcome},
+    },
+};
 use protocol::{
     api::versions,
     error::ErrorCode,
@@ -22,18 +33,7 @@ use protocol::{
 use security::acl::{CLUSTER_NAME, Operation, ResourceType, access::Access};
 
 use self::{changes::RequestedChange, outcomes::ResponseCodes};
-use crate::{
-    broker::Broker,
-    process::lock,
-    request::{
-        Context,
-        audit::{self, AuditLog, Caller, Change, Outcome},
-    },
-    services::activity::{
-        connection::Activity,
-        refusals::fields::{self, ErrorFields},
-    },
-};
+use crate::broker::Broker;
 
 /// The values of [`tag::AUDITED`](protocol::extensions::tag::AUDITED) in the response to an envelope. They say whether the controller that
 /// has logged the change is also a broker. If it is not, the forwarding broker keeps the entry for the console, which queries only brokers.

@@ -21,6 +21,8 @@ use std::{io, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use config::Sasl;
+pub(super) use exchange::{AuthenticatedUser, ExchangeOutcome, SaslExchange};
+use host::request::Software;
 use kafka_protocol::{
     messages::{
         ApiVersionsResponse, RequestKind, ResponseKind, SaslAuthenticateResponse,
@@ -37,13 +39,10 @@ use protocol::{
     response,
 };
 use security::sasl::Mechanism;
+pub(super) use session::{AuthenticationStep, SaslSession};
 use tokio::io::AsyncReadExt;
 
-pub(super) use exchange::{AuthenticatedUser, ExchangeOutcome, SaslExchange};
-pub(super) use session::{AuthenticationStep, SaslSession};
-
 use super::error_response;
-use crate::request::Software;
 
 /// The most bytes that are reserved in a frame's buffer before each read.
 const READ_SIZE: usize = 4 << 10;

@@ -32,9 +32,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use activity::connection::Activity;
 use cluster::METADATA_VERSION;
 use config::Sasl;
 use controller::quorum::voters::Voters;
+use host::{
+    metrics::SoftwareToken,
+    request::{Context, NodeClient, Role, Software},
+};
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use network::{clock, run_queue::yield_if_due, stream::Stream};
 use protocol::{
@@ -64,9 +69,6 @@ use super::{
 use crate::{
     api::fetch,
     broker::{Broker, accounts::Accounts, budget::TICK},
-    metrics::SoftwareToken,
-    request::{Context, NodeClient, Role, Software},
-    services::activity::connection::Activity,
 };
 
 /// The most responses that may be pending on a connection, such as those of Produce requests that wait for replicas. At this limit the

@@ -7,11 +7,13 @@ use bytes::Bytes;
 use cluster::ClusterImage;
 use config::{Config, HttpListener};
 use console::node::{Login, Node, Request, User, Visitor};
+use host::router::Route;
 use protocol::{api::ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
+use schemas::Call;
 use security::{acl::access::Access, http::Credentials};
 
 use super::relay;
-use crate::{broker::Broker, host::router::Route, services::registry::Call};
+use crate::broker::Broker;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 

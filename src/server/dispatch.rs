@@ -9,7 +9,18 @@
 
 use std::sync::Arc;
 
+use activity::{connection::Activity, refusals::Inputs};
 use bytes::Bytes;
+use host::{
+    controller::handlers::{
+        allocate_producer_ids, alter_partition, assign_replicas_to_dirs, broker_heartbeat,
+        broker_registration,
+    },
+    request::{
+        Context, Role,
+        quotas::{QuotaUsage, throttle_time},
+    },
+};
 use kafka_protocol::messages::{FetchRequest, ProduceRequest, RequestKind as Req};
 use protocol::{
     api::ApiKey,
@@ -33,11 +44,6 @@ use crate::{
         *,
     },
     broker::{Broker, budget::HeldMemory},
-    request::{
-        Context, Role,
-        quotas::{QuotaUsage, throttle_time},
-    },
-    services::activity::{connection::Activity, refusals::Inputs},
 };
 
 /// Starts to serve a request. Produce and Fetch bypass the table, so that they allocate no future unless they have to wait.

@@ -5,8 +5,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+use activity::{
+    connection::Activity,
+    refusals::{Inputs, fields},
+};
 use bytes::Bytes;
 use controller::metadata::Location;
+use host::{
+    BACKOFF, CONTROLLER_TIMEOUT, Forwarded,
+    request::{Context, Role, quotas::throttle_time},
+};
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
 use protocol::{
     api::{ApiKey, versions},
@@ -21,20 +29,14 @@ use super::{
     reply::{DispatchOutcome, HandlerCall, Reply},
 };
 use crate::{
+    api,
     api::{
-        self,
         common::{
             config_resource::BROKER_LOGGER, payload_checks::NewPayloadChecks, response::Response,
         },
         envelope,
     },
     broker::{Broker, budget::HeldMemory},
-    host::{BACKOFF, CONTROLLER_TIMEOUT, Forwarded},
-    request::{Context, Role, quotas::throttle_time},
-    services::activity::{
-        connection::Activity,
-        refusals::{Inputs, fields},
-    },
 };
 
 /// The time that a broker waits for a remote controller beyond the request's timeout, which that controller enforces itself.

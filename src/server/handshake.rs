@@ -1,13 +1,13 @@
 //! The TLS handshake of a new connection, which yields the principal of the client's certificate.
 
+use activity::connection::Activity;
+use host::metrics::Listener as ListenerMetrics;
 use network::stream::{ConnectError, Stream};
 use security::{principal::Principal, tls};
 use tokio::net::TcpStream;
 use tracing::{debug, info};
 
-use crate::{
-    broker::Broker, metrics::Listener as ListenerMetrics, services::activity::connection::Activity,
-};
+use crate::broker::Broker;
 
 /// A connection that has completed its TLS handshake, if it needs one, and has not been served yet.
 pub(super) struct PendingConnection {

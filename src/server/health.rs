@@ -8,17 +8,14 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use client::health::{Report, Scope};
 use config::HttpListener;
 use console::node::User;
+use host::request::{Context, Role};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use protocol::extensions::tag;
 use security::acl::Operation;
 use tokio::time::timeout;
 
 use super::ConsoleNode;
-use crate::{
-    api::describe_cluster,
-    broker::Broker,
-    request::{Context, Role},
-};
+use crate::{api::describe_cluster, broker::Broker};
 
 /// The longest wait for other clients' checks.
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -7,7 +7,9 @@ use std::{
     time::Duration,
 };
 
+use activity::connection::Activity;
 use config::{Config, Sasl, Sockets};
+use host::{metrics::Listener as ListenerMetrics, request::Role};
 use network::{run_queue, task};
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
@@ -15,10 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tracing::warn;
 
 use super::{ReservedPort, admission, connection::Connection, handshake};
-use crate::{
-    broker::Broker, metrics::Listener as ListenerMetrics, request::Role,
-    services::activity::connection::Activity,
-};
+use crate::broker::Broker;
 
 /// The backoff after `accept` has failed, usually because the system had no descriptor or memory for a connection.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

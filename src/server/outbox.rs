@@ -11,12 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use host::metrics::{Metrics, Served, Stages};
 use network::run_queue;
 use protocol::api::ApiKey;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::reply::{PendingReply, Reply};
-use crate::metrics::{Metrics, Served, Stages};
 
 enum OutboxSlot {
     Ready(Reply),

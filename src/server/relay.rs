@@ -6,8 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use activity::last_states;
 use bytes::Bytes;
 use console::node::{Request, User};
+use host::{
+    request::{Context, Role, Software},
+    router::Route,
+};
 use kafka_protocol::{messages, protocol::Decodable};
 use network::{clock, task};
 use protocol::{
@@ -22,9 +27,6 @@ use super::{audit::Attempt, dispatch::dispatch, forwarding, reply::Reply};
 use crate::{
     api,
     broker::{Broker, budget::HeldMemory},
-    host::router::Route,
-    request::{Context, Role, Software},
-    services::activity::last_states,
 };
 
 /// The length in bytes of the size field that precedes a response on a connection.

@@ -2,7 +2,12 @@
 
 use std::{pin::Pin, sync::Arc};
 
+use activity::{connection::Activity, refusals::Inputs};
 use bytes::Bytes;
+use host::request::{
+    Context,
+    quotas::{QuotaUsage, Throttling},
+};
 use protocol::{
     api::ApiKey,
     request::{RequestBody, RequestHeader},
@@ -15,11 +20,6 @@ use super::audit::Attempt;
 use crate::{
     api::common::response::{Frame, Response},
     broker::Broker,
-    request::{
-        Context,
-        quotas::{QuotaUsage, Throttling},
-    },
-    services::activity::{connection::Activity, refusals::Inputs},
 };
 
 /// The bytes that a connection sends for a request, or the action that it takes instead.

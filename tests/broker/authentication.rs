@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::{Config, Sources};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, ApiVersionsRequest, CreateDelegationTokenRequest,
     DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
@@ -22,7 +23,6 @@ use security::sasl::{
     client::{SaslCredentials, Step},
     scram::Hash,
 };
-use sordini::{Config, config::Sources};
 
 use crate::common::{
     self, Client, TestBroker, batch, framed,

@@ -178,7 +178,10 @@ fn help_and_version_say_what_they_are_asked() {
         assert!(text(&help.stdout).contains(word), "{word}");
     }
     let version = sordini(&["--version"], &[]);
-    assert_eq!(text(&version.stdout), format!("sordini {}\n", sordini::version::text()));
+    assert_eq!(
+        text(&version.stdout),
+        format!("sordini {}\n", host::process::version::Build::UNKNOWN)
+    );
 }
 
 /// zsh looks for a command in the first word. A node's file may stand there too.

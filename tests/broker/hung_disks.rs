@@ -132,7 +132,7 @@ fn one_node() -> Option<(Nodes, [Arc<SmallDisk>; 2], Transactions)> {
 }
 
 fn until_hangs(nodes: &Nodes, count: usize) {
-    until(|| nodes.log(1).matches("ERROR sordini::services::disks::hangs").count() == count);
+    until(|| nodes.log(1).matches("ERROR sordini_disks::hangs").count() == count);
 }
 
 fn place(id: i32) -> usize {

@@ -385,7 +385,7 @@ fn produce(leader: &mut Link, index: i32, values: &[&str]) -> i64 {
 
 fn scrape(broker: &TestBroker) -> String {
     let running = broker.running.as_ref().expect("it runs");
-    running.broker().metrics().render()
+    running.metrics()
 }
 
 /// The lines that begin with `prefix`.

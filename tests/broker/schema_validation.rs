@@ -15,18 +15,20 @@ use registry::framing::prefix;
 use security::acl::Operation;
 use serde_json::json;
 
-use crate::common::{
-    Client, NOW, TestBroker,
-    http::REGISTRY,
-    nodes::PATIENCE,
-    produce_request,
-    roaming::{Bootstrap, Link, Wanted},
-    topic_name,
-    wait::until_within,
-};
-use crate::registry::{
-    cluster::until,
-    security::{AUTHORIZER, SASL, allow},
+use crate::{
+    common::{
+        Client, NOW, TestBroker,
+        http::REGISTRY,
+        nodes::PATIENCE,
+        produce_request,
+        roaming::{Bootstrap, Link, Wanted},
+        topic_name,
+        wait::until_within,
+    },
+    registry::{
+        cluster::until,
+        security::{AUTHORIZER, SASL, allow},
+    },
 };
 
 const ID: (&str, &str) = ("confluent.value.schema.validation", "true");
@@ -124,7 +126,7 @@ fn a_batch_is_refused_with_the_index_and_the_reason_of_each_bad_record() {
         assert_eq!((accepted.error_code, accepted.base_offset), (0, offset), "{codec}");
     }
     assert_eq!(blamed(&produce(&mut client, "t", &["plain"; 5000])).len(), 100);
-    let failures = format!("{}{{topic=\"t\"}}", sordini::metrics::list::PRODUCE_FAILURES.name);
+    let failures = format!("{}{{topic=\"t\"}}", host::metrics::list::PRODUCE_FAILURES.name);
     assert_eq!(broker.metric(&failures), 6.0);
 }
 

@@ -732,7 +732,7 @@ fn a_group_that_does_not_exist_has_no_metrics() {
     let answer = a.fetch_with(&[0], |it| it.group_id = Some("nosuch".into()));
     assert_ne!(answer[0].error_code, 0);
     let running = broker.running.as_ref().expect("it runs");
-    assert!(!running.broker().metrics().render().contains("nosuch"));
+    assert!(!running.metrics().contains("nosuch"));
 }
 
 #[test]

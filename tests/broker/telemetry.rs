@@ -67,7 +67,7 @@ fn push(client: &mut Client, request: &PushTelemetryRequest) -> Option<ErrorCode
 /// The lines of the metrics that clients have pushed.
 fn scraped(broker: &TestBroker) -> Vec<String> {
     let running = broker.running.as_ref().expect("it runs");
-    let text = running.broker().metrics().render();
+    let text = running.metrics();
     let lines = text.lines().filter(|it| it.contains("kafka_client_") && !it.starts_with("# HELP"));
     lines.map(str::to_owned).collect()
 }
@@ -196,7 +196,7 @@ fn a_flood_of_pushes_leaves_the_scrape_bounded_and_the_brokers_own_series_whole(
     request.client_instance_id = Uuid::from_u128(7);
     request.subscription_id = subscription(&mut client, request.client_instance_id).subscription_id;
     assert_eq!(push(&mut client, &request), None);
-    let text = broker.running.as_ref().expect("it runs").broker().metrics().render();
+    let text = broker.running.as_ref().expect("it runs").metrics();
     assert!(text.len() < 33 << 20 && text.contains("\nkafka_client_producer_a{"));
     let left_out =
         |subject| format!("sordini_metrics_series_left_out{{subject=\"{subject}\"}} 0\n");

@@ -85,7 +85,7 @@ fn a_client_without_a_certificate_is_refused_where_one_is_required_and_hears_why
     // It is counted when it has heard why.
     let failed = "failed_authentication_total{listener=\"MUTUAL\",mechanism=\"\"} 1\n";
     let running = broker.running.as_ref().expect("it runs");
-    until(|| running.broker().metrics().render().contains(failed));
+    until(|| running.metrics().contains(failed));
 }
 
 #[test]

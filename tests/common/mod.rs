@@ -166,7 +166,7 @@ impl TestBroker {
     /// The value of the first metric that begins like this.
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let running = self.running.as_ref().expect("it runs");
-        let text = running.broker().metrics().render();
+        let text = running.metrics();
         let value = text
             .lines()
             .find_map(|line| line.strip_prefix(name))

@@ -135,7 +135,7 @@ impl Node {
         let (disks, sigterm, failure) =
             (self.disks.clone(), self.sigterm.clone(), self.failure.clone());
         self.process = Some(Process::spawn(self.host, move || {
-            let runtime = sordini::workers::start().unwrap();
+            let runtime = host::process::workers::start().unwrap();
             let outcome = runtime.block_on(run(disks, config, &sigterm));
             *failure.lock().unwrap() = outcome.err();
             runtime.shutdown_background();

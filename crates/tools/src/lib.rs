@@ -13,6 +13,7 @@ mod accounts;
 mod acls;
 mod api_versions;
 mod balance;
+pub mod cli;
 mod client_metrics;
 mod cluster;
 mod cluster_mirrors;

@@ -2,6 +2,7 @@
 //! group coordinator, and come first in the response, as in Apache Kafka.
 
 use cluster::ClusterImage;
+use host::request::Context;
 use kafka_protocol::{
     messages::{
         offset_commit_request::OffsetCommitRequestTopic,
@@ -19,7 +20,6 @@ use security::acl::Operation;
 use uuid::Uuid;
 
 use super::merge::merged;
-use crate::request::Context;
 
 /// A topic of such a request, with the offsets to commit for its partitions.
 pub(crate) trait CommittedTopic {

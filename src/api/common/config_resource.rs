@@ -15,15 +15,15 @@ use controller::{
     decisions::configs::{OperationKind, changed_list},
     error::{Error as ControllerError, Refusal},
 };
+use host::{
+    process::workers::block_in_place,
+    request::{Context, Error, Role},
+};
 use kafka_protocol::protocol::StrBytes;
 use security::acl::{Operation, access::Forbidden};
 
 use super::payload_checks::NewPayloadChecks;
-use crate::{
-    broker::Broker,
-    process::workers::block_in_place,
-    request::{Context, Error, Role},
-};
+use crate::broker::Broker;
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;

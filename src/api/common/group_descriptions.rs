@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use coordinator::group::request::TypedRequest;
+use host::request::Context;
 use kafka_protocol::{messages::GroupId, protocol::Encodable};
 use protocol::error::ErrorCode;
 use security::acl::Operation;
@@ -11,7 +12,7 @@ use super::{
     merge::merged,
     repeat_budget::{self, RepeatBudget},
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The error message for a group whose members read topics that the client may not describe.
 pub(crate) const FORBIDDEN_TOPICS: &str =

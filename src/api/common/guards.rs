@@ -5,8 +5,9 @@
 
 use cluster::is_tiered;
 use config::TopicChange;
+use host::request::Context;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The message for the client, if the topic `name` refuses `change`. Waits at most for the request's `timeout_ms`.
 pub(crate) async fn refusal(

@@ -11,14 +11,13 @@
 use std::collections::BTreeMap;
 
 use controller::error::{Reason, Refusal};
-use kafka_protocol::{messages::TopicName, protocol::StrBytes};
-use protocol::{error::ErrorCode, records::control::VoterEndpoint};
-use uuid::Uuid;
-
-use crate::{
+use host::{
     controller::ActiveController,
     request::{Context, Error},
 };
+use kafka_protocol::{messages::TopicName, protocol::StrBytes};
+use protocol::{error::ErrorCode, records::control::VoterEndpoint};
+use uuid::Uuid;
 
 /// The first version of Vote, BeginQuorumEpoch and EndQuorumEpoch with the leader's address (KIP-853).
 const ENDPOINTS: i16 = 1;
@@ -161,7 +160,7 @@ macro_rules! metadata_partition {
                 };
                 match partitions {
                     [only] if only.partition_index == 0 => Ok(only),
-                    _ => Err($crate::request::Error::InvalidRequest(
+                    _ => Err(::host::request::Error::InvalidRequest(
                         "the request is not for the metadata log",
                     )),
                 }

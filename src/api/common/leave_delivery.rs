@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
+use host::{
+    request::{Context, NodeClient},
+    router::Outbound,
+};
 use protocol::error::ErrorCode;
 
 use super::response::Response;
-use crate::{
-    broker::Broker,
-    host::router::Outbound,
-    request::{Context, NodeClient},
-};
+use crate::broker::Broker;
 
 /// The time for which a leave is retried. It delays the client's shutdown.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,6 +6,13 @@
 use std::collections::BTreeMap;
 
 use controller::error::{Reason, Refusal};
+use host::{
+    process::{
+        logging,
+        logging::levels::{Level, ROOT},
+    },
+    request::Context,
+};
 use kafka_protocol::{
     messages::{
         describe_configs_response::DescribeConfigsResourceResult,
@@ -16,14 +23,7 @@ use kafka_protocol::{
 use tracing::warn;
 
 use super::config_resource::{invalid, node};
-use crate::{
-    api::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT},
-    process::logging::{
-        self,
-        levels::{Level, ROOT},
-    },
-    request::Context,
-};
+use crate::api::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 
 /// The protocol's code for the source of a level. Apache Kafka sends it for unchanged levels too.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    broker::Broker,
-    request::{Context, quotas::throttle_time},
-};
+use host::request::{Context, quotas::throttle_time};
+
+use crate::broker::Broker;
 
 /// The limit for one request.
 pub(crate) struct MutationQuota<'a> {

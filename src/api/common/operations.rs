@@ -1,8 +1,7 @@
 //! Authorized operations as the protocol encodes them: one bit for each operation's code (KIP-430).
 
+use host::request::Context;
 use security::acl::{CLUSTER_NAME, Operation, ResourceType};
-
-use crate::request::Context;
 
 /// The value for a client that has not requested the operations.
 pub(crate) const NOT_REQUESTED: i32 = i32::MIN;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use cluster::ResourceKind;
 use controller::error::{Reason, Refusal};
+use host::request::{Context, Role};
 use kafka_protocol::messages::{RequestKind, create_topics_request::CreatableTopic};
 use protocol::schema_validation::{Check, Validation};
 
@@ -13,7 +14,6 @@ use super::config_resource::{Change, TOPIC, Value};
 use crate::{
     api::{alter_configs, incremental_alter_configs},
     broker::Broker,
-    request::{Context, Role},
 };
 
 /// The topics whose checks of payloads a request starts, each with only those checks.

@@ -5,9 +5,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use host::Host;
 use replication::partition::Partition;
-
-use crate::host::Host;
 
 /// Loads the state of the partitions that lack it, on a blocking thread. Only a client waits for its turn at the disk. `now` is in ms.
 pub(crate) async fn load<'a>(

@@ -5,16 +5,13 @@
 
 use std::sync::Arc;
 
+use activity::refusals::fields::{ErrorFields, NamedResource};
+use host::request::quotas::{QuotaUsage, Throttling};
 use kafka_protocol::messages::ResponseKind;
 use protocol::{
     error::ErrorCode, request::RequestHeader, response::EncodedResponse, schema::EncodeError,
 };
 use storage::log::LogSlice;
-
-use crate::{
-    request::quotas::{QuotaUsage, Throttling},
-    services::activity::refusals::fields::{ErrorFields, NamedResource},
-};
 
 /// The return value of a handler.
 pub(crate) trait Response: ErrorFields {
@@ -50,8 +47,8 @@ macro_rules! impl_response {
             fn throttle(
                 &mut self,
                 _: &protocol::request::RequestHeader,
-                usage: &std::sync::Arc<$crate::request::quotas::QuotaUsage>,
-            ) -> Option<$crate::request::quotas::Throttling> {
+                usage: &std::sync::Arc<::host::request::quotas::QuotaUsage>,
+            ) -> Option<::host::request::quotas::Throttling> {
                 impl_response!(@$quota self, usage)
             }
 
@@ -68,7 +65,7 @@ macro_rules! impl_response {
     (@muted $body:ident, $usage:ident) => { Some($usage.charge_request()) };
     (@exempt $body:ident, $usage:ident) => { None };
     (@raise $body:ident, $throttling:expr) => {
-        Some($crate::request::quotas::throttle_time::raise(&mut $body.throttle_time_ms, $throttling))
+        Some(::host::request::quotas::throttle_time::raise(&mut $body.throttle_time_ms, $throttling))
     };
     // Through `ResponseKind`, whose encoders are compiled once, in their own crate and optimized for size.
     (@encode $body:ident, $header:ident) => {

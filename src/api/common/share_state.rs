@@ -8,11 +8,12 @@ use coordinator::share::{
     Key,
     request::{Request, Response},
 };
+use host::request::Context;
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The states of one group, if the sender is authorized for them.
 pub(crate) struct ShareStates<'a> {

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use config::DelegationTokens;
+use host::request::{Context, Error};
 use protocol::{api::ApiKey, error::ErrorCode};
 use security::principal::Principal;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Error},
-};
+use crate::broker::Broker;
 
 /// Whether the client has authenticated, and not with a token. Otherwise one token could create others for ever.
 pub(crate) fn may_request_tokens(ctx: &Context) -> bool {

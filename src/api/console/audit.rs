@@ -6,9 +6,10 @@ use console::reports::{
     Refusal,
     audit::{Entry, RecentChanges},
 };
+use host::request::Context;
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// One permission shows all entries, because an audit log with gaps would mislead its reader.
 pub(super) async fn handle(

@@ -2,15 +2,17 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use activity::connection::topic_key;
 use console::reports::{
     Refusal,
     connections::{Connection, ConnectionReport, Connections, LISTED_MAX},
 };
+use host::request::Context;
 use network::clock;
 use security::acl::access::Access;
 
 use super::{blocking, topics::describe_cluster};
-use crate::{broker::Broker, request::Context, services::activity::connection::topic_key};
+use crate::broker::Broker;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

@@ -7,6 +7,7 @@ use console::reports::{
     history::{Line, SIZE},
     topics::{Cause, DiskUsage, Obstacle, TopicUsage},
 };
+use host::request::Context;
 use network::clock;
 use replication::partition::Partition;
 use storage::{
@@ -19,7 +20,7 @@ use super::{
     blocking,
     topics::{describe_cluster, late_copies},
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// A report has so many of the fastest topics, and so many of the largest others.
 const TOPICS_MAX: usize = 20;

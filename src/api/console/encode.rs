@@ -6,19 +6,17 @@ use console::reports::{
     Refusal,
     records::{Encode, EncodedPayload, Sample},
 };
+use host::request::Context;
 use registry::{
     framing::{SchemaId, prefix},
     schema::{Format, Schema},
 };
+use schemas::{Readable, Unreadable};
 use security::acl::Operation;
 use tokio::time::timeout;
 
 use super::{blocking, records::WAIT_MAX};
-use crate::{
-    broker::Broker,
-    request::Context,
-    services::registry::{Readable, Unreadable},
-};
+use crate::broker::Broker;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

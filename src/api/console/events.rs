@@ -7,10 +7,11 @@ use console::reports::{
     events::{EVENTS_MAX, Event, Events, Kind, Reason},
     last_state::{LastState, LastStates},
 };
+use host::request::Context;
 use security::acl::{Operation, ResourceType, access::Access};
 
 use super::topics::describe_cluster;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

@@ -9,6 +9,10 @@ use std::{
     },
 };
 
+use activity::{
+    lag,
+    lag::{Ends, Remote},
+};
 use console::reports::{
     Refusal,
     events::{EVENTS_MAX, Kind},
@@ -22,15 +26,11 @@ use coordinator::group::{
     rebalance::Cause,
     stats::{self, GroupView, MemberView, View},
 };
+use host::{process::lock, request::Context};
 use security::acl::{Operation, access::Access};
 
 use super::blocking;
-use crate::{
-    broker::Broker,
-    process::lock,
-    request::Context,
-    services::activity::lag::{self, Ends, Remote},
-};
+use crate::broker::Broker;
 
 /// The most lagging partitions that a list names, in all and for one group. The console reads a record of each.
 const LAGGING_MAX: usize = 500;

@@ -6,12 +6,13 @@ use console::reports::{
     Refusal,
     history::{History, Lines, SIZE, Sampling, SamplingReport, Subject},
 };
+use host::request::Context;
 
 use super::{
     groups::describe_group,
     topics::{describe_cluster, describe_topic},
 };
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

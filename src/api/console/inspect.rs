@@ -9,13 +9,14 @@ use console::reports::{
     Refusal,
     groups::{INSPECTED_MAX, Inspect, Log, Next, Position},
 };
+use host::request::Context;
 use network::clock;
 use protocol::batch::{BatchHeader, HEADER_SIZE};
 use security::acl::access::Access;
 use storage::log;
 
 use super::blocking;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// After this time no more batches are read, so that a slow disk does not make the broker look silent.
 const READING_TIMEOUT: Duration = Duration::from_millis(500);

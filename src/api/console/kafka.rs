@@ -10,13 +10,14 @@ pub(super) mod logs;
 use std::sync::Arc;
 
 use console::reports::{Query, Refusal};
+use host::{
+    request::Context,
+    router,
+    router::{Outbound, Route},
+};
 use protocol::error::ErrorCode;
 
-use crate::{
-    broker::Broker,
-    host::router::{self, Outbound, Route},
-    request::Context,
-};
+use crate::broker::Broker;
 
 /// A broker of Apache Kafka.
 #[derive(Clone)]

@@ -26,22 +26,20 @@ use console::{
     },
     slots::Slot,
 };
+use host::{
+    process::workers::block_in_place,
+    request::{Context, Error},
+};
 use network::{clock, task};
 use replication::partition::{self, FetchIsolation, Partition, ReadSource};
+use schemas::{Readable, Unreadable};
 use security::acl::{Operation, access::Access};
 use storage::{aborted::AbortedTxn, error::Error as StorageError};
+use tiering::{RemoteRead, RemoteRecords, offset_for_timestamp};
 use tokio::time::{sleep, timeout};
 
 use super::kafka::Kafka;
-use crate::{
-    broker::Broker,
-    process::workers::block_in_place,
-    request::{Context, Error},
-    services::{
-        registry::{Readable, Unreadable},
-        tiering::{RemoteRead, RemoteRecords, offset_for_timestamp},
-    },
-};
+use crate::broker::Broker;
 
 /// The time for which one step searches.
 const STEP: Duration = Duration::from_millis(200);

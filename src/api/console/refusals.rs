@@ -6,10 +6,11 @@ use console::reports::{
     Refusal,
     refusals::{RefusalReport, Refusals, RefusedRequest, Resource},
 };
+use host::{process::lock, request::Context};
 use security::acl::access::Access;
 
 use super::topics::describe_cluster;
-use crate::{broker::Broker, process::lock, request::Context};
+use crate::broker::Broker;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,

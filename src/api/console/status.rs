@@ -9,6 +9,7 @@ use console::reports::{
         NodeStatus, Scrubs, Space, Status,
     },
 };
+use host::{process::version::Build, request::Context};
 use network::clock;
 use replication::partition::{Partition, PartitionName};
 use security::acl::access::Access;
@@ -17,12 +18,9 @@ use super::{
     blocking,
     topics::{describe_cluster, late_copies},
 };
-use crate::{
-    broker::{
-        Broker,
-        late_transactions::{is_late, late_before},
-    },
-    request::Context,
+use crate::broker::{
+    Broker,
+    late_transactions::{is_late, late_before},
 };
 
 pub(super) async fn handle(
@@ -62,7 +60,7 @@ pub(super) async fn address_warnings(
     _: AddressWarnings,
 ) -> Result<Vec<String>, Refusal> {
     describe_cluster(ctx)?;
-    Ok(crate::process::lock(&broker.address_warnings).clone())
+    Ok(host::process::lock(&broker.address_warnings).clone())
 }
 
 pub(super) async fn scrubs(
@@ -88,7 +86,7 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
         (listener, seconds.saturating_mul(1000))
     };
     let mut status = NodeStatus {
-        version: crate::version::text().to_owned(),
+        version: Build::current().to_string(),
         directories: directories(broker, &partitions),
         certificates: broker.certificates.ends().into_iter().map(in_ms).collect(),
         fenced_at: broker.services.history.fenced_at(),

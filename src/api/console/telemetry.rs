@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use activity::telemetry::instances::Push;
 use console::reports::{
     Refusal,
     telemetry::{
@@ -9,10 +10,11 @@ use console::reports::{
         TelemetryReport,
     },
 };
+use host::request::Context;
 use storage::properties::encode_uuid;
 
 use super::{blocking, topics::describe_cluster};
-use crate::{broker::Broker, request::Context, services::telemetry::instances::Push};
+use crate::broker::Broker;
 
 /// The most values of an instance. The Java client has about 100.
 const VALUES_MAX: usize = 200;

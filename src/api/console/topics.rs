@@ -13,16 +13,14 @@ use console::reports::{
         SKEWED_PARTITIONS_MIN, TieringStatus, TopicCheck, TopicCheckReport, TopicLogs, Topics,
     },
 };
+use host::request::Context;
 use replication::partition::Partition;
 use security::acl::Operation;
 use tiered::segment::{Segment, State};
+use tiering::{id_of, stats::Gauges};
 
 use super::{blocking, disk_usage::obstacles};
-use crate::{
-    broker::Broker,
-    request::Context,
-    services::tiering::{id_of, stats::Gauges},
-};
+use crate::broker::Broker;
 
 /// The values of a sparkline: ten minutes.
 const RECENT_VALUES: usize = 60;

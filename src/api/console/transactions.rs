@@ -7,11 +7,12 @@ use console::reports::{
     transactions::{Failure, Failures, Hold, Transaction, TransactionReport, Transactions},
 };
 use coordinator::transaction::state::{State, Status};
+use host::request::Context;
 use network::clock;
 use security::acl::{Operation, ResourceType, access::Access};
 
 use super::blocking;
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The most transactions and holds of a report. The oldest are kept.
 const ROWS_MAX: usize = 5000;

@@ -6,11 +6,12 @@ use client::{
     Refusal,
     mirrors::{Call, response},
 };
+use host::request::Context;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{error::ErrorCode, extensions::tag};
 use security::acl::Operation;
 
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// A call is parsed before it is authorized, so its size has a limit. That leaves room for a connection's certificates.
 const CALL_SIZE_MAX: usize = 512 << 10;

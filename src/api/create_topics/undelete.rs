@@ -4,15 +4,13 @@ use client::{
     Refusal,
     undelete::{Call, response},
 };
+use host::request::{Context, Role};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::extensions::tag;
 use security::acl::Operation;
+use undelete::refusal;
 
-use crate::{
-    broker::Broker,
-    request::{Context, Role},
-    services::undelete::refusal,
-};
+use crate::broker::Broker;
 
 /// A client's call is parsed before it is authorized, so its size has a limit.
 const CALL_SIZE_MAX: usize = 16 << 10;

@@ -10,6 +10,10 @@ use std::{sync::Arc, time::Duration};
 
 use cluster::ClusterImage;
 use controller::active::{MetadataFetchResult, Quorum};
+use host::{
+    controller::ActiveController,
+    request::{Context, Error},
+};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, TopicName,
     fetch_request::FetchPartition,
@@ -21,11 +25,6 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use replication::partition::Error as PartitionError;
 use tracing::error;
-
-use crate::{
-    controller::ActiveController,
-    request::{Context, Error},
-};
 
 /// The first version in which topics have ids instead of names.
 const TOPIC_IDS_VERSION: i16 = 13;

@@ -1,5 +1,6 @@
 //! The parameters of a Fetch that hold for all of its partitions: the kind of sender, its permissions and its limits.
 
+use host::request::Context;
 use kafka_protocol::messages::FetchRequest;
 use protocol::{error::ErrorCode, extensions::tag as tagged_field};
 use replication::{
@@ -12,7 +13,7 @@ use security::acl::{
 };
 
 use super::{read_replica, replica_id_and_epoch};
-use crate::{broker::Broker, request::Context};
+use crate::broker::Broker;
 
 /// The first version in which consumers name their rack, and may fetch from a follower.
 const RACK_ID_VERSION: i16 = 11;

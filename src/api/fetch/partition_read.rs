@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use host::request::Error;
 use protocol::fetch::{AbortedTransaction, EpochEndOffset, PartitionData, Records};
 use replication::{
     partition::{
@@ -14,12 +15,9 @@ use replication::{
 use storage::{aborted::AbortedTxn, log::LogSlice};
 
 use super::{FetchParams, remote::RemoteFetch, replication_throttle};
-use crate::{
-    broker::{
-        Broker,
-        fetch_sessions::{FetchPosition, PartitionStatus, SessionEntry},
-    },
-    request::Error,
+use crate::broker::{
+    Broker,
+    fetch_sessions::{FetchPosition, PartitionStatus, SessionEntry},
 };
 
 /// A read for a consumer skips at most this many runs of consecutive batches that compaction has emptied, and then returns the next run as

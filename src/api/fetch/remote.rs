@@ -2,14 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use host::request::Error;
 use replication::partition::{FetchIsolation, Partition};
+use tiering::{RemoteRead, RemoteRecords, Tiering};
 
 use super::partition_read::ReadLimit;
-use crate::{
-    broker::{Broker, fetch_sessions::FetchPosition},
-    request::Error,
-    services::tiering::{RemoteRead, RemoteRecords, Tiering},
-};
+use crate::broker::{Broker, fetch_sessions::FetchPosition};
 
 pub(super) struct RemoteFetch {
     tiering: Tiering,

@@ -2,6 +2,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use host::request::{
+    Error,
+    quotas::{FetchVerdict, Throttling, throttle_time},
+};
 use protocol::{
     error::ErrorCode,
     fetch::{FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData},
@@ -13,14 +17,7 @@ use tracing::error;
 use super::{DelayedFetch, FetchOutcome, partition_read::PartitionRead, replication_throttle};
 use crate::{
     api::common::leader_hints,
-    broker::{
-        Broker,
-        fetch_sessions::{self, TopicIdPartition},
-    },
-    request::{
-        Error,
-        quotas::{FetchVerdict, Throttling, throttle_time},
-    },
+    broker::{Broker, fetch_sessions, fetch_sessions::TopicIdPartition},
 };
 
 /// The first version that names the current leader.

@@ -1,5 +1,6 @@
 //! The partitions that a Fetch reads, as its session determines them (KIP-227).
 
+use host::request::Context;
 use kafka_protocol::{
     messages::{FetchRequest, TopicName},
     protocol::StrBytes,
@@ -7,12 +8,9 @@ use kafka_protocol::{
 use uuid::Uuid;
 
 use super::TOPIC_IDS_VERSION;
-use crate::{
-    broker::{
-        Broker,
-        fetch_sessions::{self, FetchClient, FetchPlan, FetchPosition, TopicIdPartition},
-    },
-    request::Context,
+use crate::broker::{
+    Broker, fetch_sessions,
+    fetch_sessions::{FetchClient, FetchPlan, FetchPosition, TopicIdPartition},
 };
 
 /// Applies the request to its session, if it has one, and returns the partitions to read.

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use activity::connection::Activity;
+use host::{metrics::Counts, request::Error};
 use protocol::{error::ErrorCode, topic_name};
 use replication::{partition::group_commit::GroupCommit, partitions::TopicPartitions};
 
@@ -9,9 +11,7 @@ use super::{
     Acks, DelayedProduce, PartitionBatch, PartitionWrite, ProduceOutcome, ProduceStage,
     ResolvedRequest, TopicBatches, TopicWrites, producer_order::ProducerOrder,
 };
-use crate::{
-    broker::Broker, metrics::Counts, request::Error, services::activity::connection::Activity,
-};
+use crate::broker::Broker;
 
 /// Appends the batches of one request.
 struct Appender<'a> {

@@ -14,6 +14,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use activity::connection::Activity;
+use host::request::Error;
 use network::clock;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 use replication::{
@@ -25,7 +27,7 @@ use storage::{
     producers::{AppendChecks, AppendOrigin, VerificationGuard},
 };
 
-use crate::{broker::Broker, request::Error, services::activity::connection::Activity};
+use crate::broker::Broker;
 
 /// The retries that a known producer gets to close a gap.
 ///

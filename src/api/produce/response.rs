@@ -1,5 +1,6 @@
 //! The response to a Produce.
 
+use host::request::Error;
 use kafka_protocol::messages::{
     ProduceResponse,
     produce_response::{
@@ -10,7 +11,7 @@ use kafka_protocol::messages::{
 use replication::partition::Error as PartitionError;
 
 use super::{DelayedProduce, PartitionWrite, TopicWrites};
-use crate::{api::common::leader_hints, broker::Broker, request::Error};
+use crate::{api::common::leader_hints, broker::Broker};
 
 /// The first version that names the current leader (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 10;

@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use host::{process::workers::block_in_place, request::Error};
 use network::run_queue::yield_if_due;
 use protocol::{
     error::ErrorCode, memory, record::RecordView, schema_validation::Validation, validate::Inspect,
@@ -23,15 +24,11 @@ use replication::{
     admission::{self, AdmittedBatch, BatchRefusal, DecompressionBudget},
     partition::{Error as PartitionError, Partition},
 };
+use schemas::{Snapshot, is_contract};
 use tokio::sync::Semaphore;
 
 use super::ResolvedRequest;
-use crate::{
-    broker::Broker,
-    process::workers::block_in_place,
-    request::Error,
-    services::registry::{Snapshot, is_contract},
-};
+use crate::broker::Broker;
 
 /// The validation of a batch stops after this many invalid records. Each reason may take a kilobyte of the response.
 const INVALID_RECORDS_MAX: usize = 100;

@@ -10,15 +10,16 @@ use std::{
 };
 
 use coordinator::{Producer, transaction::state::Partitions};
+use coordinators::{
+    verification,
+    verification::{Client, Verification},
+};
+use host::request::Error;
 use protocol::{batch::BatchHeader, error::ErrorCode};
 use storage::producers::{AppendOrigin, VerificationGuard};
 
 use super::ResolvedRequest;
-use crate::{
-    broker::Broker,
-    request::Error,
-    services::coordinators::verification::{self, Client, Verification},
-};
+use crate::broker::Broker;
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const TRANSACTION_ABORTABLE_VERSION: i16 = 11;

@@ -9,12 +9,11 @@ use std::{
 
 use arc_swap::ArcSwap;
 use config::{Config, METRICS};
+use host::process::lock;
 use network::{clock, task};
 use security::tls;
 use tokio::{sync::watch, time::timeout};
 use tracing::{error, info, warn};
-
-use crate::process::lock;
 
 /// The interval between checks for replaced files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);

@@ -12,11 +12,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use activity::connection::Activity;
 use arc_swap::ArcSwap;
+use host::process::lock;
 use tokio::{sync::Notify, task::AbortHandle};
 
 use super::watched_socket::WatchedSocket;
-use crate::{process::lock, services::activity::connection::Activity};
 
 /// The most provisional connections from one address. Further ones are refused.
 const PROVISIONAL_MAX: usize = 8;

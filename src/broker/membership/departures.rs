@@ -17,8 +17,9 @@ use std::{
 };
 
 use cluster::{self, ClusterImage};
+use host::{process::lock, request::Software};
 
-use crate::{broker::Broker, process::lock, request::Software};
+use crate::broker::Broker;
 
 /// The longest wait for an election. It is enough even if the active controller has crashed too.
 const ELECTION_MAX: Duration = Duration::from_millis(500);

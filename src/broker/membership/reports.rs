@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use controller::decisions::brokers::{Registration, SupportedFeature};
+use host::Failure;
 use storage::directory::Directory;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use crate::{broker::Broker, host::Failure};
+use crate::broker::Broker;
 
 impl Broker {
     /// Reports the directories of replicas whose assignment in the image is missing or wrong. Returns `false` if the caller must retry

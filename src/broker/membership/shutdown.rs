@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 
 use super::FAST_HEARTBEAT_INTERVAL;
-use crate::{broker::Broker, services::coordinators};
+use crate::broker::Broker;
 
 /// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use controller::decisions::witnesses::{
     LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, SILENCE_MS, Wait, WitnessReport, neighbours,
 };
+use host::{Contact, process::lock, request::NodeClient};
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
     clock,
@@ -28,8 +29,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use crate::request::NodeClient;
-use crate::{broker::Broker, host::Contact, process::lock};
+use crate::broker::Broker;
 
 /// The newest version without features in the response. It has the throttle time.
 const PROBE_VERSION: i16 = 2;

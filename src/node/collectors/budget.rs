@@ -2,10 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::{
-    broker::budget::MemoryBudget,
-    metrics::{Rate, Scrape, list},
-};
+use host::metrics::{Rate, Scrape, list};
+
+use crate::broker::budget::MemoryBudget;
 
 /// `depletion` is the rate of the seconds in which requests have waited.
 pub(super) fn scrape(budget: &MemoryBudget, depletion: &Rate, to: &mut Scrape<'_>) {

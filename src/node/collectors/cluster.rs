@@ -1,12 +1,12 @@
 //! The cluster as this node knows it, under the names of Apache Kafka's controller.
 
 use balancer::status::Status;
-
-use crate::{
-    broker::Broker,
+use host::{
     controller::fencings::{Cause, Fencings},
     metrics::{Scrape, list},
 };
+
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let image = broker.image();

@@ -4,11 +4,9 @@
 //! a partition's from its leader, and all others from the active broker with the lowest id.
 
 use cluster::{ClusterImage, PartitionInfo};
+use host::metrics::{Scrape, list};
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let image = broker.applied_image();

@@ -2,13 +2,13 @@
 
 use std::{collections::HashMap, sync::Mutex};
 
-use replication::replica::fetchers::Fetchers;
-
-use crate::{
-    broker::Broker,
+use host::{
     metrics::{Rate, Scrape, list},
     process::lock,
 };
+use replication::replica::fetchers::Fetchers;
+
+use crate::broker::Broker;
 
 /// Apache Kafka's label for all fetchers of a broker.
 const ALL: [(&str, &str); 1] = [("clientId", "Replica")];

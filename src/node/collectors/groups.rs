@@ -5,19 +5,20 @@
 
 use std::sync::Arc;
 
+use activity::{
+    history::History,
+    lag,
+    lag::{Ends, Remote},
+};
 use coordinator::group::stats::{GroupView, View};
+use host::{
+    metrics::{Metric, Scrape, list},
+    process::lock,
+};
 use tokio::runtime::Handle;
 
 use super::label::shortened;
-use crate::{
-    broker::Broker,
-    metrics::{Metric, Scrape, list},
-    process::lock,
-    services::activity::{
-        history::History,
-        lag::{self, Ends, Remote},
-    },
-};
+use crate::broker::Broker;
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.
 const CLASSIC_STATES: [(&str, &Metric); 5] = [

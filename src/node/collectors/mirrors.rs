@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use cluster::mirrors::Mark;
+use host::metrics::{Scrape, list};
 use network::clock;
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let (image, mirrors) = (broker.applied_image(), &broker.services.mirrors);

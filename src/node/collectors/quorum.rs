@@ -3,8 +3,7 @@
 use std::time::Instant;
 
 use controller::metadata::{Role, Status};
-
-use crate::metrics::{Rate, Scrape, list};
+use host::metrics::{Rate, Scrape, list};
 
 pub(super) struct Quorum {
     appended: Rate,

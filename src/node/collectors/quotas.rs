@@ -1,11 +1,9 @@
 //! Clients that their quotas have throttled.
 
+use host::metrics::{Scrape, list};
 use security::quotas::key::Key;
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let waited = broker.quotas.throttled_clients();

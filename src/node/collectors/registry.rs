@@ -1,9 +1,8 @@
 //! The schema registry, on a broker that serves it or has read it for validation.
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use host::metrics::{Scrape, list};
+
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let registry = &broker.services.registry;

@@ -1,9 +1,8 @@
 //! The metrics of the scrub: the data that it has checked, found damaged and repaired in each directory.
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use host::metrics::{Scrape, list};
+
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     for status in broker.services.scrub.statuses() {

@@ -9,17 +9,13 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use activity::{lag, lag::Remote};
+use coordinators::share::stats;
+use host::metrics::{Scrape, list};
 use tokio::runtime::Handle;
 
 use super::label::shortened;
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-    services::{
-        activity::lag::{self, Remote},
-        share::stats,
-    },
-};
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     for ((group, topic), lag) in lags(broker, runtime) {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use host::metrics::{Metrics, list};
 use storage::directory::space::MeteredDisk;
-
-use crate::metrics::{Metrics, list};
 
 pub(crate) fn register(metrics: &Metrics, spaces: &Arc<MeteredDisk>) {
     let file_systems = spaces.file_systems().to_vec();

@@ -2,11 +2,12 @@
 
 use std::{sync::Mutex, time::Instant};
 
-use crate::{
-    broker::Broker,
+use host::{
     metrics::{Scrape, list},
     process::{lock, peak::Peak, workers},
 };
+
+use crate::broker::Broker;
 
 pub(super) struct Stalls {
     /// In the order of the broker's log directories.

@@ -2,14 +2,12 @@
 
 use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
 
+use activity::telemetry::instances::Push;
+use host::metrics::{Scrape, list};
 use storage::properties::encode_uuid;
 
 use super::label::shortened;
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-    services::telemetry::instances::Push,
-};
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let telemetry = &broker.services.telemetry;

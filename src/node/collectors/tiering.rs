@@ -3,17 +3,15 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use host::metrics::{Scrape, list};
 use network::clock;
 use replication::partition::Partition;
-
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-    services::tiering::{
-        id_of,
-        stats::{AllCounts, Gauges},
-    },
+use tiering::{
+    id_of,
+    stats::{AllCounts, Gauges},
 };
+
+use crate::broker::Broker;
 
 pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
     let Some(tiering) = broker.tiering() else {

@@ -2,11 +2,9 @@
 //! partition to which its marker cannot be written.
 
 use coordinator::transaction::state::Status;
+use host::metrics::{Scrape, list};
 
-use crate::{
-    broker::Broker,
-    metrics::{Scrape, list},
-};
+use crate::broker::Broker;
 
 const STATUSES: [(&str, Status); 6] = [
     ("Empty", Status::Empty),

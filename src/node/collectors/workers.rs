@@ -2,9 +2,8 @@
 
 use std::time::Instant;
 
+use host::metrics::{Rate, Scrape, list};
 use tokio::runtime::{Handle, RuntimeMetrics};
-
-use crate::metrics::{Rate, Scrape, list};
 
 pub(super) struct Workers {
     runtime: RuntimeMetrics,

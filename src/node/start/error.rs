@@ -3,10 +3,11 @@
 use std::{fmt, io, net::SocketAddr};
 
 use controller::error::Refusal;
+use host::Failure;
 use security::sasl::gssapi;
 
 use super::METRICS_LISTENER;
-use crate::{broker::listeners::certificates::CertificateError, host::Failure};
+use crate::broker::listeners::certificates::CertificateError;
 
 /// Why the broker did not start. The text says what was tried and what to do.
 #[derive(Debug)]

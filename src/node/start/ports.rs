@@ -4,6 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use axum::Router;
 use config::{Config, HttpListener};
+use host::{metrics::Metrics, request::Role};
 use network::task;
 use tokio::{
     sync::{mpsc::UnboundedReceiver, watch},
@@ -15,9 +16,7 @@ use super::{METRICS_LISTENER, StartError};
 use crate::{
     broker::{Broker, listeners::certificates::Certificates},
     http,
-    metrics::Metrics,
     node::{console, health::Health},
-    request::Role,
     server::{Listener, ReservedPort},
 };
 

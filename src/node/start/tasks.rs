@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use controller::{metadata, quorum::raft::QuorumFailure};
+use host::{Failure, controller::ActiveController};
 use tokio::task::JoinHandle;
 
-use crate::{broker::Broker, controller::ActiveController, host::Failure};
+use crate::broker::Broker;
 
 /// A node whose controller has failed cannot go on either.
 pub(super) fn fail_with_controller(

@@ -5,6 +5,7 @@
 
 use std::{fmt::Display, sync::Arc};
 
+use activity::connection::Activity;
 use balancer::status::Call as BalancerCall;
 use client::{
     mirrors::{BOOTSTRAP_SERVERS, Call as MirrorCall, GROUPS_EXCLUDE, GROUPS_INCLUDE, SOURCE_KEYS},
@@ -12,6 +13,13 @@ use client::{
 };
 use cluster::ResourceKind;
 use controller::decisions::recovery::description::{DRY_RUN, NAMED_REPLICA};
+use host::{
+    process::logging::levels::Level,
+    request::{
+        Context, Role, audit,
+        audit::{pair, word},
+    },
+};
 use kafka_protocol::{
     messages::{
         AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, ElectLeadersRequest,
@@ -32,12 +40,6 @@ use crate::{
         incremental_alter_configs::{APPEND, DELETE, SUBTRACT},
     },
     broker::Broker,
-    process::logging::levels::Level,
-    request::{
-        Context, Role,
-        audit::{self, pair, word},
-    },
-    services::activity::connection::Activity,
 };
 
 /// The client ids of tools that reset offsets. The first is the default of Java's `Admin`.

@@ -5,15 +5,13 @@ use std::{
     collections::{BTreeMap, HashMap, VecDeque},
 };
 
+use activity::refusals::fields::{ErrorFields, NamedResource};
+use host::request::audit::pair;
 use kafka_protocol::{messages::*, protocol::StrBytes};
 use protocol::{error::ErrorCode, extensions::tag};
 use serde::de::IgnoredAny;
 
 use super::changes::{self, RequestedChange, ResultKey};
-use crate::{
-    request::audit::pair,
-    services::activity::refusals::fields::{ErrorFields, NamedResource},
-};
 
 #[derive(Debug, Default)]
 pub(super) struct ResponseCodes {

@@ -3,6 +3,7 @@
 use std::{mem, time::Duration};
 
 use config::{Offer, Sasl, Users};
+use host::process::workers::block_in_place;
 use network::clock;
 use security::{
     principal::Principal,
@@ -14,10 +15,7 @@ use security::{
     },
 };
 
-use crate::{
-    broker::accounts::{Accounts, Identity},
-    process::workers::block_in_place,
-};
+use crate::broker::accounts::{Accounts, Identity};
 
 /// The identity that a SASL exchange has proved, and the end of its session.
 #[derive(Debug, Clone, PartialEq, Eq)]

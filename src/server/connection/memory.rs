@@ -22,6 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use host::request::{NodeClient, Role};
 use protocol::{
     api::{ApiKey, versions},
     frame::FrameBuffer,
@@ -37,7 +38,6 @@ use crate::{
         ChargeStage, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, HeldMemory, MemoryBudget,
         MemoryGrant, PendingGrant, RequestSender, TICK, TransferPace,
     },
-    request::{NodeClient, Role},
     server::outbox::GrantId,
 };
 

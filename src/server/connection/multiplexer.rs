@@ -7,12 +7,12 @@
 use std::{sync::Arc, time::Instant};
 
 use bytes::BytesMut;
+use host::request::Context;
 use protocol::{api::versions, request::DecodedRequest};
 
 use super::{CloseReason, Connection};
 use crate::{
     broker::budget::HeldMemory,
-    request::Context,
     server::{dispatch::dispatch, outbox::RequestMeter, reply::Reply},
 };
 

@@ -4,12 +4,12 @@
 //! - Its requests are not charged to quotas, and the console does not list it among the clients.
 //! - It must have CLUSTER_ACTION. Its requests to the client APIs in [`APIS_USED_BY_NODES`] then skip all other ACL checks.
 
+use host::request::{Context, NodeClient, Role};
 use protocol::api::ApiKey;
 use security::acl::{Operation, access::Access};
 use socket2::SockRef;
 
 use super::{CloseReason, Connection};
-use crate::request::{Context, NodeClient, Role};
 
 /// The client APIs that nodes also use. A node reads and writes partitions. On behalf of clients that it has authorized, it also creates
 /// topics, and forwards a request to leave a group (LeaveGroup, or a leaving heartbeat) to the group's coordinator.

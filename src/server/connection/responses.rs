@@ -6,18 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use host::request::quotas::Throttling;
 use protocol::api::ApiKey;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::{CloseReason, Connection, memory, wait_for_half_close};
 use crate::{
     broker::budget::{TICK, TransferPace},
-    request::quotas::Throttling,
-    server::{
-        files::{self, SendProgress},
-        outbox::RequestMeter,
-        reply::Reply,
-    },
+    server::{files, files::SendProgress, outbox::RequestMeter, reply::Reply},
 };
 
 /// The timeout that stands in for `connections.max.idle.ms=-1`, because a send needs a finite deadline.

@@ -30,7 +30,7 @@ const ALERTS: [&str; 3] = [
 fn every_metric_of_the_public_dashboards_is_known() {
     let mut missing = names();
     assert!(70 < missing.len(), "{missing:?}");
-    for metric in sordini::metrics::list::ALL {
+    for metric in host::metrics::list::ALL {
         missing.remove(metric.name);
     }
     assert!(missing.is_empty(), "{missing:#?}");

@@ -2,9 +2,9 @@
 
 use std::{fs, process::Command, time::Instant};
 
+use config::{Config, Sources};
 use security::tls;
 use serde_json::json;
-use sordini::config::{Config, Sources};
 
 use super::{HANDLER, MODULE, Provider, Signer, page, start, until};
 use crate::common::{

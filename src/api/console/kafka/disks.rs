@@ -7,12 +7,13 @@ use console::reports::{
     status::{APACHE_KAFKA, Directory, NodeStatus, Space, Status},
     topics::{DiskUsage, Load, TopicUsage, Topics},
 };
+use host::request::Context;
 use kafka_protocol::messages::{
     DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
 };
 
 use super::Kafka;
-use crate::{api::console::topics::describe_cluster, request::Context};
+use crate::api::console::topics::describe_cluster;
 
 /// The most topics in the report of [`DiskUsage`].
 const LARGEST_MAX: usize = 20;

@@ -11,18 +11,16 @@ use console::reports::{
     groups::{self, EXAMINED_MAX, Evidence, Examine, Group, Groups, List, Offsets, Reader},
 };
 use coordinator::group::stats::{Commit, Detail, GroupView, MemberView, TopicView, View};
+use host::request::Context;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest,
     OffsetFetchRequest, offset_fetch_request::OffsetFetchRequestGroup,
 };
 
 use super::Kafka;
-use crate::{
-    api::console::{
-        blocking,
-        groups::{describe_group, detail_of, list_of, position},
-    },
-    request::Context,
+use crate::api::console::{
+    blocking,
+    groups::{describe_group, detail_of, list_of, position},
 };
 
 /// The most groups that are described for one query.

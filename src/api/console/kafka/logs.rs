@@ -12,6 +12,10 @@ use console::{
         topics::{self, Logs, TopicLogs},
     },
 };
+use host::{
+    leader::{EARLIEST, LATEST},
+    request::Context,
+};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, ListOffsetsRequest,
     fetch_request::{FetchPartition, FetchTopic},
@@ -21,13 +25,9 @@ use kafka_protocol::messages::{
 use protocol::{batch::BatchHeader, error::ErrorCode};
 
 use super::Kafka;
-use crate::{
-    api::console::{
-        records::authorize,
-        topics::{describe_cluster, describe_topic},
-    },
-    host::leader::{EARLIEST, LATEST},
-    request::Context,
+use crate::api::console::{
+    records::authorize,
+    topics::{describe_cluster, describe_topic},
 };
 
 const READ_UNCOMMITTED: i8 = 0;

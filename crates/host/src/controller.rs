@@ -1,0 +1,526 @@
+//! The active controller, as the handlers of its APIs see it: decisions, and the sessions of brokers.
+//!
+//! Brokers register here, say again and again that they are alive, and are fenced when they fall silent. The broker of a
+//! node that is the whole quorum has no session: it lives as long as its controller.
+//!
+//! Of several controllers one is active. Sessions begin anew whenever that changes, and the others refuse.
+
+mod addresses;
+mod audit;
+mod balance;
+mod balancing;
+pub mod config_rules;
+pub mod fencings;
+mod firewalls;
+pub mod handlers;
+pub mod internal_topics;
+mod loads;
+pub mod observers;
+mod probe;
+mod silence;
+pub mod warnings;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use cluster::{Broker, ClusterImage, Endpoint};
+use config::Config;
+use controller::{
+    active::Controller,
+    decisions::{
+        brokers::{self, Registration},
+        disks,
+        recovery::Intact,
+        sessions::{Heartbeat, Sessions, Step, Succession},
+    },
+    error::{Reason, Refusal},
+};
+use network::{clock, stream::ConnectionSecurity};
+use tokio::task::JoinSet;
+use tracing::{info, warn};
+
+use self::{
+    addresses::Addresses,
+    balancing::Balancing,
+    fencings::{Cause, Fencings},
+    firewalls::Searches,
+    loads::Loads,
+    observers::Observers,
+    probe::Connection,
+    silence::Reports,
+};
+use crate::{
+    process::{lock, log_throttle::LogThrottle},
+    request::{Error, audit::AuditLog},
+};
+
+/// The pause between two probes of whether a broker's process has exited.
+const PROBE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Between looks at brokers that have not been heard yet.
+const UNHEARD_PAUSE: Duration = Duration::from_millis(50);
+
+/// How many times in a session it is looked for brokers that are silent.
+const LOOKS: u32 = 8;
+
+pub struct ActiveController {
+    node_id: i32,
+    /// The configuration at startup, without dynamic changes.
+    fixed_config: Config,
+    controller: Controller,
+    session_timeout: Duration,
+    /// The inter-broker listener by this node's file, and how connections to it are secured. Brokers' files may name another.
+    brokers: (String, ConnectionSecurity),
+    addresses: Addresses,
+    sessions: Mutex<Sessions>,
+    /// `None` if the operator has set the session timeout, which then holds.
+    reports: Option<Reports>,
+    fencings: Mutex<Fencings>,
+    searches: Mutex<Searches>,
+    observers: Mutex<Observers>,
+    pub loads: Loads,
+    balancing: Balancing,
+    pub audit_log: Arc<AuditLog>,
+    /// Why brokers were refused. They come again soon.
+    log_throttle: LogThrottle,
+}
+
+/// A broker's status, as the response to its heartbeat reports it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BrokerStatus {
+    pub is_caught_up: bool,
+    pub is_fenced: bool,
+    pub should_shut_down: bool,
+}
+
+impl ActiveController {
+    /// `security` is that of connections to the inter-broker listener.
+    pub fn new(config: &Config, controller: Controller, security: ConnectionSecurity) -> Self {
+        let session_timeout = config.broker_session_timeout;
+        Self {
+            node_id: config.node_id,
+            fixed_config: config.clone(),
+            controller,
+            session_timeout,
+            brokers: (config.inter_broker_listener_name.clone(), security),
+            reports: config.uses_witnesses.then(Reports::default),
+            addresses: Addresses::new(config),
+            fencings: Mutex::default(),
+            sessions: Mutex::new(Sessions::new(clock::millis(session_timeout))),
+            searches: Mutex::default(),
+            observers: Mutex::default(),
+            loads: Loads::default(),
+            balancing: Balancing::default(),
+            audit_log: Arc::default(),
+            log_throttle: LogThrottle::default(),
+        }
+    }
+
+    /// Returns the controller, which makes the decisions and holds their results.
+    pub fn decisions(&self) -> &Controller {
+        &self.controller
+    }
+
+    pub fn image(&self) -> Arc<ClusterImage> {
+        self.controller.image()
+    }
+
+    pub fn observers(&self) -> MutexGuard<'_, Observers> {
+        lock(&self.observers)
+    }
+
+    pub fn fencings(&self) -> Fencings {
+        lock(&self.fencings).clone()
+    }
+
+    /// Registers a broker and returns its epoch.
+    pub async fn register(
+        &self,
+        registration: Registration,
+        intact: Option<Intact>,
+    ) -> Result<i64, Error> {
+        let id = registration.broker_id;
+        let known = self.image().brokers.get(&id).cloned();
+        if let Some(known) = &known
+            && !self.may_succeed(known, &registration).await?
+        {
+            self.tell_of_duplicate(known, &registration);
+            return Err(brokers::duplicate().into());
+        }
+        let replaced = known.map(|it| it.epoch);
+        let epoch = self.controller.admit_broker(replaced, registration, intact).await??;
+        let image = self.image();
+        if let Some(broker) = image.brokers.get(&id) {
+            self.sessions()?.begin(broker, image.offset, clock::steady_now());
+        }
+        info!(broker = id, epoch, "a broker has registered");
+        if let Some(topics) = internal_topics::unreplicated(&self.fixed_config, &image) {
+            self.complain(format!(
+                "the cluster has several brokers, but only one replica of {topics}: the cluster's own state depends on a single \
+                 disk. `sordini topics --alter --topic '.*' --replication-factor 3` adds replicas to all topics"
+            ));
+        }
+        Ok(epoch)
+    }
+
+    /// May the process `next` have the id of the broker `known`?
+    async fn may_succeed(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
+        let succession = || -> Result<Succession, Error> {
+            Ok(self.sessions()?.succession(known, next, clock::steady_now()))
+        };
+        let is_gone = match succession()? {
+            Succession::Allowed => return Ok(true),
+            Succession::Refused => return Ok(false),
+            Succession::IfEnded => self.has_ended(known).await,
+            Succession::UnlessResponding => !self.responds(known).await,
+        };
+        // A heartbeat may have arrived during the probe.
+        Ok(is_gone && succession()? != Succession::Refused)
+    }
+
+    fn tell_of_duplicate(&self, known: &Broker, refused: &Registration) {
+        let known_at = addresses(&known.endpoints).join(", ");
+        let refused_at = addresses(&refused.endpoints).join(", ");
+        self.complain(format!(
+            "the broker at {refused_at} is refused: its node.id is {}, and so is that of the broker at {known_at}, which is alive",
+            known.id
+        ));
+    }
+
+    /// A node that follows the metadata of another cluster was configured with this controller's address.
+    pub fn log_foreign_cluster_id(&self, id: i32, cluster_id: &str) {
+        /// A cluster's id has 22 characters.
+        const SHOWN_MAX: usize = 64;
+        let theirs: String = cluster_id.chars().take(SHOWN_MAX).collect();
+        let ours = self.image().cluster_id.clone();
+        self.complain(format!(
+            "node {id} is refused: it belongs to the cluster {theirs:?}, and this controller to {ours}"
+        ));
+    }
+
+    fn complain(&self, message: String) {
+        if self.log_throttle.should_log(&message) {
+            warn!("{message}");
+        }
+    }
+
+    /// Applies a heartbeat, and returns the broker's resulting state. A broker that `redirects` its clients stays unfenced.
+    pub async fn heartbeat(
+        &self,
+        heartbeat: Heartbeat,
+        epoch: i64,
+        redirects: bool,
+    ) -> Result<BrokerStatus, Error> {
+        let id = heartbeat.broker_id;
+        let stale = || Error::from(Refusal::bare(Reason::StaleBrokerEpoch));
+        // One that is not active may not have heard of the broker yet.
+        drop(self.sessions()?);
+        let image = self.image();
+        let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch);
+        let broker = broker.ok_or_else(stale)?;
+        let step = {
+            let mut sessions = self.sessions()?;
+            sessions.note_heartbeat(&heartbeat, clock::steady_now());
+            match sessions.step(&image, broker, &heartbeat) {
+                Step::Stop if redirects && broker.is_active() => Step::BeginShutdown,
+                Step::Stop if redirects && !broker.fenced => Step::Stay,
+                step => step,
+            }
+        };
+        match step {
+            Step::Stay => (),
+            Step::Stop => {
+                self.controller.fence_broker(id, epoch).await??;
+                self.sessions()?.end(id, epoch);
+            }
+            Step::Fence => self.controller.fence_broker(id, epoch).await??,
+            Step::Unfence => {
+                self.controller.unfence_broker(id, epoch).await??;
+                info!(broker = id, epoch, "a broker has caught up and may serve clients");
+            }
+            Step::BeginShutdown => {
+                let controller = &self.controller;
+                let left_at = controller.begin_controlled_shutdown(id, epoch).await??;
+                info!(
+                    broker = id,
+                    epoch, "a broker is stopping; other brokers lead its partitions"
+                );
+                self.sessions()?.leave(id, left_at);
+            }
+        }
+        let image = self.image();
+        let broker = image.brokers.get(&id).ok_or_else(stale)?;
+        Ok(BrokerStatus {
+            is_caught_up: self.sessions()?.has_caught_up(id),
+            is_fenced: broker.fenced,
+            should_shut_down: step == Step::Stop,
+        })
+    }
+
+    /// Takes a broker's report of the states of its directories.
+    pub async fn take_disk_report(
+        &self,
+        id: i32,
+        epoch: i64,
+        report: disks::DiskHealthReport,
+    ) -> Result<(), Error> {
+        let partitions = self.controller.report_disks(id, epoch, report).await??;
+        if 0 < partitions {
+            warn!(
+                broker = id,
+                partitions,
+                "a broker has a disk that hangs or is full, or a damaged file, which its log names; other replicas have taken over"
+            );
+        }
+        Ok(())
+    }
+
+    /// The node that is the whole quorum is about to stop. Returns when other brokers, if there are any, know that they lead its
+    /// partitions: no controller can tell them afterwards.
+    pub async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
+        let id = self.node_id;
+        let image = self.image();
+        if !image.brokers.values().any(|it| it.id != id && it.is_active()) {
+            return Ok(());
+        }
+        let left_at = self.controller.begin_controlled_shutdown(id, epoch).await??;
+        while !self.sessions()?.all_know(&self.image(), left_at) {
+            tokio::time::sleep(PROBE_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// The connection of a broker's heartbeats has ended. If its process is gone, other brokers take over before its session expires.
+    pub async fn handle_broker_disconnect(&self, id: i32, epoch: i64) {
+        match self.sessions() {
+            Ok(mut sessions) => sessions.disconnect(id, epoch),
+            Err(_) => return,
+        }
+        let known = self.image().brokers.get(&id).cloned();
+        let Some(broker) = known.filter(|it| it.epoch == epoch) else {
+            return;
+        };
+        if broker.fenced && self.is_disconnected(&broker) {
+            // It may have died during its start. Leaving the ISRs does no harm if it has not, and its session covers a failure here.
+            let _ = self.controller.fence_broker(id, epoch).await;
+        }
+        // A process that exits closes its sockets one after the other, so its listener may still accept.
+        let deadline = Instant::now() + probe::TIMEOUT;
+        while self.is_disconnected(&broker) && Instant::now() < deadline {
+            if self.has_ended(&broker).await {
+                return self.bury(&broker).await;
+            } else {
+                tokio::time::sleep(PROBE_PAUSE).await
+            }
+        }
+    }
+
+    /// Ends the session of a broker whose process is gone and fences it, unless a heartbeat has arrived meanwhile.
+    async fn bury(&self, broker: &Broker) {
+        let id = broker.id;
+        let epoch = broker.epoch;
+        match self.sessions() {
+            Ok(mut sessions) if sessions.is_disconnected(id, epoch, clock::steady_now()) => {
+                sessions.end(id, epoch);
+            }
+            _ => return,
+        }
+        if !broker.fenced {
+            warn!(
+                broker = id,
+                epoch, "a broker's process has exited; other brokers lead its partitions"
+            );
+        }
+        if let Err(err) = self.fence_for(Cause::ProcessEnded, id, epoch).await {
+            warn!(broker = id, %err, "cannot fence a broker whose process has exited");
+        }
+    }
+
+    /// Fences a broker that has not requested it, and notes the cause unless the broker was fenced already.
+    async fn fence_for(
+        &self,
+        cause: Cause,
+        id: i32,
+        epoch: i64,
+    ) -> Result<Result<(), Refusal>, controller::error::Error> {
+        let served = self.image().brokers.get(&id).is_some_and(|it| !it.fenced);
+        let fenced = match cause {
+            Cause::Witnessed(_) => self.controller.fence_witnessed(id, epoch).await?,
+            Cause::ProcessEnded | Cause::SessionExpired => {
+                self.controller.fence_broker(id, epoch).await?
+            }
+        };
+        if served && fenced.is_ok() {
+            lock(&self.fencings).note(&self.image(), id, cause, clock::now());
+        }
+        Ok(fenced)
+    }
+
+    /// While this controller is active: fences brokers that have ended before or that fall silent, and runs the balancer.
+    pub async fn watch_sessions(&self) {
+        let mut active = self.controller.active();
+        loop {
+            // An error means that the controller has stopped.
+            let Ok(Some(epoch)) = active.wait_for(Option::is_some).await.map(|epoch| *epoch) else {
+                return;
+            };
+            tokio::select! {
+                () = self.look_after_all() => (),
+                () = self.run_balancer() => (),
+                changed = active.wait_for(|now| *now != Some(epoch)) => if changed.is_err() { return },
+            }
+            self.stop_balancer();
+            lock(&self.sessions).step_down(epoch);
+            self.reports.iter().for_each(Reports::forget);
+        }
+    }
+
+    /// Removes delegation tokens that have expired, while this controller is active.
+    pub async fn forget_tokens(&self, config: &Config) {
+        let Some(tokens) = &config.delegation_tokens else {
+            return std::future::pending().await;
+        };
+        loop {
+            tokio::time::sleep(tokens.check_interval).await;
+            // One that is not active refuses.
+            while let Ok(1..) = self.controller.remove_expired_tokens(clock::now()).await {}
+        }
+    }
+
+    async fn look_after_all(&self) {
+        let fence_silent = async {
+            let mut looks = tokio::time::interval(self.session_timeout / LOOKS);
+            loop {
+                looks.tick().await;
+                self.fence_silent().await;
+            }
+        };
+        tokio::join!(self.look_after_unheard(), fence_silent, self.fence_reported());
+    }
+
+    /// Looks at all brokers until their first heartbeats. The connections that told of their end were with the controller that
+    /// was active before, which may have ended with one of them.
+    async fn look_after_unheard(&self) {
+        loop {
+            let image = self.image();
+            let unheard = image.brokers.values().filter(|it| self.is_disconnected(it));
+            let probe = |broker: &Arc<Broker>| {
+                let has_ended = self.has_ended(broker);
+                let broker = Arc::clone(broker);
+                async move { has_ended.await.then_some(broker) }
+            };
+            let mut probes: JoinSet<_> = unheard.map(probe).collect();
+            if probes.is_empty() {
+                return;
+            }
+            while let Some(ended) = probes.join_next().await {
+                if let Ok(Some(broker)) = ended {
+                    self.bury(&broker).await;
+                }
+            }
+            tokio::time::sleep(UNHEARD_PAUSE).await;
+        }
+    }
+
+    fn is_disconnected(&self, broker: &Broker) -> bool {
+        self.sessions()
+            .is_ok_and(|it| it.is_disconnected(broker.id, broker.epoch, clock::steady_now()))
+    }
+
+    /// Does an address refuse connections that the broker is known to have accepted them on?
+    ///
+    /// The address of a voter is known without a try: a quorum begins only when its voters have reached each other.
+    fn has_ended(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
+        let address = self.accepted_address(broker);
+        let address = address.or_else(|| self.controller.voter_address(broker.id));
+        async move {
+            match address {
+                Some(address) => probe::connect(&address).await == Connection::Refused,
+                None => false,
+            }
+        }
+    }
+
+    /// Do so many voters refuse connections that no controller can be active?
+    pub async fn has_lost_majority(&self) -> bool {
+        let ids: Vec<i32> = self.controller.voters().ids().collect();
+        let addresses = ids.iter().filter_map(|id| self.controller.voter_address(*id));
+        let mut probes: JoinSet<Connection> =
+            addresses.map(|it| async move { probe::connect(&it).await }).collect();
+        let mut left = ids.len();
+        while ids.len() < 2 * left
+            && let Some(connection) = probes.join_next().await
+        {
+            left -= usize::from(connection.is_ok_and(|it| it == Connection::Refused));
+        }
+        0 < left && 2 * left <= ids.len()
+    }
+
+    /// Does the registered process respond at one of its addresses? A process that has not registered yet does not.
+    fn responds(&self, broker: &Broker) -> impl Future<Output = bool> + Send + use<> {
+        let (listener, security) = &self.brokers;
+        let client_id = format!("sordini-controller-{}", self.node_id);
+        let probe = |endpoint: Endpoint| {
+            // This node's credentials are meant for one listener only.
+            let caller = if endpoint.name == *listener {
+                security.caller(&client_id)
+            } else {
+                ConnectionSecurity::default().caller(&client_id)
+            };
+            probe::responds(endpoint.address(), caller)
+        };
+        let endpoints = firewalls::own_endpoints(&self.image(), broker);
+        let mut probes: JoinSet<bool> = endpoints.into_iter().map(probe).collect();
+        async move {
+            while let Some(responds) = probes.join_next().await {
+                if responds.unwrap_or(false) {
+                    return true;
+                }
+            }
+            false
+        }
+    }
+
+    async fn fence_silent(&self) {
+        let expired = || {
+            let sessions = self.sessions().ok()?;
+            sessions.expired(&self.image(), clock::steady_now())
+        };
+        while let Some((id, epoch)) = expired() {
+            warn!(
+                broker = id,
+                epoch,
+                "a broker was silent for {} ms (broker.session.timeout.ms); other brokers lead its partitions where they are in sync",
+                self.session_timeout.as_millis()
+            );
+            if let Err(err) = self.fence_for(Cause::SessionExpired, id, epoch).await {
+                warn!(broker = id, %err, "cannot fence a silent broker");
+                break;
+            }
+        }
+    }
+
+    /// Is this the broker of a node that is the whole quorum?
+    fn is_own(&self, id: i32) -> bool {
+        id == self.node_id && !self.controller.is_one_of_several()
+    }
+
+    /// Those of the epoch in which this controller is active.
+    fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, controller::error::Error> {
+        let mut sessions = lock(&self.sessions);
+        // Read under the lock, so that sessions do not begin again after this controller has stepped down.
+        let epoch = *self.controller.active().borrow();
+        let epoch = epoch.ok_or(controller::error::Error::NotController { leader: None })?;
+        let image = self.image();
+        let others = image.brokers.values().map(|broker| &**broker);
+        let others = others.filter(|broker| !self.is_own(broker.id));
+        sessions.take_over(epoch, others, image.offset, clock::steady_now());
+        Ok(sessions)
+    }
+}
+
+fn addresses(endpoints: &[Endpoint]) -> Vec<String> {
+    endpoints.iter().map(Endpoint::address).collect()
+}

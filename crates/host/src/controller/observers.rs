@@ -1,0 +1,60 @@
+//! The nodes that follow the metadata log by Fetch, as DescribeQuorum shows them (pure).
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+/// How long a silent observer is still shown, as in Apache Kafka.
+const SHOWN_MS: i64 = 5 * 60_000;
+
+/// A node names its id itself. Observers beyond this number are served, and not shown.
+const COUNT_MAX: usize = 10_000;
+
+#[derive(Debug, Default)]
+pub struct Observers(BTreeMap<i32, Observer>);
+
+/// Times are in milliseconds since the epoch.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Observer {
+    /// The id of its metadata directory; zero if its Fetch has none.
+    pub directory: Uuid,
+    pub end_offset: i64,
+    pub fetched_at: i64,
+    pub caught_up_at: Option<i64>,
+}
+
+impl Observers {
+    /// Notes that node `id` has fetched from `end_offset`.
+    pub fn fetched(
+        &mut self,
+        id: i32,
+        directory: Uuid,
+        end_offset: i64,
+        high_watermark: i64,
+        now: i64,
+    ) {
+        if !self.0.contains_key(&id) {
+            self.forget_silent(now);
+            if id < 0 || COUNT_MAX <= self.0.len() {
+                return;
+            }
+        }
+        let observer = self.0.entry(id).or_default();
+        observer.directory = directory;
+        observer.end_offset = end_offset;
+        observer.fetched_at = now;
+        if high_watermark <= end_offset {
+            observer.caught_up_at = Some(now);
+        }
+    }
+
+    /// By node id.
+    pub fn shown(&mut self, now: i64) -> BTreeMap<i32, Observer> {
+        self.forget_silent(now);
+        self.0.clone()
+    }
+
+    fn forget_silent(&mut self, now: i64) {
+        self.0.retain(|_, it| now - it.fetched_at < SHOWN_MS);
+    }
+}

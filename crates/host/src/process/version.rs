@@ -1,0 +1,35 @@
+//! Which build this is. Only the program knows its commit, so that a commit makes no other crate compile again.
+
+use std::{fmt, sync::OnceLock};
+
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+#[derive(Debug, Clone, Copy)]
+pub struct Build {
+    /// Such as `0.5.0`, or `0.5.0+dev` for a build that comes after that release.
+    pub version: &'static str,
+    /// The abbreviated hash, with `-dirty` if the checkout had changes, or `unknown`.
+    pub commit: &'static str,
+}
+
+impl Build {
+    /// A build that `scripts/with-version` has not described, such as an embedded broker. It never calls itself a release.
+    pub const UNKNOWN: Self =
+        Self { version: concat!(env!("CARGO_PKG_VERSION"), "+dev"), commit: "unknown" };
+
+    /// Makes this the build that the process reports. `main` calls it first, and a second call changes nothing.
+    pub fn install(self) {
+        BUILD.get_or_init(|| self);
+    }
+
+    pub fn current() -> Self {
+        BUILD.get().copied().unwrap_or(Self::UNKNOWN)
+    }
+}
+
+/// Such as `0.5.0 (commit 1a2b3c4d5e)`.
+impl fmt::Display for Build {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (commit {})", self.version, self.commit)
+    }
+}

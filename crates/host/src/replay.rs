@@ -1,0 +1,146 @@
+//! The replay of a partition's committed records into a service's state, on any broker.
+//!
+//! The coordinators have a loader of their own, because they read their own log beyond the high watermark.
+
+use std::{sync::Mutex, time::Instant};
+
+use protocol::{batch::Batch, error::ErrorCode};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::leader::{Leader, code_of};
+use crate::process::lock;
+
+/// State that is made from the records of one partition.
+pub trait Replica {
+    type Error: From<ErrorCode>;
+
+    const FETCH_MAX_BYTES: i32;
+
+    /// The first offset of the leader's log that is not applied.
+    fn next_offset(
+        &self,
+        leader: &Leader<'_>,
+    ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
+
+    /// Returns the next offset. The first batch may begin before the one so far.
+    fn apply(
+        &self,
+        leader: &Leader<'_>,
+        batches: Vec<Batch>,
+    ) -> impl Future<Output = Result<i64, Self::Error>> + Send;
+
+    /// The records below `start` were deleted before they were applied.
+    fn skip_to(&self, leader: &Leader<'_>, start: i64);
+
+    /// The log ends at `end`, and has lost records that were applied. The state must start over.
+    fn reset(&self, leader: &Leader<'_>, next: i64, end: i64) -> impl Future<Output = ()> + Send;
+}
+
+/// Has the callers that read one partition take turns, and share their reads.
+pub struct Reader {
+    turn: Semaphore,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    is_loaded: bool,
+    /// When the last complete read from a confirmed leader began.
+    current_at: Option<Instant>,
+}
+
+/// The right to change the replica.
+pub struct Turn<'a> {
+    reader: &'a Reader,
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Default for Reader {
+    fn default() -> Self {
+        Self { turn: Semaphore::new(1), progress: Mutex::default() }
+    }
+}
+
+impl Reader {
+    pub async fn turn(&self) -> Turn<'_> {
+        Turn { reader: self, _permit: self.turn.acquire().await.expect("it is never closed") }
+    }
+
+    /// Whether the replica has reached the end of the log at some time.
+    pub fn is_loaded(&self) -> bool {
+        lock(&self.progress).is_loaded
+    }
+
+    /// The replica has all that was committed before this time.
+    pub fn current_at(&self) -> Option<Instant> {
+        lock(&self.progress).current_at
+    }
+
+    /// Notes that the replica has started over.
+    pub fn forget(&self) {
+        *lock(&self.progress) = Progress::default();
+    }
+}
+
+impl Turn<'_> {
+    /// Returns when `replica` has all that was committed before `since`, under any leader. A read that has begun later serves as well.
+    pub async fn catch_up<R: Replica>(
+        &self,
+        leader: &Leader<'_>,
+        replica: &R,
+        since: Instant,
+    ) -> Result<(), R::Error> {
+        if self.reader.current_at() <= Some(since) {
+            let began = Instant::now();
+            leader.confirm().await?;
+            self.read_to_end(leader, replica).await?;
+            lock(&self.reader.progress).current_at = Some(began);
+        }
+        Ok(())
+    }
+
+    /// Reads up to the high watermark of `leader`, which may have been replaced without knowing it.
+    pub async fn read_to_end<R: Replica>(
+        &self,
+        leader: &Leader<'_>,
+        replica: &R,
+    ) -> Result<(), R::Error> {
+        let try_again = || Err(ErrorCode::OffsetNotAvailable.into());
+        let mut next = replica.next_offset(leader).await?;
+        let end = leader.end_offset().await?;
+        if end < next {
+            replica.reset(leader, next, end).await;
+            self.reader.forget();
+            return try_again();
+        }
+        // A single node would otherwise act on a record that a power cut can still take back, whatever the topic's settings are.
+        if let Some(partition) = leader.local()?
+            && partition.log().flushed_offset() < end
+        {
+            partition.flush(end).await.map_err(code_of)?;
+        }
+        while next < end {
+            next = match leader.fetch(next, R::FETCH_MAX_BYTES).await {
+                Ok(mut batches) => {
+                    // Later ones may not be on the disk yet.
+                    batches.retain(|batch| batch.header().base_offset < end);
+                    if batches.is_empty() {
+                        return try_again();
+                    }
+                    replica.apply(leader, batches).await?
+                }
+                Err(ErrorCode::OffsetOutOfRange) => {
+                    let start = leader.start_offset().await?;
+                    if start <= next {
+                        return try_again();
+                    }
+                    replica.skip_to(leader, start);
+                    start
+                }
+                Err(code) => return Err(code.into()),
+            };
+        }
+        lock(&self.reader.progress).is_loaded = true;
+        Ok(())
+    }
+}

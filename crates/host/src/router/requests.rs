@@ -1,0 +1,70 @@
+//! The requests that a broker sends to other nodes.
+
+use std::time::Duration;
+
+use kafka_protocol::messages as codec;
+use protocol::{
+    between_brokers::{self, ConsoleRequest, SchemaRegistryRequest},
+    message::{Message, Newest},
+    messages::WriteTxnMarkersRequest,
+    share::WriteShareGroupStateRequest,
+    streams::StreamsGroupHeartbeatRequest,
+};
+
+pub trait Outbound: Message {
+    /// The newest version that this broker sends.
+    const NEWEST: i16;
+    /// How long a node that keeps its route may take to accept a connection, and then to respond.
+    const TIMEOUT: Duration;
+}
+
+macro_rules! outbound {
+    ($($request:ty: $newest:expr, $timeout_ms:expr;)*) => {$(
+        impl Outbound for $request {
+            const NEWEST: i16 = $newest;
+            const TIMEOUT: Duration = Duration::from_millis($timeout_ms);
+        }
+    )*};
+}
+
+outbound! {
+    // Later versions of these two have topic ids in place of names.
+    codec::ProduceRequest: 12, 30_000;
+    codec::FetchRequest: 12, 30_000;
+    codec::ListOffsetsRequest: 11, 30_000;
+    codec::OffsetForLeaderEpochRequest: 4, 30_000;
+
+    codec::AddPartitionsToTxnRequest: 5, 5_000;
+    WriteTxnMarkersRequest: 2, 5_000;
+
+    // A client waits for these leaves.
+    codec::LeaveGroupRequest: 5, 3_000;
+    codec::ConsumerGroupHeartbeatRequest: 1, 3_000;
+    codec::ShareGroupHeartbeatRequest: 1, 3_000;
+    StreamsGroupHeartbeatRequest: 1, 3_000;
+
+    codec::InitializeShareGroupStateRequest: 0, 5_000;
+    codec::ReadShareGroupStateRequest: 0, 5_000;
+    WriteShareGroupStateRequest: 1, 5_000;
+    codec::DeleteShareGroupStateRequest: 0, 5_000;
+    Newest<codec::ReadShareGroupStateSummaryRequest>: 1, 5_000;
+
+    SchemaRegistryRequest: between_brokers::VERSION, 10_000;
+    ConsoleRequest: between_brokers::VERSION, 30_000;
+    codec::DescribeClusterRequest: 2, 3_000;
+    // The console sends these to brokers of Apache Kafka.
+    codec::ConsumerGroupDescribeRequest: 0, 5_000;
+    codec::DescribeGroupsRequest: 5, 5_000;
+    codec::DescribeLogDirsRequest: 4, 5_000;
+    codec::ListGroupsRequest: 5, 5_000;
+    codec::OffsetFetchRequest: 9, 5_000;
+
+    codec::AllocateProducerIdsRequest: 0, 30_000;
+    codec::AlterPartitionRequest: 3, 30_000;
+    codec::AssignReplicasToDirsRequest: 0, 30_000;
+    // Half of the default session. After a network cut TCP retransmits ever more rarely, and a new connection does not wait for that.
+    codec::BrokerHeartbeatRequest: 2, 4_500;
+    codec::BrokerRegistrationRequest: 4, 30_000;
+    codec::CreateTopicsRequest: 7, 30_000;
+    codec::EnvelopeRequest: 0, 30_000;
+}

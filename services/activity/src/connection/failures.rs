@@ -1,0 +1,118 @@
+//! The console's events for a connection's refused batches, invalid requests, failed authentications and denials.
+
+use std::{fmt::Display, hash::Hash};
+
+use console::reports::events::{Client, Kind, Reason};
+use host::request::Error;
+use protocol::{api::ApiKey, error::ErrorCode, frame::FrameTooLarge};
+use replication::{admission::BatchRefusal, partition};
+use security::acl::{
+    access::{AccessDenial, DenialObserver},
+    authorizer::Rule,
+};
+
+use super::Activity;
+
+impl Activity {
+    /// Records why a batch was refused. The response has only the code, and with `acks=0` there is none.
+    pub fn record_refusal(&self, (topic, partition): (&str, i32), err: &Error, now: i64) {
+        let code = err.code();
+        self.set_last_error(ApiKey::Produce, code.code(), now);
+        // A denial is an event of its own.
+        if err.is_ordinary() || matches!(err, Error::Forbidden(_)) || self.is_node() {
+            return;
+        }
+        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+            client,
+            topic: topic.to_owned(),
+            partition,
+            reason: reason(err),
+        });
+    }
+
+    /// Records that the client cannot use a topic, or with a `partition` that is not negative one of its partitions. Such a client may
+    /// never get further than Metadata. Other codes than those of a missing topic or leader are ignored.
+    pub fn record_unavailable(&self, (topic, partition): (&str, i32), code: ErrorCode) {
+        let message = match code {
+            _ if self.is_node() => return,
+            ErrorCode::UnknownTopicOrPartition => "it did not exist",
+            ErrorCode::InvalidTopicException => "its name is not valid",
+            ErrorCode::LeaderNotAvailable => "it had no leader",
+            ErrorCode::ListenerNotFound => "its leader lacks the listener that the client uses",
+            _ => return,
+        };
+        self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
+            client,
+            topic: topic.to_owned(),
+            partition,
+            reason: Reason::Other { code: format!("{code:?}"), message: message.to_owned() },
+        });
+    }
+
+    /// `arrived` is the beginning of the frame, with its size.
+    pub fn record_oversized(&self, err: FrameTooLarge, arrived: &[u8]) {
+        // Other protocols also look like huge frames, but have no such API key after the size.
+        if arrived.get(4..6) != Some(&(ApiKey::Produce as i16).to_be_bytes()[..]) {
+            return self.record_invalid_request(&err);
+        }
+        let FrameTooLarge { size, max } = err;
+        self.record("oversized", |client| Kind::OversizedRequest { client, size, max });
+    }
+
+    pub fn record_invalid_request(&self, reason: &dyn Display) {
+        self.record(("invalid", &self.listener), |client| Kind::InvalidRequest {
+            client,
+            listener: self.listener.to_string(),
+            reason: reason.to_string(),
+        });
+    }
+
+    pub fn record_failed_authentication(&self, mechanism: &str, reason: &str) {
+        let key = ("authentication", &self.listener, mechanism, reason);
+        self.record(key, |client| Kind::FailedAuthentication {
+            client: Client { principal: String::new(), ..client },
+            listener: self.listener.to_string(),
+            mechanism: mechanism.to_owned(),
+            reason: reason.to_owned(),
+        });
+    }
+
+    fn record(&self, key: impl Hash, describe: impl FnOnce(Client) -> Kind) {
+        self.with_client(key, |events, key, client| {
+            events.record_keyed(key, || describe(client()));
+        });
+    }
+}
+
+impl DenialObserver for Activity {
+    fn denied(&self, denial: &AccessDenial<'_>) {
+        let key = ("denial", denial.operation, denial.resource_type, denial.name);
+        self.record(key, |client| Kind::Denial {
+            client,
+            request: format!("{:?}", denial.api_key),
+            operation: denial.operation.to_string(),
+            resource_type: denial.resource_type.to_string(),
+            resource_name: denial.name.to_owned(),
+            rule: match denial.rule {
+                Rule::Matching(acl) => Some(Box::new(acl.into())),
+                _ => None,
+            },
+        });
+    }
+}
+
+fn reason(err: &Error) -> Reason {
+    match *err {
+        Error::Partition(partition::Error::Refused(BatchRefusal::TooLarge { size, max })) => {
+            Reason::TooLarge { size, max }
+        }
+        Error::Partition(partition::Error::NotEnoughReplicas { in_sync, required }) => {
+            Reason::NotEnoughReplicas { in_sync, required }
+        }
+        Error::SchemaViolations(ref faults) => {
+            let first = faults.first();
+            Reason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
+        }
+        _ => Reason::Other { code: format!("{:?}", err.code()), message: err.to_string() },
+    }
+}

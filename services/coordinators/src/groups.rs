@@ -1,0 +1,90 @@
+//! Typed requests to the group coordinator.
+
+use std::sync::Arc;
+
+use coordinator::group::{
+    GroupCoordinator,
+    request::{Response, TypedRequest},
+};
+use protocol::error::ErrorCode;
+use storage::producers::VerificationGuard;
+
+use super::runtime::Runtime;
+
+impl Runtime<GroupCoordinator> {
+    /// Calls the coordinator of this group.
+    pub async fn call_group<A: TypedRequest>(
+        self: &Arc<Self>,
+        group_id: &str,
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
+        self.call_group_in_transaction(group_id, request, VerificationGuard::Unverified).await
+    }
+
+    /// Like [`Self::call_group`], for a request that may write transactional records. The last argument is the result of verifying the
+    /// transaction.
+    pub async fn call_group_in_transaction<A: TypedRequest>(
+        self: &Arc<Self>,
+        group_id: &str,
+        request: A,
+        guard: VerificationGuard,
+    ) -> Result<A::Response, ErrorCode> {
+        let index = self.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
+        let response = self.call_in_transaction(index, request.request(), guard).await;
+        // A broker that was frozen or cut off may have a successor, which knows other members.
+        if ends_member(&response) {
+            self.confirm_leadership(group_id).await?;
+        }
+        typed::<A>(response?)
+    }
+
+    /// Like [`Self::call_group`], for a request that needs a group id that is not empty.
+    pub async fn call_named_group<A: TypedRequest>(
+        self: &Arc<Self>,
+        group_id: &str,
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
+        if group_id.is_empty() {
+            return Err(ErrorCode::InvalidGroupId);
+        }
+        self.call_group(group_id, request).await
+    }
+
+    /// Sends a request about all groups of this partition, or about those that the request names.
+    pub async fn call_groups<A: TypedRequest>(
+        self: &Arc<Self>,
+        partition: i32,
+        request: A,
+    ) -> Result<A::Response, ErrorCode> {
+        typed::<A>(self.call_partition(partition, request.request()).await?)
+    }
+}
+
+/// Whether the response is fatal to a member, for a reason that lies in the group's other members.
+fn ends_member(response: &Result<Response, ErrorCode>) -> bool {
+    use ErrorCode::{
+        FencedInstanceId, GroupMaxSizeReached, InconsistentGroupProtocol, UnreleasedInstanceId,
+    };
+    let code = match response {
+        Err(code) => code.code(),
+        Ok(Response::Join(join)) => join.error_code,
+        Ok(Response::ConsumerHeartbeat(heartbeat)) => heartbeat.error_code,
+        Ok(Response::ShareHeartbeat(heartbeat)) => heartbeat.error_code,
+        Ok(Response::StreamsHeartbeat(heartbeat)) => heartbeat.response.error_code,
+        Ok(_) => return false,
+    };
+    matches!(
+        ErrorCode::try_from_code(code),
+        Some(
+            FencedInstanceId
+                | UnreleasedInstanceId
+                | GroupMaxSizeReached
+                | InconsistentGroupProtocol
+        )
+    )
+}
+
+fn typed<A: TypedRequest>(response: Response) -> Result<A::Response, ErrorCode> {
+    // A machine's response always has the type that belongs to the request.
+    A::response(response).ok_or(ErrorCode::UnknownServerError)
+}

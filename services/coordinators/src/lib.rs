@@ -1,0 +1,79 @@
+//! A broker's coordinators of groups, transactions and share groups, wired to the tasks that do their IO.
+
+mod groups;
+pub mod markers;
+pub mod outcomes;
+pub mod regex_resolver;
+mod remote;
+pub mod runtime;
+pub mod share;
+pub mod transactions;
+pub mod verification;
+
+use std::sync::Arc;
+
+use cluster::ClusterImage;
+use coordinator::{
+    group::{GroupCoordinator, Task, rebalance::Rebalance, stats::Stats},
+    share::{DeleteBefore, ShareCoordinator},
+};
+use host::Host;
+use network::task;
+use protocol::topic_name;
+use tracing::warn;
+
+use self::{
+    regex_resolver::RegexResolver,
+    runtime::{Job, Runtime},
+};
+use crate::share::{Shares, persister};
+
+/// Whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
+pub fn are_in_use(image: &ClusterImage) -> bool {
+    [topic_name::OFFSETS, topic_name::TRANSACTIONS].iter().any(|name| image.topic(name).is_some())
+}
+
+/// Builds the group coordinator, which calls `report` for each rebalance.
+pub fn groups(
+    host: &Arc<Host>,
+    stats: &Arc<Stats>,
+    resolver: &RegexResolver,
+    shares: &Arc<Shares>,
+    report: impl Fn(Rebalance) + Send + Sync + 'static,
+) -> Arc<Runtime<GroupCoordinator>> {
+    let stats = Arc::clone(stats);
+    let empty = move || GroupCoordinator::counting(Arc::clone(&stats));
+    let resolver = resolver.clone();
+    let shares = Arc::clone(shares);
+    let begin = move |job: Job<GroupCoordinator>| {
+        let groups = Arc::clone(&job.runtime);
+        let index = job.partition.name().index;
+        match job.task {
+            Task::Resolve(task) => {
+                drop(groups.host().spawn(resolver.clone().resolve(job.runtime, index, task)))
+            }
+            Task::Initialize(_) => {
+                drop(groups.host().spawn(persister::initialize(Arc::clone(&shares), job)))
+            }
+            Task::Report(rebalance) => report(rebalance),
+        }
+    };
+    Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)
+}
+
+pub fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
+    let begin = |job: Job<ShareCoordinator>| {
+        let DeleteBefore(offset) = job.task;
+        // It deletes files, which may wait for the disk.
+        drop(task::spawn_blocking(move || {
+            // The snapshots that replace the deleted records must be durable first.
+            let flushed = job.partition.log().flush().map_err(Into::into);
+            if let Err(err) = flushed.and_then(|_| job.partition.delete_records(offset)) {
+                warn!(
+                    partition = %job.partition.name(), %err, "cannot delete old states of share groups"
+                );
+            }
+        }));
+    };
+    Runtime::new(topic_name::SHARE_STATE, Arc::clone(host), ShareCoordinator::default, begin)
+}

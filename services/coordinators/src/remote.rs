@@ -1,0 +1,111 @@
+//! Transaction requests between brokers: markers for partitions with a remote leader, and calls to a remote coordinator.
+//!
+//! After a failure the caller looks up the leader again and retries.
+
+use std::{collections::HashMap, sync::Arc};
+
+use coordinator::transaction::{request::Response, state::Partitions};
+use host::{
+    Host,
+    leader::Leader,
+    router::{Route, check},
+};
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId,
+    add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+};
+use protocol::{
+    error::ErrorCode,
+    messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
+};
+use replication::partition::marker::TxnMarker;
+
+use super::verification::Verification;
+
+/// Sends a marker to the broker that leads these partitions. Returns the error code of each.
+pub(super) async fn write_marker(
+    host: &Host,
+    node: i32,
+    marker: &TxnMarker,
+    partitions: &[(Arc<str>, i32)],
+) -> Vec<i16> {
+    let request = marker_request(marker, partitions);
+    let response = match host.router().call(Route::Broker(node), &request).await {
+        Ok(response) => response,
+        Err(err) => return vec![ErrorCode::from(err).code(); partitions.len()],
+    };
+    let mut codes = HashMap::new();
+    for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
+        for partition in &topic.partitions {
+            let key = (&**topic.name, partition.partition_index);
+            codes.insert(key, partition.error_code);
+        }
+    }
+    let missing = ErrorCode::UnknownServerError.code();
+    let code_of = |(topic, index): &(Arc<str>, i32)| codes.get(&(&**topic, *index)).copied();
+    partitions.iter().map(|partition| code_of(partition).unwrap_or(missing)).collect()
+}
+
+fn marker_request(marker: &TxnMarker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {
+    let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
+    for (topic, index) in partitions {
+        match topics.last_mut().filter(|last| *last.name == **topic) {
+            Some(last) => last.partition_indexes.push(*index),
+            None => topics.push(WritableTxnMarkerTopic {
+                name: topic.to_string().into(),
+                partition_indexes: vec![*index],
+            }),
+        }
+    }
+    WriteTxnMarkersRequest {
+        markers: vec![WritableTxnMarker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            transaction_result: marker.commit,
+            topics,
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: i8::try_from(marker.transaction_version).unwrap_or(0),
+        }],
+    }
+}
+
+/// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of
+/// it.
+pub(super) async fn add_partitions(
+    coordinator: &Leader<'_>,
+    verification: &Verification,
+) -> Result<Response, ErrorCode> {
+    let transactional_id = verification.transactional_id.to_string();
+    let topics = verification.partitions.iter().map(|(topic, indexes)| {
+        AddPartitionsToTxnTopic::default()
+            .with_name(TopicName(topic.to_string().into()))
+            .with_partitions(indexes.iter().copied().collect())
+    });
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(TransactionalId(transactional_id.into()))
+        .with_producer_id(ProducerId(verification.producer.id))
+        .with_producer_epoch(verification.producer.epoch)
+        .with_verify_only(!verification.client.bumps())
+        .with_topics(topics.collect());
+    let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    let response = coordinator.call(&request).await?;
+    check(response.error_code)?;
+    let mut missing = Partitions::new();
+    let results = response.results_by_transaction.iter();
+    for topic in results.flat_map(|transaction| &transaction.topic_results) {
+        for partition in &topic.results_by_partition {
+            match ErrorCode::try_from_code(partition.partition_error_code) {
+                Some(ErrorCode::TransactionAbortable) => {
+                    let indexes = missing.entry(Arc::from(&**topic.name)).or_default();
+                    indexes.insert(partition.partition_index);
+                }
+                // The coordinator does not know another partition of the request yet. Producers retry only after that one's code.
+                Some(ErrorCode::OperationNotAttempted) => {
+                    return Err(ErrorCode::UnknownTopicOrPartition);
+                }
+                _ => check(partition.partition_error_code)?,
+            }
+        }
+    }
+    Ok(Response::Missing(missing))
+}

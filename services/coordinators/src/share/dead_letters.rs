@@ -1,0 +1,231 @@
+//! The dead letter queue of a share group (KIP-1191): a topic for records that were rejected, or have reached the delivery limit.
+//!
+//! ```text
+//! rejected -> stored as archiving -> written to the topic -> stored as archived
+//! ```
+//!
+//! - Writing is repeated until it succeeds. Records are lost only if the configuration does not allow the topic, or if the topic
+//!   refuses them. The log says so, and a metric counts them.
+//! - The topic's leader writes the records as it writes those of a producer with `acks=all`.
+//! - If this broker stops or crashes in between, the next leader writes the records. Some may then be in the topic twice.
+
+mod letter;
+
+use std::{slice, sync::Arc, time::Duration};
+
+use cluster::ResourceKind;
+use config::{ShareGroupConfig, TopicChange};
+use controller::decisions::topics::NewTopic;
+use host::{leader::Leader, request::Error};
+use network::{clock, task};
+use protocol::{batch::Batch, error::ErrorCode};
+use replication::partition::{FetchIsolation, ReadSource};
+use tiering::RemoteRead;
+use tracing::{debug, warn};
+
+use self::letter::{Letters, Originals};
+use super::{Share, Shares, batches::Content, partition::archive::Undeliverable, store};
+
+/// The first and the longest backoff. It doubles with each attempt.
+const BACKOFF: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+/// A batch of the original topic that decompresses to more is not copied.
+const DECOMPRESSED_MAX: usize = 16 << 20;
+
+/// Why records could not be written.
+enum Problem {
+    Retriable(ErrorCode),
+    Permanent(String),
+}
+
+impl From<ErrorCode> for Problem {
+    fn from(code: ErrorCode) -> Self {
+        if code.is_retriable() {
+            Self::Retriable(code)
+        } else {
+            Self::Permanent(format!("it refuses them: {code:?}"))
+        }
+    }
+}
+
+/// Writes these records, which are stored as archiving, to the dead letter queue in the background.
+pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec<Undeliverable>) {
+    let shares = Arc::clone(shares);
+    let share = Arc::clone(share);
+    Arc::clone(&shares.host).spawn(async move {
+        for undeliverable in &records {
+            write(&shares, &share, undeliverable).await;
+        }
+        // If another broker leads now, it writes the remaining records and archives them.
+        if share.is_current() {
+            archive(&shares, &share, &records).await;
+        }
+        shares.forget(&share.key.group_id, slice::from_ref(&share));
+    });
+}
+
+async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverable) {
+    let mut next = undeliverable.range.first;
+    let last = undeliverable.range.last;
+    let mut backoff = BACKOFF;
+    while next <= last && share.is_current() {
+        match write_some(shares, share, undeliverable, next).await {
+            Ok(end) => {
+                share.count(|it| it.dead_lettered(end - next));
+                next = end;
+                backoff = BACKOFF;
+            }
+            Err(Problem::Retriable(code)) => {
+                debug!(
+                    partition = %share.partition.name(), ?code, "dead letters have to wait"
+                );
+                tokio::time::sleep(backoff).await;
+                backoff = (2 * backoff).min(BACKOFF_MAX);
+            }
+            Err(Problem::Permanent(why)) => {
+                share.count(|it| it.lost(last - next + 1));
+                let partition = share.partition.name();
+                let group_id = &*share.key.group_id;
+                warn!(
+                    %partition, group_id, next, last, "records are not in the dead letter queue: {why}"
+                );
+                return;
+            }
+        }
+    }
+}
+
+/// Writes as many records as one batch takes. Returns the offset after them.
+async fn write_some(
+    shares: &Arc<Shares>,
+    share: &Share,
+    undeliverable: &Undeliverable,
+    next: i64,
+) -> Result<i64, Problem> {
+    let config = share.config(shares);
+    let (leader, max_message_bytes) = target(shares, share, &config).await?;
+    let originals = if config.copies_dead_letters { read(shares, share, next).await } else { None };
+    let source = share.partition.name();
+    let letters = Letters {
+        topic: &source.topic,
+        partition: source.index,
+        group_id: &share.key.group_id,
+        undeliverable,
+    };
+    let originals = originals.unwrap_or_default();
+    let (batch, end) = letters.batch(next, &originals, max_message_bytes, clock::now());
+    match leader.produce(&batch).await {
+        Ok(()) => Ok(end),
+        // A copy refuses records until its leader has learned of the stop. After a failover, that can come later than the queue's own stop.
+        Err(code @ ErrorCode::InvalidRequest)
+            if shares.host.image().mirrored_topic(leader.topic_id).is_some() =>
+        {
+            Err(Problem::Retriable(code))
+        }
+        Err(code) => Err(code.into()),
+    }
+}
+
+/// Finds the leader of the queue's partition and its `max.message.bytes`. Creates the topic if that is allowed.
+async fn target<'a>(
+    shares: &'a Shares,
+    share: &Share,
+    config: &ShareGroupConfig,
+) -> Result<(Leader<'a>, usize), Problem> {
+    let permanent = |why: &str| Err(Problem::Permanent(why.to_owned()));
+    let Some(name) = &config.dead_letter_topic else {
+        return permanent("the group has none any more");
+    };
+    let broker_config = shares.host.config();
+    let rules = &broker_config.share;
+    if !name.starts_with(&rules.dead_letter_prefix) {
+        return permanent("its name must begin with errors.deadletterqueue.topic.name.prefix");
+    }
+    let image = shares.host.image();
+    let Some(topic) = image.topic(name) else {
+        if !rules.dead_letter_auto_create {
+            return permanent(
+                "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false",
+            );
+        }
+        return Err(create(shares, name).await);
+    };
+    let topic_config = match image.config(ResourceKind::Topic, name) {
+        Some(overrides) => broker_config.topic_settings(overrides),
+        None => broker_config.topic_settings(&std::collections::BTreeMap::new()),
+    };
+    if !topic_config.takes_dead_letters {
+        return permanent("errors.deadletterqueue.group.enable of the topic is false");
+    }
+    // The broker's own appends do not pass the checks of Produce.
+    if topic_config.schema_validation.is_on()
+        || !broker_config.topic_allows(name, TopicChange::WriteDeadLetters)
+    {
+        return permanent("the topic has schema validation, or holds the broker's own state");
+    }
+    let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let index = share.partition.name().index % count.max(1);
+    Ok((shares.host.leader(name, index)?, topic_config.max_message_bytes))
+}
+
+/// Creates the topic. Returns why records cannot be written yet.
+async fn create(shares: &Shares, name: &str) -> Problem {
+    let own = |(key, value): (&str, &str)| (key.to_owned(), Some(value.to_owned()));
+    let configs = [
+        ("errors.deadletterqueue.group.enable", "true"),
+        // A record's timestamp is the time of its archiving.
+        ("message.timestamp.type", "CreateTime"),
+    ];
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partition_count: -1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs: configs.map(own).into(),
+    };
+    match shares.host.create_topic(topic).await {
+        Ok(()) => Problem::Retriable(ErrorCode::UnknownTopicOrPartition),
+        Err(refusal) => Problem::Permanent(format!("the topic cannot be created: {refusal}")),
+    }
+}
+
+/// Reads the batch that has the record at this offset, or the next one. `None` if there is none, or if it cannot be read.
+async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Originals> {
+    let isolation = FetchIsolation::ReadUncommitted;
+    let read = share.partition.read(offset, 1, true, (isolation, ReadSource::Leader), clock::now());
+    let content = match read.map_err(Error::from) {
+        Err(err) if err.is_not_local() => {
+            let wanted = RemoteRead { offset, max_bytes: 1, isolation };
+            Content::Copied(
+                shares.tiering.as_ref()?.read(&share.partition, wanted).await.ok()?.bytes,
+            )
+        }
+        read => Content::InFile(read.ok()?.slice?),
+    };
+    let reading = task::spawn_blocking(move || {
+        let bytes = match content {
+            Content::Copied(bytes) => bytes,
+            Content::InFile(slice) => slice.read().ok()?,
+        };
+        let batch = Batch::whole(bytes).ok()?.into_iter().next()?;
+        let records = batch.records(protocol::memory::scaled(DECOMPRESSED_MAX)).ok()?;
+        Some(Originals {
+            records: records.collect::<Result<_, _>>().ok()?,
+            last: batch.header().last_offset(),
+        })
+    });
+    reading.await.ok()?
+}
+
+/// Stores at the share coordinator that the records are archived, with retries.
+async fn archive(shares: &Arc<Shares>, share: &Arc<Share>, records: &[Undeliverable]) {
+    let mut backoff = BACKOFF;
+    while let Some((state_epoch, write)) = share.change(|it| it.archive(records)) {
+        if store(shares, share, state_epoch, write).await.is_ok() {
+            return;
+        }
+        tokio::time::sleep(backoff).await;
+        backoff = (2 * backoff).min(BACKOFF_MAX);
+    }
+}

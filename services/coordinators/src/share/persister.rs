@@ -1,0 +1,284 @@
+//! Requests to the share coordinator of a group's partition, on this broker or another one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use coordinator::{
+    group::{
+        GroupCoordinator, Task,
+        share::{InitializedPartitions, ShareGroupDeletion},
+    },
+    share::{
+        Key,
+        request::{self, Request, Response, State, Summary},
+    },
+};
+use host::{leader::Leader, request::audit, router::only};
+use kafka_protocol::{
+    messages::{
+        DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+        ReadShareGroupStateSummaryRequest, delete_share_group_state_request,
+        initialize_share_group_state_request, read_share_group_state_request,
+        read_share_group_state_summary_request,
+    },
+    protocol::StrBytes,
+};
+use protocol::{
+    error::ErrorCode,
+    message::Newest,
+    records::share::StateBatch,
+    share::{WriteShareGroupStateRequest, WriteStateData, WriteStatePartition},
+    topic_name,
+};
+use tracing::warn;
+use uuid::Uuid;
+
+use super::{
+    Shares,
+    partition::{Outcome, Range, StoredRange, Write},
+};
+use crate::runtime::{Job, Runtime};
+
+/// How long a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Calls the share coordinator, and retries while it is unavailable. The error is then COORDINATOR_NOT_AVAILABLE, whatever the cause.
+pub async fn call_with_retries(shares: &Shares, request: Request) -> Result<Response, ErrorCode> {
+    let is_unavailable = |code: &ErrorCode| {
+        matches!(
+            code,
+            ErrorCode::CoordinatorLoadInProgress
+                | ErrorCode::CoordinatorNotAvailable
+                | ErrorCode::NotCoordinator
+                | ErrorCode::NetworkException
+                | ErrorCode::RequestTimedOut
+        )
+    };
+    let attempt = || call(shares, &request);
+    let router = shares.host.router();
+    match router.retry(RETRY_TIMEOUT, is_unavailable, attempt).await {
+        Err(code) if is_unavailable(&code) => Err(ErrorCode::CoordinatorNotAvailable),
+        response => response,
+    }
+}
+
+async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode> {
+    let host = &shares.host;
+    let coordinator = shares.coordinator();
+    match coordinator.leader_of(&request.key().text()) {
+        Some(leader) if leader.is_local() => {
+            coordinator.call_partition(leader.index, request.clone()).await
+        }
+        Some(leader) => call_remote(&leader, request).await,
+        None => {
+            if host.image().topic(topic_name::SHARE_STATE).is_none() {
+                host.create_missing(
+                    vec![topic_name::SHARE_STATE.to_owned()],
+                    audit::component("broker"),
+                );
+            }
+            Err(ErrorCode::CoordinatorNotAvailable)
+        }
+    }
+}
+
+async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response, ErrorCode> {
+    let key = request.key();
+    let group_id = StrBytes::from_string(key.group_id.to_string());
+    match request {
+        Request::Initialize(_, initial) => {
+            use initialize_share_group_state_request::{InitializeStateData, PartitionData};
+            let partition = PartitionData::default()
+                .with_partition(key.partition)
+                .with_state_epoch(initial.state_epoch)
+                .with_start_offset(initial.start_offset);
+            let topic = InitializeStateData::default()
+                .with_topic_id(key.topic_id)
+                .with_partitions(vec![partition]);
+            let request = InitializeShareGroupStateRequest::default()
+                .with_group_id(group_id)
+                .with_topics(vec![topic]);
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
+        }
+        Request::Read(_, leader_epoch) => {
+            use read_share_group_state_request::{PartitionData, ReadStateData};
+            let partition = PartitionData::default()
+                .with_partition(key.partition)
+                .with_leader_epoch(*leader_epoch);
+            let topic = ReadStateData::default()
+                .with_topic_id(key.topic_id)
+                .with_partitions(vec![partition]);
+            let request = ReadShareGroupStateRequest::default()
+                .with_group_id(group_id)
+                .with_topics(vec![topic]);
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            let result = only(results, |it| it.error_code)?;
+            let batches = result.state_batches.iter().map(|batch| StateBatch {
+                first_offset: batch.first_offset,
+                last_offset: batch.last_offset,
+                delivery_state: batch.delivery_state,
+                delivery_count: batch.delivery_count,
+            });
+            Ok(Response::State(State {
+                state_epoch: result.state_epoch,
+                start_offset: result.start_offset,
+                batches: batches.collect(),
+            }))
+        }
+        Request::Write(_, write) => {
+            let partition = WriteStatePartition {
+                partition: key.partition,
+                state_epoch: write.state_epoch,
+                leader_epoch: write.leader_epoch,
+                start_offset: write.start_offset,
+                delivery_complete_count: write.delivery_complete_count,
+                state_batches: write.batches.clone(),
+            };
+            let request = WriteShareGroupStateRequest {
+                group_id,
+                topics: vec![WriteStateData {
+                    topic_id: key.topic_id,
+                    partitions: vec![partition],
+                }],
+            };
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
+        }
+        Request::Delete(_) => {
+            use delete_share_group_state_request::{DeleteStateData, PartitionData};
+            let partition = PartitionData::default().with_partition(key.partition);
+            let topic = DeleteStateData::default()
+                .with_topic_id(key.topic_id)
+                .with_partitions(vec![partition]);
+            let request = DeleteShareGroupStateRequest::default()
+                .with_group_id(group_id)
+                .with_topics(vec![topic]);
+            let response = leader.call(&request).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            only(results, |it| it.error_code).map(|_| Response::Done)
+        }
+        Request::Summarize(_) => {
+            use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
+            let partition = PartitionData::default().with_partition(key.partition);
+            let topic = ReadStateSummaryData::default()
+                .with_topic_id(key.topic_id)
+                .with_partitions(vec![partition]);
+            let request = ReadShareGroupStateSummaryRequest::default()
+                .with_group_id(group_id)
+                .with_topics(vec![topic]);
+            let response = leader.call(&Newest(request)).await?;
+            let results = response.results.iter().flat_map(|topic| &topic.partitions);
+            let result = only(results, |it| it.error_code)?;
+            Ok(Response::Summary(Summary {
+                state_epoch: result.state_epoch,
+                leader_epoch: result.leader_epoch,
+                start_offset: result.start_offset,
+                delivery_complete_count: result.delivery_complete_count,
+            }))
+        }
+    }
+}
+
+/// Initializes the states that a group has requested, and reports to the group.
+pub async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) {
+    let Task::Initialize(states) = &job.task else {
+        return;
+    };
+    let timeout = shares.host.config().groups.offsets_commit_timeout;
+    if !job.committed(timeout).await {
+        return;
+    }
+    let mut begun: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
+    for (topic_id, indexes, start_offset) in &states.topics {
+        for index in indexes {
+            let key = Key::new(&states.group_id, *topic_id, *index);
+            let initial =
+                request::Initial { state_epoch: states.epoch, start_offset: *start_offset };
+            match call_with_retries(&shares, Request::Initialize(key, initial)).await {
+                Ok(_) => {
+                    begun.entry(*topic_id).or_default().insert(*index);
+                }
+                // The group retries.
+                Err(code) => {
+                    let group_id = &*states.group_id;
+                    warn!(
+                        group_id, %topic_id, index, ?code, "the state of a share group cannot begin"
+                    );
+                }
+            }
+        }
+    }
+    let initialized =
+        InitializedPartitions { group_id: Arc::clone(&states.group_id), partitions: begun };
+    if !initialized.partitions.is_empty() {
+        let index = job.partition.name().index;
+        let _ = job.runtime.call_groups(index, initialized).await;
+    }
+}
+
+/// Deletes the share coordinator's states of a group that is about to be deleted. `index` is the group's partition of
+/// `__consumer_offsets`. A group of another kind has no such states.
+pub async fn forget(
+    shares: &Shares,
+    groups: &Arc<Runtime<GroupCoordinator>>,
+    index: i32,
+    group_id: &Arc<str>,
+) -> Result<(), ErrorCode> {
+    let deleting = ShareGroupDeletion(Arc::clone(group_id));
+    let states = groups.call_groups(index, deleting).await?;
+    for (topic_id, indexes) in states {
+        for partition in indexes {
+            let key = Key::new(group_id, topic_id, partition);
+            match call_with_retries(shares, Request::Delete(key)).await {
+                // The topic is gone, and its states with it.
+                Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => (),
+                Err(code) => return Err(code),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Converts outcomes into a write request for the share coordinator.
+pub(super) fn write(write: &Write, state_epoch: i32, leader_epoch: i32) -> request::Write {
+    let batches = write.batches.iter().map(|stored| StateBatch {
+        first_offset: stored.range.first,
+        last_offset: stored.range.last,
+        delivery_state: stored.outcome as i8,
+        delivery_count: stored.delivery_count,
+    });
+    request::Write {
+        state_epoch,
+        leader_epoch,
+        start_offset: write.start_offset,
+        delivery_complete_count: write.delivery_complete_count,
+        batches: batches.collect(),
+    }
+}
+
+/// The write that stores the start offset of a group that has none yet.
+pub(super) fn start(start_offset: i64, state_epoch: i32, leader_epoch: i32) -> request::Write {
+    request::Write {
+        state_epoch,
+        leader_epoch,
+        start_offset,
+        delivery_complete_count: 0,
+        batches: Vec::new(),
+    }
+}
+
+/// Converts a batch that the share coordinator has stored. `None` for an unknown delivery state.
+pub(super) fn stored(batch: &StateBatch) -> Option<StoredRange> {
+    Some(StoredRange {
+        range: Range::new(batch.first_offset, batch.last_offset),
+        outcome: Outcome::of_number(batch.delivery_state)?,
+        delivery_count: batch.delivery_count,
+    })
+}

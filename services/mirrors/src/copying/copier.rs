@@ -1,0 +1,585 @@
+//! The task that copies the partitions of one mirror that this broker leads.
+//!
+//! ```text
+//!           open the log            find the source's leader
+//!  Waiting --------------> Unrouted ------------------------> Fetching
+//!     ^                                                          |
+//!     +---------------- any error, or a new leader --------------+
+//! ```
+//!
+//! Every way back leads through a new cursor, so the last batch is compared after each. Requests run in tasks of their own, and the
+//! copier applies their responses one after the other. No partition therefore has two writers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use cluster::mirrors::{Mark, Mirror};
+use controller::decisions::mirrors::MirrorChange;
+use host::{Host, process::log_throttle::LogThrottle};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use network::{clock, peer::Peer, task};
+use protocol::memory;
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tracing::warn;
+
+use super::{
+    SourceKey, Targets,
+    cursor::{Cursor, Setback},
+    fetcher::{Fetcher, Reply, Response},
+    locator::{Locator, Routes},
+    target::{Applied, Target},
+    uncommitted::Uncommitted,
+};
+
+/// With two connections to a broker, one response travels while the other is appended, and TCP has two windows for a long link.
+const CONNECTIONS_PER_BROKER: i32 = 2;
+
+/// The bytes of records in all responses that a mirror has in flight, and the range for one of them. A response takes a round trip, so at
+/// 60 ms it needs several megabytes to fill the link.
+const RESPONSES_SIZE_MAX: usize = 96 << 20;
+const RESPONSE_SIZE_MIN: usize = 64 << 10;
+const RESPONSE_SIZE_MAX: usize = 16 << 20;
+
+const BACKOFF_MIN_MS: i64 = 50;
+const BACKOFF_MAX_MS: i64 = 5000;
+
+/// An error is logged when it has occurred this often in a row. That takes longer than an election at the source.
+const WARN_AFTER_FAILURES: u32 = 6;
+
+/// The interval between lookups of all leaders. A leader that was replaced may be frozen, or may go on responding without records.
+const REFRESH_INTERVAL_MS: i64 = 5000;
+
+/// The interval at which the partitions that have caught up note the time.
+const SWEEP_INTERVAL_MS: i64 = 1000;
+
+/// The most partitions that are opened or marked at a time.
+const PARTITIONS_AT_A_TIME: usize = 128;
+
+/// The source chooses the words of some errors, and each partition reports them.
+const ERROR_CHARS_MAX: usize = 500;
+
+/// The address of a source's broker, and the number of the connection.
+type FetcherId = (Arc<str>, i32);
+
+pub(super) struct Copier {
+    host: Arc<Host>,
+    mirror: String,
+    partitions: BTreeMap<SourceKey, CopiedPartition>,
+    /// The partitions in [`State::Waiting`], by the end of their backoff.
+    waiting: BTreeSet<(i64, SourceKey)>,
+    /// The partitions in [`State::Unrouted`] that wait for the next lookup, and those that wait for the one in flight. An older response
+    /// could still show a topic that has been created again.
+    unrouted: BTreeSet<SourceKey>,
+    routing: BTreeSet<SourceKey>,
+    /// It is `None` during a lookup.
+    locator: Option<Box<Locator>>,
+    lookup_failures: usize,
+    lookup_due_ms: i64,
+    refresh_due_ms: i64,
+    /// Each fetcher, and when its next sweep is due.
+    fetchers: BTreeMap<FetcherId, (Fetcher, i64)>,
+    /// The marks that the controller is yet to be told of. One that gets lost is found again after the partition's backoff.
+    marks: BTreeMap<SourceKey, MirrorChange>,
+    is_marking: bool,
+    uncommitted: Uncommitted,
+    calls: JoinSet<Event>,
+    log_throttle: LogThrottle,
+}
+
+struct CopiedPartition {
+    target: Arc<Target>,
+    state: State,
+    /// The cursor in use, or the last one.
+    cursor: Option<Cursor>,
+    /// The errors since the partition last appended or was up to date.
+    failures: u32,
+}
+
+enum State {
+    /// `is_open` says that the cursor is still new, because only the lookup has failed.
+    Waiting {
+        until_ms: i64,
+        is_open: bool,
+    },
+    Unrouted,
+    Fetching {
+        fetcher: FetcherId,
+        source_epoch: i32,
+    },
+}
+
+/// The end of a call.
+enum Event {
+    Located(Box<Locator>, Result<Routes, String>),
+    Responded {
+        fetcher: FetcherId,
+        sent_at_ms: i64,
+        outcome: Box<Result<(Peer, Response), String>>,
+    },
+    Marked,
+}
+
+impl Copier {
+    pub(super) fn new(host: &Arc<Host>, mirror: &Mirror) -> Self {
+        Self {
+            host: Arc::clone(host),
+            mirror: mirror.name.clone(),
+            partitions: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            unrouted: BTreeSet::new(),
+            routing: BTreeSet::new(),
+            locator: Some(Box::new(Locator::new(mirror.connection.clone()))),
+            lookup_failures: 0,
+            lookup_due_ms: 0,
+            refresh_due_ms: 0,
+            fetchers: BTreeMap::new(),
+            marks: BTreeMap::new(),
+            is_marking: false,
+            uncommitted: Uncommitted::default(),
+            calls: JoinSet::new(),
+            log_throttle: LogThrottle::default(),
+        }
+    }
+
+    /// Runs until the sender of `targets` is dropped.
+    pub(super) async fn run(mut self, mut targets: watch::Receiver<Targets>) {
+        loop {
+            self.open_due().await;
+            self.uncommitted.wait_for_room().await;
+            let now = clock::steady_now();
+            self.send_fetches(now);
+            self.send_lookup(now);
+            self.send_marks();
+            let pause_ms = self.next_due_ms().map_or(REFRESH_INTERVAL_MS, |due| due - now);
+            tokio::select! {
+                biased;
+                changed = targets.changed() => match changed {
+                    Ok(()) => self.adopt(&targets.borrow_and_update()),
+                    Err(_) => return,
+                },
+                Some(Ok(event)) = self.calls.join_next() => match event {
+                    Event::Located(locator, routes) => self.route(locator, routes),
+                    Event::Responded { fetcher, sent_at_ms, outcome } => self.receive(&fetcher, sent_at_ms, *outcome).await,
+                    Event::Marked => self.is_marking = false,
+                },
+                () = sleep(Duration::from_millis(pause_ms.try_into().unwrap_or(0))) => (),
+            }
+        }
+    }
+
+    /// A partition goes on while its status is the same, which is for one of our leader epochs.
+    fn adopt(&mut self, targets: &Targets) {
+        let stays = |key: &SourceKey, partition: &CopiedPartition| {
+            targets.get(key).is_some_and(|it| Arc::ptr_eq(&it.status, &partition.target.status))
+        };
+        let gone = self.partitions.iter().filter(|(key, it)| !stays(key, it));
+        for key in Vec::from_iter(gone.map(|(key, _)| *key)) {
+            self.enter(key, State::Unrouted);
+            self.unrouted.remove(&key);
+            self.partitions.remove(&key);
+        }
+        for (&key, target) in targets {
+            let target = Arc::clone(target);
+            if let Some(partition) = self.partitions.get_mut(&key) {
+                partition.target = target;
+            } else {
+                let state = State::Unrouted;
+                self.partitions
+                    .insert(key, CopiedPartition { target, state, cursor: None, failures: 0 });
+                self.begin_again(key);
+            }
+        }
+    }
+
+    fn next_due_ms(&self) -> Option<i64> {
+        let fetches = self.fetchers.values().filter_map(|(it, _)| it.due_ms());
+        fetches
+            .chain(self.waiting.first().map(|(until_ms, _)| *until_ms))
+            .chain(self.next_lookup_ms())
+            .min()
+    }
+
+    fn spawn(&mut self, call: impl Future<Output = Event> + Send + 'static) {
+        let call: Pin<Box<dyn Future<Output = Event> + Send>> = Box::pin(call);
+        self.calls.spawn(call);
+    }
+}
+
+/// The states of a partition.
+impl Copier {
+    /// Takes a partition out of its state, and files it under the new one. The caller adds it to a fetcher.
+    fn enter(&mut self, key: SourceKey, state: State) {
+        let Some(partition) = self.partitions.get_mut(&key) else { return };
+        match std::mem::replace(&mut partition.state, state) {
+            State::Waiting { until_ms, .. } => _ = self.waiting.remove(&(until_ms, key)),
+            State::Unrouted => _ = self.unrouted.remove(&key) || self.routing.remove(&key),
+            State::Fetching { fetcher, .. } => {
+                if let Some((fetcher, _)) = self.fetchers.get_mut(&fetcher) {
+                    fetcher.remove(key);
+                }
+            }
+        }
+        match partition.state {
+            State::Waiting { until_ms, .. } => _ = self.waiting.insert((until_ms, key)),
+            State::Unrouted => _ = self.unrouted.insert(key),
+            State::Fetching { .. } => (),
+        }
+        let mut status = partition.target.status();
+        (status.compared_epoch, status.source_high_watermark) = (None, None);
+    }
+
+    fn begin_again(&mut self, key: SourceKey) {
+        self.enter(key, State::Waiting { until_ms: 0, is_open: false });
+    }
+
+    /// Shows why a partition has stopped, and lets it begin again after a backoff.
+    fn set_back(&mut self, key: SourceKey, setback: Setback) {
+        let Some(partition) = self.partitions.get_mut(&key) else { return };
+        let (topic, index) = (&partition.target.topic, partition.target.index);
+        let (why, is_notable) = match &setback {
+            Setback::Retry(why) => (why.as_str(), WARN_AFTER_FAILURES <= partition.failures),
+            Setback::ShortGap { .. } => (
+                "the source has purged an open transaction. The copy deletes its older records too when the mirror's other \
+                 partitions have caught up, and then goes on",
+                WARN_AFTER_FAILURES <= partition.failures,
+            ),
+            Setback::Mark(Mark::Failed(why)) => (why.as_str(), true),
+            Setback::Mark(Mark::Incomplete) => (
+                "the source has compacted records since the copy fell behind by more than delete.retention.ms, so tombstones may be \
+                 missing. The copy goes on when it is marked as incomplete",
+                true,
+            ),
+        };
+        let why = shortened(why);
+        if is_notable && self.log_throttle.should_log(&why) {
+            warn!(
+                mirror = self.mirror,
+                topic = topic.name,
+                index,
+                "a partition is not being copied: {why}"
+            );
+        }
+        partition.target.status().error = Some(why);
+        partition.target.status().awaited_start_offset = match setback {
+            Setback::ShortGap { end_offset } => Some(end_offset),
+            _ => None,
+        };
+        if let Setback::Mark(mark) = setback {
+            let (topic_id, leader_epoch) = (topic.topic_id, partition.target.leader_epoch);
+            self.marks.insert(key, MirrorChange::Mark { topic_id, index, leader_epoch, mark });
+        }
+        let until_ms = clock::steady_now() + backoff_ms(partition.failures);
+        partition.failures = partition.failures.saturating_add(1);
+        let is_open = matches!(partition.state, State::Unrouted);
+        self.enter(key, State::Waiting { until_ms, is_open });
+    }
+
+    /// Opens the partitions whose backoff has ended.
+    async fn open_due(&mut self) {
+        let due = self.waiting.range(..(clock::steady_now() + 1, SourceKey::default()));
+        let mut jobs = Vec::new();
+        for key in Vec::from_iter(due.take(PARTITIONS_AT_A_TIME).map(|(_, key)| *key)) {
+            match self.partitions.get(&key) {
+                Some(CopiedPartition {
+                    state: State::Waiting { is_open: false, .. },
+                    target,
+                    cursor,
+                    ..
+                }) => {
+                    jobs.push((key, Arc::clone(target), *cursor));
+                }
+                _ => self.enter(key, State::Unrouted),
+            }
+        }
+        for (key, opened) in
+            self.on_disk(jobs, |host, target, previous| target.open(host, previous)).await
+        {
+            match (opened, self.partitions.get_mut(&key)) {
+                (Ok(cursor), Some(partition)) => {
+                    partition.cursor = Some(cursor);
+                    self.enter(key, State::Unrouted);
+                }
+                (Ok(_), None) => (),
+                (Err(setback), _) => self.set_back(key, setback),
+            }
+        }
+    }
+
+    /// Does `work` for each partition on one blocking thread. If a log directory hangs, all of them fail, and the thread is left behind.
+    fn on_disk<I: Send + 'static, T: Send + 'static>(
+        &self,
+        jobs: Vec<(SourceKey, Arc<Target>, I)>,
+        work: fn(&Host, &Target, I) -> Result<T, Setback>,
+    ) -> impl Future<Output = Vec<(SourceKey, Result<T, Setback>)>> + Send + use<I, T> {
+        let host = Arc::clone(&self.host);
+        async move {
+            if jobs.is_empty() {
+                return Vec::new();
+            }
+            let targets =
+                Vec::from_iter(jobs.iter().map(|(key, target, _)| (*key, Arc::clone(target))));
+            let working = task::spawn_blocking({
+                let host = Arc::clone(&host);
+                move || {
+                    Vec::from_iter(
+                        jobs.into_iter()
+                            .map(|(key, target, input)| (key, work(&host, &target, input))),
+                    )
+                }
+            });
+            let hang = async {
+                let is_suspended =
+                    |target: &Target| target.partition(&host).is_ok_and(|it| it.is_suspended());
+                sleep(Duration::from_secs(1)).await;
+                while !targets.iter().any(|(_, target)| is_suspended(target)) {
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            let why = tokio::select! {
+                biased;
+                done = working => match done {
+                    Ok(done) => return done,
+                    Err(err) => err.to_string(),
+                },
+                () = hang => "a log directory of the copy's leader hangs".to_owned(),
+            };
+            targets.iter().map(|(key, _)| (*key, Err(Setback::Retry(why.clone())))).collect()
+        }
+    }
+
+    fn send_marks(&mut self) {
+        if self.is_marking || self.marks.is_empty() {
+            return;
+        }
+        self.is_marking = true;
+        let marks = Vec::from_iter(
+            std::iter::from_fn(|| self.marks.pop_first()).take(PARTITIONS_AT_A_TIME),
+        );
+        let host = Arc::clone(&self.host);
+        self.spawn(async move {
+            for (_, mark) in marks {
+                let _ = host.link().change_mirror(mark).await;
+            }
+            Event::Marked
+        });
+    }
+}
+
+/// The leaders at the source.
+impl Copier {
+    fn next_lookup_ms(&self) -> Option<i64> {
+        let wanted_ms = if self.unrouted.is_empty() { self.refresh_due_ms } else { 0 };
+        self.locator.is_some().then_some(self.lookup_due_ms.max(wanted_ms))
+    }
+
+    fn send_lookup(&mut self, now: i64) {
+        let is_due = self.next_lookup_ms().is_some_and(|due| due <= now);
+        let Some(mut locator) = self.locator.take_if(|_| is_due) else { return };
+        self.routing = std::mem::take(&mut self.unrouted);
+        let is_refresh = self.refresh_due_ms <= now;
+        if is_refresh {
+            self.refresh_due_ms = now + REFRESH_INTERVAL_MS;
+        }
+        let wanted =
+            self.partitions.iter().filter(|(key, _)| is_refresh || self.routing.contains(key));
+        let topics = BTreeSet::from_iter(wanted.map(|(_, it)| it.target.topic.name.clone()));
+        self.spawn(async move {
+            let routes = locator.locate(&topics).await;
+            Event::Located(locator, routes)
+        });
+    }
+
+    fn route(&mut self, locator: Box<Locator>, routes: Result<Routes, String>) {
+        self.lookup_failures =
+            if routes.is_ok() { 0 } else { self.lookup_failures.saturating_add(1) };
+        let rounds =
+            u32::try_from(self.lookup_failures / locator.address_count()).unwrap_or(u32::MAX);
+        self.lookup_due_ms = clock::steady_now() + backoff_ms(rounds);
+        self.locator = Some(locator);
+        let routes = match routes {
+            Ok(routes) => routes,
+            Err(why) => return self.report_unreachable(&why),
+        };
+        let replaced = self.partitions.iter().filter(|(_, partition)| {
+            let State::Fetching { source_epoch, .. } = partition.state else { return false };
+            let route = routes.of(&partition.target.topic, partition.target.index);
+            route.is_ok_and(|it| source_epoch < it.leader_epoch)
+        });
+        for key in Vec::from_iter(replaced.map(|(key, _)| *key)) {
+            self.begin_again(key);
+        }
+        for key in std::mem::take(&mut self.routing) {
+            self.begin_fetching(key, &routes);
+        }
+    }
+
+    /// The partitions keep waiting for a lookup, which has a backoff of its own.
+    fn report_unreachable(&mut self, why: &str) {
+        let why = shortened(why);
+        self.unrouted.append(&mut self.routing);
+        for partition in self.unrouted.iter().filter_map(|key| self.partitions.get(key)) {
+            partition.target.status().error = Some(Arc::clone(&why));
+        }
+        if WARN_AFTER_FAILURES as usize <= self.lookup_failures
+            && self.log_throttle.should_log(&why)
+        {
+            warn!(mirror = self.mirror, "the source cannot be reached: {why}");
+        }
+    }
+
+    fn begin_fetching(&mut self, key: SourceKey, routes: &Routes) {
+        let Some(CopiedPartition { target, cursor: Some(cursor), .. }) = self.partitions.get(&key)
+        else {
+            return;
+        };
+        let route = match routes.of(&target.topic, target.index) {
+            Ok(route) => route,
+            Err(why) => return self.set_back(key, Setback::Retry(why)),
+        };
+        let id: FetcherId = (route.address.into(), target.index % CONNECTIONS_PER_BROKER);
+        let new = || (Fetcher::new(Arc::clone(&id.0), Arc::clone(&routes.dialer)), 0);
+        let (fetcher, _) = self.fetchers.entry(id.clone()).or_insert_with(new);
+        fetcher.add(key, &target.topic.name, route.leader_epoch, *cursor);
+        self.enter(key, State::Fetching { fetcher: id, source_epoch: route.leader_epoch });
+    }
+}
+
+/// Fetches and their responses.
+impl Copier {
+    fn send_fetches(&mut self, now: i64) {
+        let share = memory::scaled(RESPONSES_SIZE_MAX) / self.fetchers.len().max(1);
+        let max_bytes =
+            i32::try_from(share.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX)).unwrap_or(i32::MAX);
+        for id in Vec::from_iter(self.fetchers.keys().cloned()) {
+            let Some((fetcher, _)) = self.fetchers.get_mut(&id) else { continue };
+            let is_due = fetcher.due_ms().is_some_and(|due| due <= now);
+            if (is_due || fetcher.keys().next().is_none()) && fetcher.has_ended() {
+                self.end_fetcher(&id, "the connection to the source's leader has ended");
+            } else if is_due {
+                let (call, sent_at_ms) = (fetcher.next_call(max_bytes, now), clock::now());
+                self.spawn(async move {
+                    Event::Responded {
+                        fetcher: id,
+                        sent_at_ms,
+                        outcome: Box::new(call.send().await),
+                    }
+                });
+            }
+        }
+    }
+
+    fn end_fetcher(&mut self, id: &FetcherId, why: &str) {
+        let Some((fetcher, _)) = self.fetchers.remove(id) else { return };
+        for key in fetcher.keys() {
+            self.set_back(key, Setback::Retry(why.to_owned()));
+        }
+    }
+
+    async fn receive(
+        &mut self,
+        id: &FetcherId,
+        sent_at_ms: i64,
+        outcome: Result<(Peer, Response), String>,
+    ) {
+        let Some((fetcher, _)) = self.fetchers.get_mut(id) else { return };
+        let replies = match outcome
+            .and_then(|(peer, response)| fetcher.receive(peer, response, clock::steady_now()))
+        {
+            Ok(replies) => replies,
+            Err(why) => return self.end_fetcher(id, &why),
+        };
+        let mut jobs = Vec::new();
+        for (key, reply) in replies {
+            let Some(CopiedPartition { target, cursor: Some(cursor), .. }) =
+                self.partitions.get_mut(&key)
+            else {
+                continue;
+            };
+            match reply {
+                Reply::Records(data) => jobs.push((key, Arc::clone(target), (*cursor, data))),
+                Reply::Start(offset) => match cursor.skip_to(offset).map(|()| *cursor) {
+                    Ok(cursor) => self.advance(key, cursor),
+                    Err(setback) => self.set_back(key, setback),
+                },
+                Reply::Refused(why) => self.set_back(key, Setback::Retry(why)),
+            }
+        }
+        let apply = |host: &Host, target: &Target, (cursor, data): (Cursor, Box<PartitionData>)| {
+            target.apply(host, cursor, &data, clock::now())
+        };
+        for (key, applied) in self.on_disk(jobs, apply).await {
+            match applied {
+                Ok(applied) => self.record(key, applied, sent_at_ms),
+                Err(setback) => self.set_back(key, setback),
+            }
+        }
+        self.sweep(id, sent_at_ms);
+    }
+
+    fn advance(&mut self, key: SourceKey, cursor: Cursor) {
+        let Some(partition) = self.partitions.get_mut(&key) else { return };
+        partition.cursor = Some(cursor);
+        if let State::Fetching { fetcher, .. } = &partition.state
+            && let Some((fetcher, _)) = self.fetchers.get_mut(fetcher)
+        {
+            fetcher.advance(key, cursor);
+        }
+    }
+
+    fn record(&mut self, key: SourceKey, applied: Applied, sent_at_ms: i64) {
+        let Applied { cursor, source_high_watermark, appended, size } = applied;
+        self.advance(key, cursor);
+        let Some(CopiedPartition {
+            target,
+            state: State::Fetching { source_epoch, .. },
+            failures,
+            ..
+        }) = self.partitions.get_mut(&key)
+        else {
+            return;
+        };
+        let mut status = target.status();
+        status.source_high_watermark = Some(source_high_watermark);
+        status.compared_epoch = cursor.is_compared.then_some(*source_epoch);
+        let is_up_to_date = status.is_up_to_date(cursor);
+        if is_up_to_date {
+            status.complete_at_ms = sent_at_ms;
+        }
+        // A comparison alone is no success. It passes before each attempt at a damaged batch.
+        if is_up_to_date || appended.is_some() {
+            (*failures, status.error, status.awaited_start_offset) = (0, None, None);
+        }
+        if let Some((partition, appended)) = appended {
+            self.uncommitted.push(partition, appended, size);
+        }
+    }
+
+    /// An incremental response leaves out the partitions without news. Those that were up to date still are.
+    fn sweep(&mut self, id: &FetcherId, sent_at_ms: i64) {
+        let now = clock::steady_now();
+        let Some((fetcher, due_ms)) = self.fetchers.get_mut(id) else { return };
+        if now < *due_ms || fetcher.was_throttled() {
+            return;
+        }
+        *due_ms = now + SWEEP_INTERVAL_MS;
+        for partition in fetcher.keys().filter_map(|key| self.partitions.get(&key)) {
+            let mut status = partition.target.status();
+            if partition.cursor.is_some_and(|it| status.is_up_to_date(it)) {
+                status.complete_at_ms = sent_at_ms;
+            }
+        }
+    }
+}
+
+fn backoff_ms(failures: u32) -> i64 {
+    // More doublings would only overflow.
+    (BACKOFF_MIN_MS << failures.min(16)).min(BACKOFF_MAX_MS)
+}
+
+fn shortened(why: &str) -> Arc<str> {
+    String::from_iter(why.chars().take(ERROR_CHARS_MAX)).into()
+}

@@ -1,0 +1,68 @@
+//! Mirrors: copies of another cluster's topics, with equal offsets.
+//!
+//! 1. A copy is an ordinary partition with one unusual producer. Its leader reads the [`source`] as a consumer does, and appends the
+//!    batches at their own offsets ([`copying`]).
+//! 2. A mirror never truncates. If the [`comparison`] finds that the logs have diverged, the partition stops and says so.
+//! 3. The offsets of groups and the deletions never overtake the records ([`rounds`]).
+//!
+//! A broker that has no mirror only waits for the first one.
+
+mod comparison;
+mod copying;
+mod nodes;
+mod operations;
+mod rounds;
+mod source;
+
+use std::sync::Arc;
+
+use client::mirrors::PartitionProgress;
+use coordinator::group::GroupCoordinator;
+use coordinators::{runtime::Runtime, share::Shares};
+use futures_util::future::BoxFuture;
+use host::Host;
+use kafka_protocol::messages::CreateTopicsResponse;
+
+use self::{copying::Copying, rounds::Rounds};
+
+pub struct Mirrors {
+    host: Arc<Host>,
+    copying: Copying,
+    rounds: Rounds,
+}
+
+impl Mirrors {
+    pub fn new(
+        host: &Arc<Host>,
+        groups: &Arc<Runtime<GroupCoordinator>>,
+        shares: &Arc<Shares>,
+    ) -> Self {
+        Self {
+            host: Arc::clone(host),
+            copying: Copying::new(host),
+            rounds: Rounds::new(groups, shares),
+        }
+    }
+
+    /// Copies into the partitions that this broker leads. Never returns.
+    pub fn copy(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.copying.run().await;
+        })
+    }
+
+    /// The partitions of a mirror that this broker leads, stopped ones included.
+    pub fn progress(&self, mirror: &str) -> Vec<PartitionProgress> {
+        self.copying.progress(mirror)
+    }
+
+    /// The mirrors whose rounds run on this broker, each with its recovery point in ms since the epoch.
+    pub fn recovery_points(&self) -> Vec<(String, Option<i64>)> {
+        self.rounds.recovery_points()
+    }
+
+    /// Serves a call of another broker. The caller has authorized it.
+    pub async fn serve_node(&self, call: &[u8]) -> CreateTopicsResponse {
+        nodes::serve(self, call).await
+    }
+}

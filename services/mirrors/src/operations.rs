@@ -1,0 +1,231 @@
+//! The operator's calls. The broker that receives one serves it, because only brokers can reach the source and each other.
+//!
+//! Only a start that takes existing topics needs the source. A stop needs the active controller, and nothing else.
+
+mod description;
+mod log_tails;
+mod start;
+mod takeover;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use client::{
+    Refusal,
+    mirrors::{
+        CreatedMirror, Drain, GROUPS_EXCLUDE, GROUPS_INCLUDE, MirrorDescription, MirrorSummary,
+        PartitionState, source_settings,
+    },
+};
+use cluster::{
+    ClusterImage,
+    mirrors::{Mirror, Pattern, Rule},
+};
+use controller::decisions::mirrors::MirrorChange;
+use host::request::Context;
+use protocol::error::ErrorCode;
+use tokio::time::{sleep, timeout};
+use undelete::refusal;
+use uuid::Uuid;
+
+pub(super) use self::log_tails::read_log_tails;
+use super::{Mirrors, nodes, source};
+
+const DRAIN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A stop looks for the seals after this pause, which doubles up to [`SEAL_INTERVAL_MAX`].
+const SEAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const SEAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// A failover waits no longer for the newest recovery point, and then reports the stored one.
+const RECOVERY_POINT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The operations for one request, whose client the caller has authorized.
+pub struct Operations<'a> {
+    mirrors: &'a Mirrors,
+    ctx: &'a Context,
+    timeout_ms: i32,
+}
+
+impl Mirrors {
+    pub fn operations<'a>(&'a self, ctx: &'a Context, timeout_ms: i32) -> Operations<'a> {
+        Operations { mirrors: self, ctx, timeout_ms }
+    }
+}
+
+impl Operations<'_> {
+    /// Also stores a connection that does not work now, because the source may be away, or may get the new password later.
+    pub async fn create(
+        &self,
+        name: String,
+        connection: BTreeMap<String, String>,
+    ) -> Result<CreatedMirror, Refusal> {
+        let invalid = |why: String| Refusal::new(ErrorCode::InvalidConfig, why);
+        source_settings(&connection).map_err(|err| invalid(err.to_string()))?;
+        for key in [GROUPS_INCLUDE, GROUPS_EXCLUDE] {
+            let checked = connection.get(key).map(|it| Pattern::new(it, None)).transpose();
+            checked.map_err(|why| invalid(format!("{key}: {why}")))?;
+        }
+        let was_replaced = self.current_image().await?.mirror(&name).is_some();
+        let mirror = Mirror { name, connection: connection.into(), ..Mirror::default() };
+        let connection = mirror.connection.clone();
+        self.change(MirrorChange::Create { mirror: mirror.name.clone(), connection }).await?;
+        let probe = self.at_source(async { source::connect(&mirror).await?.brokers().await });
+        let warnings = Vec::from_iter(probe.await.err().map(|it| it.to_string()));
+        Ok(CreatedMirror { was_replaced, warnings })
+    }
+
+    pub async fn drain(&self, name: &str, topics: &str) -> Result<(), Refusal> {
+        let pattern = pattern(topics, None)?;
+        find(&*self.current_image().await?, name)?;
+        let mut drain = Drain::default();
+        let mut obstacle = "No round has reported.".to_owned();
+        let wait = async {
+            loop {
+                let status = self.mirrors.round_status(name).await;
+                let image = self.mirrors.host.image();
+                let copies = image.mirrored_topics(name).filter(|it| it.is_mirroring());
+                let names =
+                    Vec::from_iter(copies.map(|it| &*it.name).filter(|it| pattern.matches(it)));
+                if names.is_empty() {
+                    let why = format!(
+                        "Mirror '{name}' copies no topic that matches {pattern}, so none can be drained."
+                    );
+                    return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+                }
+                match drain.check(&status, names) {
+                    Ok(()) => return Ok(()),
+                    Err(why) => obstacle = why,
+                }
+                sleep(DRAIN_INTERVAL).await;
+            }
+        };
+        self.ctx.within(self.timeout_ms, wait).await.unwrap_or_else(|_| {
+            let why = format!(
+                "The topics were not drained in time, and are still being copied. {obstacle}"
+            );
+            Err(Refusal::new(ErrorCode::RequestTimedOut, why))
+        })
+    }
+
+    pub async fn stop(&self, name: &str, topics: &str) -> Result<MirrorDescription, Refusal> {
+        let pattern = pattern(topics, None)?;
+        let image = self.current_image().await?;
+        let mirror = find(&image, name)?;
+        let matching = || image.mirrored_topics(name).filter(|it| pattern.matches(&it.name));
+        let ends_start = |rule: &Rule| matches!(rule, Rule::Start(it) if pattern.covers(it));
+        if matching().next().is_none() && !mirror.rules.iter().any(ends_start) {
+            let why = format!("Mirror '{name}' has no topic that matches {pattern}.");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        }
+        // Later rounds leave the stopped topics out, so only a recovery point from before the stop holds for them.
+        let mut recovery_point_ms = None;
+        if matching().any(|it| it.is_mirroring()) {
+            let status = timeout(RECOVERY_POINT_TIMEOUT, self.mirrors.round_status(name)).await;
+            recovery_point_ms = status.map_or(mirror.recovery_point_ms, |it| it.recovery_point_ms);
+        }
+        self.change(MirrorChange::Stop { mirror: name.to_owned(), pattern: pattern.clone() })
+            .await?;
+        Ok(MirrorDescription { recovery_point_ms, ..self.wait_for_seals(mirror, &pattern).await })
+    }
+
+    /// The controller cannot see the seals, and a release without mirrors must not meet a log that lacks its seal.
+    pub async fn delete(&self, name: String) -> Result<(), Refusal> {
+        find(&*self.current_image().await?, &name)?;
+        let partitions = self.describe(&name).await?.partitions;
+        if let Some(it) = partitions.iter().find(|it| it.state == PartitionState::Stopping) {
+            let why = format!(
+                "Mirror '{name}' is not deleted, because partition {}-{} is still STOPPING. {}",
+                it.topic,
+                it.index,
+                it.error.as_deref().unwrap_or_default()
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        }
+        self.change(MirrorChange::Delete { mirror: name }).await
+    }
+
+    pub async fn describe(&self, name: &str) -> Result<MirrorDescription, Refusal> {
+        find(&self.mirrors.host.image(), name)?;
+        let (status, progress) =
+            tokio::join!(self.mirrors.round_status(name), nodes::progress(self.mirrors, name));
+        let image = self.mirrors.host.image();
+        Ok(MirrorDescription {
+            recovery_point_ms: status.recovery_point_ms,
+            obstacle: status.obstacle,
+            ..description::describe(&image, find(&image, name)?, &progress, |_| true)
+        })
+    }
+
+    pub fn list(&self) -> Vec<MirrorSummary> {
+        let image = self.mirrors.host.image();
+        image.mirrors().map(|it| description::summarize(&image, it)).collect()
+    }
+
+    /// The source's id for each of these topics that is being copied, by our id.
+    pub fn origins(&self, topic_ids: &[Uuid]) -> BTreeMap<Uuid, Uuid> {
+        let image = self.mirrors.host.image();
+        let entries = topic_ids.iter().filter_map(|id| image.mirrored_topic(*id));
+        let copies = entries.filter(|it| it.is_mirroring() && self.ctx.access.sees_topic(&it.name));
+        copies.map(|it| (it.topic_id, it.source_topic_id)).collect()
+    }
+
+    /// Returns the last state of the matching topics, also if the time is up.
+    async fn wait_for_seals(&self, mirror: &Mirror, pattern: &Pattern) -> MirrorDescription {
+        let describe = |progress: &_| {
+            let image = self.mirrors.host.image();
+            description::describe(&image, mirror, progress, |name| pattern.matches(name))
+        };
+        let mut last = describe(&BTreeMap::new());
+        let wait = async {
+            let mut interval = SEAL_INTERVAL_MIN;
+            while 0 < last.count(PartitionState::Stopping) {
+                sleep(interval).await;
+                interval = SEAL_INTERVAL_MAX.min(2 * interval);
+                last = describe(&nodes::progress(self.mirrors, &mirror.name).await);
+            }
+        };
+        let _ = self.ctx.within(self.timeout_ms, wait).await;
+        last
+    }
+
+    /// The operator's previous command may have gone to another broker, so a change must not be checked against an older image.
+    async fn current_image(&self) -> Result<Arc<ClusterImage>, Refusal> {
+        let image = self.ctx.within(self.timeout_ms, self.mirrors.host.current_image()).await;
+        let why = "There is no active controller. Nothing was changed.";
+        image.ok().flatten().ok_or_else(|| Refusal::new(ErrorCode::RequestTimedOut, why))
+    }
+
+    async fn change(&self, change: MirrorChange) -> Result<(), Refusal> {
+        let changing = self.mirrors.host.link().change_mirror(change);
+        let decided = self.ctx.within(self.timeout_ms, changing).await.map_err(|_| {
+            let why = "The controllers have not confirmed the change. It may still take effect.";
+            Refusal::new(ErrorCode::RequestTimedOut, why)
+        })?;
+        decided.map_err(refusal)?.map_err(refusal)
+    }
+
+    /// Gives requests to the source half of the time, so that a silent source leaves some for the change.
+    async fn at_source<T>(
+        &self,
+        requests: impl Future<Output = Result<T, client::Error>>,
+    ) -> Result<T, Refusal> {
+        let why = match self.ctx.within(self.timeout_ms / 2, requests).await {
+            Ok(Ok(result)) => return Ok(result),
+            Ok(Err(err)) => source::explain(&err),
+            Err(_) => "it has not responded in time".to_owned(),
+        };
+        let period = if why.ends_with(['.', '?']) { "" } else { "." };
+        let why = format!("The source cannot be read: {why}{period}");
+        Err(Refusal::new(ErrorCode::BrokerNotAvailable, why))
+    }
+}
+
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Mirror, Refusal> {
+    let missing =
+        || Refusal::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."));
+    image.mirror(name).map(|it| &**it).ok_or_else(missing)
+}
+
+fn pattern(include: &str, exclude: Option<&str>) -> Result<Pattern, Refusal> {
+    Pattern::new(include, exclude).map_err(|why| Refusal::new(ErrorCode::InvalidRequest, why))
+}

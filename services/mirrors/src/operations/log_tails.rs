@@ -1,0 +1,91 @@
+//! The ends of our logs, which their leaders report to the broker that compares them with the source.
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use client::{Partition as PartitionName, Refusal};
+use host::{Host, request::Error};
+use network::clock;
+use protocol::{batch::Batch, error::ErrorCode};
+use replication::partition::{FetchIsolation, Partition};
+use serde::{Deserialize, Serialize};
+
+use crate::{Mirrors, nodes};
+
+/// A leader adds no further tail once its response has this many bytes of batches.
+const RESPONSE_SIZE: usize = 4 << 20;
+
+/// The leader epoch of a reader that knows none.
+const ANY_EPOCH: i32 = -1;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct LogTail {
+    pub(super) leader_epoch: i32,
+    pub(super) start_offset: i64,
+    pub(super) last_stable_offset: i64,
+    pub(super) end_offset: i64,
+    /// In Base64.
+    pub(super) last_batch: Option<String>,
+}
+
+impl LogTail {
+    /// `None` if the leader does not have it on its disk.
+    pub(super) fn last_batch(&self) -> Option<Batch> {
+        Batch::parse(BASE64.decode(self.last_batch.as_ref()?).ok()?.into()).ok()
+    }
+}
+
+/// Returns the tails of the first of `partitions`, which all have this leader. There is at least one.
+pub(super) async fn query(
+    mirrors: &Mirrors,
+    leader: i32,
+    partitions: &[PartitionName],
+) -> Result<Vec<LogTail>, Refusal> {
+    let tails = if leader == mirrors.host.node_id() {
+        read_log_tails(&mirrors.host, partitions).await?
+    } else {
+        let call = nodes::Call::LogTails { partitions: partitions.to_vec() };
+        nodes::call(mirrors, leader, &call).await?
+    };
+    if !(1..=partitions.len()).contains(&tails.len()) {
+        let why = format!("Broker {leader} has reported other partitions than those requested.");
+        return Err(Refusal::new(ErrorCode::UnknownServerError, why));
+    }
+    Ok(tails)
+}
+
+/// The leader's side of [`query`].
+pub(crate) async fn read_log_tails(
+    host: &Host,
+    partitions: &[PartitionName],
+) -> Result<Vec<LogTail>, Refusal> {
+    let (mut tails, mut size) = (Vec::new(), 0);
+    for (topic, index) in partitions {
+        let tail = read_in_turn(host, topic, *index).await.map_err(|err| {
+            let why = format!("Partition {topic}-{index} cannot be read here: {err}.");
+            Refusal::new(err.code(), why)
+        })?;
+        size += tail.last_batch.as_ref().map_or(0, String::len);
+        tails.push(tail);
+        if RESPONSE_SIZE <= size {
+            break;
+        }
+    }
+    Ok(tails)
+}
+
+async fn read_in_turn(host: &Host, topic: &str, index: i32) -> Result<LogTail, Error> {
+    let partition = host.partition(topic, index)?;
+    let disk = host.disk_reads().disk_of(&partition);
+    let reading = host.disk_reads().run(disk, move || read(&partition));
+    reading.await.map_err(|_| Error::ShuttingDown)?
+}
+
+fn read(partition: &Partition) -> Result<LogTail, Error> {
+    let leader_epoch = partition.check_epoch(ANY_EPOCH)?;
+    let last_stable_offset =
+        partition.readable_end_offset(FetchIsolation::ReadCommitted, clock::now())?;
+    let last_batch = partition.last_mirrored_batch()?.map(|it| BASE64.encode(it.bytes()));
+    // The end is read last, so that an append in between shows as an end beyond the last stable offset.
+    let log = partition.log();
+    let (start_offset, end_offset) = (log.start_offset(), log.end_offset());
+    Ok(LogTail { leader_epoch, start_offset, last_stable_offset, end_offset, last_batch })
+}

@@ -1,0 +1,348 @@
+//! The checks before an existing topic becomes a copy, as in a failback.
+//!
+//! A mirror never truncates, so each log must be a beginning of the source's: the source has its last batch, or the log is empty and ends
+//! no later than the source's begins. A client that writes after the check is found by the mirror's own comparison.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use client::{Client, EARLIEST, LATEST, Partition, Refusal, by_topic, mirrors::Call, refused};
+use cluster::Topic;
+use controller::decisions::mirrors::Takeover;
+use kafka_protocol::messages::{
+    FetchRequest,
+    fetch_request::{FetchPartition, FetchTopic},
+    metadata_response::MetadataResponseTopic,
+};
+use protocol::{
+    batch::{Batch, BatchHeader},
+    error::ErrorCode,
+    extensions::tag,
+};
+use uuid::Uuid;
+
+use super::{
+    Operations,
+    log_tails::{self, LogTail},
+};
+use crate::comparison::{Comparison, committed_batches, compare};
+
+/// The last Fetch that names its topics, and the newest of Apache Kafka 2.8.
+const FETCH: i16 = 12;
+
+/// The partitions that are compared at a time, and the bytes that a response of the source may have for them.
+const PARTITIONS_AT_ONCE: usize = 200;
+const FETCH_SIZE: i32 = 8 << 20;
+
+/// A fetch has this much room after the batch that it compares, which is enough for a seal.
+const SEAL_SIZE_MAX: usize = 256;
+
+/// A topic of this cluster, and the source's topic of that name.
+pub(super) struct Candidate<'a> {
+    pub(super) ours: &'a Topic,
+    pub(super) theirs: &'a MetadataResponseTopic,
+}
+
+/// For each topic that cannot be taken over, a sentence about the first cause.
+type Obstacles = BTreeMap<String, String>;
+
+/// For each partition, the time up to which its log is [complete](complete_at_ms), or a reason that completes "Partition 0".
+type Verdicts = BTreeMap<Partition, Result<i64, String>>;
+
+/// Succeeds only if all candidates pass. Otherwise it names each that does not, so that the operator can start the others.
+pub(super) async fn check(
+    operations: &Operations<'_>,
+    client: &mut Client,
+    candidates: &[Candidate<'_>],
+) -> Result<Vec<Takeover>, Refusal> {
+    if candidates.is_empty() {
+        return Ok(Vec::new());
+    }
+    let origins = operations.at_source(origins(client, candidates)).await?;
+    let mut obstacles = Obstacles::new();
+    let mut by_leader: BTreeMap<i32, Vec<Partition>> = BTreeMap::new();
+    for candidate @ Candidate { ours, .. } in candidates {
+        match candidate.obstacle(&origins) {
+            Some(why) => _ = obstacles.insert(ours.name.to_string(), why),
+            None => {
+                for (index, it) in &ours.partitions {
+                    by_leader.entry(it.leader).or_default().push((ours.name.to_string(), *index));
+                }
+            }
+        }
+    }
+    let mut epochs: BTreeMap<String, BTreeMap<i32, i32>> = BTreeMap::new();
+    let mut complete_times: BTreeMap<String, i64> = BTreeMap::new();
+    for (leader, partitions) in by_leader {
+        let mut rest = &partitions[..];
+        while !rest.is_empty() {
+            let next = &rest[..rest.len().min(PARTITIONS_AT_ONCE)];
+            let tails = log_tails::query(operations.mirrors, leader, next).await?;
+            rest = &rest[tails.len()..];
+            let tails = BTreeMap::from_iter(next.iter().cloned().zip(tails));
+            for ((topic, index), tail) in &tails {
+                epochs.entry(topic.clone()).or_default().insert(*index, tail.leader_epoch);
+            }
+            for ((topic, index), verdict) in operations.at_source(verdicts(client, &tails)).await? {
+                match verdict {
+                    Ok(at_ms) => {
+                        let earliest_ms = complete_times.entry(topic).or_insert(at_ms);
+                        *earliest_ms = at_ms.min(*earliest_ms);
+                    }
+                    Err(why) => {
+                        _ = obstacles
+                            .entry(topic)
+                            .or_insert_with(|| format!("Partition {index} {why}."))
+                    }
+                }
+            }
+        }
+    }
+    if !obstacles.is_empty() {
+        let each = obstacles.iter().map(|(topic, why)| format!(" Topic '{topic}': {why}"));
+        let why = format!(
+            "Some topics cannot go on from their ends here. Leave them out, or save what only they have, delete them, and start again.{}",
+            String::from_iter(each)
+        );
+        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+    }
+    let takeover = |it: &Candidate<'_>| Takeover {
+        topic_id: it.ours.id,
+        source_topic_id: it.theirs.topic_id,
+        leader_epochs: epochs.remove(&*it.ours.name).unwrap_or_default().into_values().collect(),
+        complete_at_ms: complete_times.get(&*it.ours.name).copied().unwrap_or(i64::MAX),
+    };
+    Ok(candidates.iter().map(takeover).collect())
+}
+
+impl Candidate<'_> {
+    /// What the metadata of both clusters has against it. `origins` has the ids of the topics that the source's topics copy.
+    fn obstacle(&self, origins: &BTreeMap<Uuid, Uuid>) -> Option<String> {
+        let Self { ours, theirs } = self;
+        let (our_count, their_count) = (ours.partitions.len(), theirs.partitions.len());
+        Some(if let Err(refusal) = refused(theirs.error_code, None) {
+            format!("The source cannot describe it: {refusal}")
+        } else if theirs.topic_id.is_nil() {
+            "The source has no topic ids, which Apache Kafka has since 2.8.".to_owned()
+        } else if theirs.topic_id == ours.id {
+            "The source's topic has the same id, so the mirror may lead to this very cluster."
+                .to_owned()
+        } else if origins.get(&theirs.topic_id) == Some(&ours.id) {
+            "The source is copying it from here. Stop that mirror first.".to_owned()
+        } else if their_count < our_count {
+            format!("It has {our_count} partitions here, and {their_count} at the source.")
+        } else {
+            let (index, _) = ours.partitions.iter().find(|(_, it)| !it.has_leader())?;
+            format!("Partition {index} has no leader here.")
+        })
+    }
+}
+
+async fn origins(
+    client: &mut Client,
+    candidates: &[Candidate<'_>],
+) -> Result<BTreeMap<Uuid, Uuid>, client::Error> {
+    let mut origins = BTreeMap::new();
+    // A call has a size limit.
+    for candidates in candidates.chunks(5_000) {
+        let topic_ids = candidates.iter().map(|it| it.theirs.topic_id).collect();
+        match client.call_mirrors::<BTreeMap<Uuid, Uuid>>(&Call::Origins { topic_ids }).await {
+            Ok(found) => origins.extend(found),
+            // Apache Kafka copies nothing.
+            Err(client::Error::Refused(it)) if it.code == ErrorCode::UnsupportedVersion => break,
+            Err(err) => return Err(err),
+        }
+    }
+    Ok(origins)
+}
+
+/// Judges whether each log is a beginning of the source's. An empty log that passes is left out, because it needs no tombstone.
+async fn verdicts(
+    client: &mut Client,
+    tails: &BTreeMap<Partition, LogTail>,
+) -> Result<Verdicts, client::Error> {
+    client.begin_operation();
+    let wanted = |time| BTreeMap::from_iter(tails.keys().map(|it| (it.clone(), time)));
+    let starts = client.list_offsets(&wanted(EARLIEST)).await?;
+    let ends = client.list_offsets(&wanted(LATEST)).await?;
+    let leaders = client.leaders_of(tails.keys()).await?;
+    let mut verdicts = Verdicts::new();
+    let mut by_leader: BTreeMap<i32, BTreeMap<Partition, Batch>> = BTreeMap::new();
+    for (partition, tail) in tails {
+        // An offset of -1 means that the source does not know it.
+        let [start, end] = [&starts, &ends].map(|listed| match listed.get(partition) {
+            Some(Ok(it)) if 0 <= it.offset => Ok(it.offset),
+            Some(Err(refusal)) => Err(refusal.clone()),
+            _ => Err(client::leaderless()),
+        });
+        match (needs_comparison(tail, start?..end?), tail.last_batch()) {
+            (Ok(false), _) => (),
+            (Ok(true), Some(batch)) => {
+                let leader =
+                    leaders.get(partition).filter(|it| 0 <= **it).ok_or_else(client::leaderless)?;
+                by_leader.entry(*leader).or_default().insert(partition.clone(), batch);
+            }
+            (Ok(true), None) => {
+                let why = "cannot be compared, because its last batch is not on its leader's disk";
+                verdicts.insert(partition.clone(), Err(why.to_owned()));
+            }
+            (Err(why), _) => _ = verdicts.insert(partition.clone(), Err(why)),
+        }
+    }
+    for (leader, batches) in by_leader {
+        verdicts.extend(compare_at(client, leader, batches).await?);
+    }
+    Ok(verdicts)
+}
+
+/// Judges a log by its offsets. Returns whether its last batch must be compared too, or a reason that completes "Partition 0".
+fn needs_comparison(ours: &LogTail, theirs: Range<i64>) -> Result<bool, String> {
+    let end = ours.end_offset;
+    if ours.last_stable_offset < end {
+        Err("has an open transaction, or is still being written".to_owned())
+    } else if theirs.end < end {
+        Err(format!("ends at offset {end} here, and at {} at the source", theirs.end))
+    } else {
+        match (end <= ours.start_offset, end <= theirs.start) {
+            (true, true) => Ok(false),
+            (false, false) => Ok(true),
+            (true, false) => Err(format!(
+                "is empty here and ends at offset {end}, so the source's records from {} on cannot be compared",
+                theirs.start
+            )),
+            (false, true) => Err(format!(
+                "ends at offset {end} here, and the source has deleted all records below {}",
+                theirs.start
+            )),
+        }
+    }
+}
+
+/// Compares our last batches with those of one broker of the source.
+async fn compare_at(
+    client: &mut Client,
+    leader: i32,
+    mut open: BTreeMap<Partition, Batch>,
+) -> Result<Verdicts, client::Error> {
+    let mut verdicts = Verdicts::new();
+    // A broker sends the first partition's batch whatever its size is. It may cut the others, which are then requested again.
+    while let Some(first) = open.keys().next().cloned() {
+        let response = client.at(leader, FETCH, &fetch(&open)).await?;
+        refused(response.error_code, None)?;
+        let open_count = open.len();
+        for topic in response.responses {
+            for fetched in topic.partitions {
+                let partition = (topic.topic.to_string(), fetched.partition_index);
+                let Some(ours) = open.get(&partition) else { continue };
+                refused(fetched.error_code, None)?;
+                let offset = ours.header().last_offset();
+                let verdict = match committed_batches(
+                    fetched.records.unwrap_or_default(),
+                    fetched.high_watermark,
+                ) {
+                    Ok(theirs)
+                        if theirs.is_empty()
+                            && (partition != first || 0 < response.throttle_time_ms) =>
+                    {
+                        continue;
+                    }
+                    Ok(theirs) => match compare(ours, &theirs) {
+                        Comparison::Equal => {
+                            Ok(complete_at_ms(ours.header(), &theirs, fetched.high_watermark))
+                        }
+                        Comparison::Gone => Err(format!(
+                            "has a record at offset {offset} that the source does not have"
+                        )),
+                        Comparison::Different(_) => {
+                            Err(format!("has another record at offset {offset} than the source"))
+                        }
+                    },
+                    Err(err) => Err(format!("cannot be read at the source: {err}")),
+                };
+                open.remove(&partition);
+                verdicts.insert(partition, verdict);
+            }
+        }
+        // The source's quota has held the records back.
+        if open.len() == open_count && !client.pause().await {
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, "it sends no records").into());
+        }
+    }
+    Ok(verdicts)
+}
+
+/// The time after which the source has written what a log lacks. `last` is its last batch, and `theirs` are the source's from there on.
+///
+/// In a failback the source's seal follows, which has the time of the failover. A partition may have been idle for long before that.
+fn complete_at_ms(last: &BatchHeader, theirs: &[Batch], source_end: i64) -> i64 {
+    if source_end <= last.next_offset() {
+        return i64::MAX;
+    }
+    let is_seal = |it: &&BatchHeader| it.base_offset == last.next_offset() && it.is_control();
+    theirs.iter().map(Batch::header).find(is_seal).unwrap_or(last).max_timestamp
+}
+
+fn fetch(batches: &BTreeMap<Partition, Batch>) -> FetchRequest {
+    let partitions = batches.iter().map(|((topic, index), batch)| {
+        let size = batch.bytes().len() + SEAL_SIZE_MAX;
+        // The source's start may lie inside the batch, so its first offset can be out of range.
+        let partition = FetchPartition::default()
+            .with_partition(*index)
+            .with_fetch_offset(batch.header().last_offset())
+            .with_partition_max_bytes(i32::try_from(size).unwrap_or(i32::MAX));
+        (topic, partition)
+    });
+    let topics = by_topic(partitions, |name, partitions| {
+        FetchTopic::default().with_topic(name).with_partitions(partitions)
+    });
+    FetchRequest::default()
+        .with_max_bytes(FETCH_SIZE)
+        .with_topics(topics)
+        .with_unknown_tagged_field(tag::EMPTY_BATCHES, Default::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::records::control::ProducerReset;
+
+    use super::*;
+    use crate::comparison::tests::batch;
+
+    fn judge(
+        ours: Range<i64>,
+        last_stable_offset: i64,
+        theirs: Range<i64>,
+    ) -> Result<bool, String> {
+        let tail = LogTail {
+            start_offset: ours.start,
+            last_stable_offset,
+            end_offset: ours.end,
+            ..LogTail::default()
+        };
+        needs_comparison(&tail, theirs)
+    }
+
+    #[test]
+    fn a_log_with_records_is_compared_if_the_source_still_has_its_last_offset() {
+        assert_eq!(judge(0..10, 10, 9..10), Ok(true));
+        assert!(judge(0..10, 10, 10..20).unwrap_err().contains("has deleted"));
+        assert!(judge(0..10, 10, 0..9).unwrap_err().contains("at 9 at the source"));
+        assert!(judge(0..10, 9, 0..20).unwrap_err().contains("open transaction"));
+    }
+
+    #[test]
+    fn a_log_is_complete_up_to_the_seal_that_follows_it_or_else_up_to_its_last_record() {
+        let last = batch(5, "abc");
+        let before = |next: Batch| complete_at_ms(last.header(), &[last.clone(), next], 20);
+        let seal = |offset| ProducerReset::Seal.batch(offset, 0, 9000);
+        assert!(seal(8).bytes().len() <= SEAL_SIZE_MAX);
+        assert_eq!([seal(8), seal(9), batch(8, "d")].map(before), [9000, 1000, 1000]);
+        assert_eq!(complete_at_ms(last.header(), &[], 8), i64::MAX);
+    }
+
+    #[test]
+    fn an_empty_log_must_end_no_later_than_the_source_begins() {
+        assert_eq!(judge(0..0, 0, 0..0), Ok(false));
+        assert_eq!(judge(10..10, 10, 10..20), Ok(false));
+        assert!(judge(10..10, 10, 9..20).unwrap_err().contains("is empty here"));
+    }
+}

@@ -1,0 +1,334 @@
+//! The requests of a round to the brokers of a source.
+//!
+//! The brokers are called at the same time, and the requests to one are pipelined. A step therefore takes one round trip, even where Apache
+//! Kafka 2.8 needs a request for each group. An error is a sentence for the operator.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    time::Duration,
+};
+
+use client::{EARLIEST, Error, LATEST, by_topic, refused, topic_name};
+use cluster::{ClusterImage, Configs, ResourceKind, mirrors::Mirror};
+use futures_util::future::join_all;
+use kafka_protocol::{
+    messages::{
+        DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
+        describe_configs_request::DescribeConfigsResource,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        metadata_request::MetadataRequestTopic,
+    },
+    protocol::StrBytes,
+};
+use network::{peer::Peer, stream::Caller};
+use protocol::{address::host_and_port, error::ErrorCode, message::Message};
+
+use super::{
+    round::Offsets,
+    settings,
+    topology::{Copies, Topology},
+};
+use crate::source::{connect, explain};
+
+/// From the first version with topic ids on.
+const METADATA: RangeInclusive<i16> = 10..=12;
+
+/// From the first version with the current leader epoch on.
+const LIST_OFFSETS: RangeInclusive<i16> = 4..=7;
+
+const DESCRIBE_CONFIGS: RangeInclusive<i16> = 1..=4;
+
+/// The brokers whose responses are in memory at a time.
+const CALLS_MAX: usize = 16;
+
+const BROKERS_MAX: usize = 1_000;
+
+const TOPICS_PER_REQUEST: usize = 500;
+
+const CONSUMER_REPLICA_ID: i32 = -1;
+
+/// With this id, ListOffsets also counts the records above the high watermark. It needs no more permissions than a consumer has.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+#[derive(Clone, Copy)]
+pub(super) enum LogBoundary {
+    Start,
+    HighWatermark,
+    End,
+}
+
+/// The requests for each broker.
+pub(super) type Requests<R> = BTreeMap<i32, Vec<R>>;
+
+pub(super) struct Reader {
+    caller: Caller,
+    connect_timeout: Duration,
+    request_timeout: Duration,
+    /// The brokers that any broker has listed in the last metadata.
+    addresses: BTreeMap<i32, String>,
+    peers: BTreeMap<i32, Peer>,
+}
+
+impl Reader {
+    pub(super) async fn connect(mirror: &Mirror) -> Result<Self, String> {
+        let mut client = connect(mirror).await.map_err(|err| unreadable(&err))?;
+        let addresses = client.brokers().await.map_err(|err| unreadable(&err))?;
+        Ok(Self {
+            caller: client.caller().clone(),
+            connect_timeout: client.settings().connect_timeout,
+            request_timeout: client.settings().request_timeout,
+            addresses,
+            peers: BTreeMap::new(),
+        })
+    }
+
+    /// Whether no broker has responded to the last request for metadata. Only the bootstrap servers can help then.
+    pub(super) fn is_lost(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
+    /// Reads the metadata from every broker that any of them lists. Also returns the error of such a broker that has not responded.
+    pub(super) async fn topology(
+        &mut self,
+        mirror: &Mirror,
+        image: &ClusterImage,
+    ) -> Result<(Topology, Result<(), String>), String> {
+        let request =
+            MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
+        let mut topology = Topology::default();
+        let mut merged = Ok(());
+        let mut failure = None;
+        let (mut listed, mut called, mut responding) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        loop {
+            let mut requests = self.to_all(&request);
+            requests.retain(|id, _| called.insert(*id));
+            if requests.is_empty() {
+                break;
+            }
+            let calls = self.call(METADATA, requests, |id, _, response| {
+                responding.insert(id);
+                for broker in &response.brokers {
+                    if listed.len() <= BROKERS_MAX {
+                        listed.insert(broker.node_id.0, host_and_port(&broker.host, broker.port));
+                    }
+                }
+                if merged.is_ok() {
+                    merged = topology.merge(&response.topics, mirror, image);
+                }
+                Ok(())
+            });
+            failure = calls.await.err().or(failure);
+            self.addresses.clone_from(&listed);
+            if BROKERS_MAX < self.addresses.len() {
+                self.addresses.clear();
+                return Err(format!("The source lists more than {BROKERS_MAX} brokers."));
+            }
+        }
+        self.peers.retain(|id, _| listed.contains_key(id));
+        merged?;
+        let failure = failure.unwrap_or_else(|| "The source lists no broker.".to_owned());
+        if self.is_lost() {
+            return Err(failure);
+        }
+        let is_complete = listed.keys().all(|id| responding.contains(id));
+        Ok((topology, if is_complete { Ok(()) } else { Err(failure) }))
+    }
+
+    /// A list of all topics silently omits those that the mirror may not describe, so these are requested by name.
+    pub(super) async fn confirm_deleted(&mut self, topics: &[String]) -> Result<(), String> {
+        let requests = topics.chunks(TOPICS_PER_REQUEST).map(|names| {
+            let topics = names
+                .iter()
+                .map(|it| MetadataRequestTopic::default().with_name(Some(topic_name(it))));
+            MetadataRequest::default()
+                .with_topics(Some(topics.collect()))
+                .with_allow_auto_topic_creation(false)
+        });
+        let requests = self.to_any(requests.collect());
+        self.call(METADATA, requests, |_, _, response| {
+            let unknown = ErrorCode::UnknownTopicOrPartition.code();
+            response.topics.iter().filter(|it| it.error_code != unknown).try_for_each(|topic| {
+                let name = topic.name.as_ref().map_or("", |it| it.as_str());
+                check(topic.error_code, || format!("the metadata of {name}"))?;
+                Err(format!("The source has not listed {name}, though it exists."))
+            })
+        })
+        .await
+    }
+
+    /// That boundary of all partitions, from their leaders in the epochs of `copies`.
+    pub(super) async fn offsets(
+        &mut self,
+        copies: &Copies,
+        boundary: LogBoundary,
+    ) -> Result<Offsets, String> {
+        let (timestamp, replica_id) = match boundary {
+            LogBoundary::Start => (EARLIEST, CONSUMER_REPLICA_ID),
+            LogBoundary::HighWatermark => (LATEST, CONSUMER_REPLICA_ID),
+            LogBoundary::End => (LATEST, DEBUGGING_REPLICA_ID),
+        };
+        let mut by_leader: BTreeMap<i32, Vec<(&String, ListOffsetsPartition)>> = BTreeMap::new();
+        for (name, topic) in &copies.topics {
+            for (leader, index) in topic.leaders.iter().zip(0..) {
+                if leader.id < 0 {
+                    return Err(format!("{name}-{index} has no leader at the source."));
+                }
+                let partition = ListOffsetsPartition::default()
+                    .with_partition_index(index)
+                    .with_current_leader_epoch(leader.epoch)
+                    .with_timestamp(timestamp);
+                by_leader.entry(leader.id).or_default().push((name, partition));
+            }
+        }
+        let mut requests = Requests::new();
+        for (leader, partitions) in by_leader {
+            let topics = by_topic(partitions, |name, partitions| {
+                ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+            });
+            let request = ListOffsetsRequest::default().with_replica_id(replica_id.into());
+            requests.insert(leader, vec![request.with_topics(topics)]);
+        }
+        let mut offsets = Offsets::new();
+        self.call(LIST_OFFSETS, requests, |_, _, response| {
+            for topic in &response.topics {
+                for partition in &topic.partitions {
+                    let (name, index) = (topic.name.as_str(), partition.partition_index);
+                    check(partition.error_code, || format!("the offsets of {name}-{index}"))?;
+                    // -1 means unknown. Taken as 0, it would let the offsets of groups overtake the records.
+                    let key = copies.key(name, index).filter(|_| 0 <= partition.offset);
+                    offsets.extend(key.map(|key| (key, partition.offset)));
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        match copies.partitions().find(|(_, key, _)| !offsets.contains_key(key)) {
+            Some((name, (_, index), _)) => {
+                Err(format!("The source knows no offset of {name}-{index}."))
+            }
+            None => Ok(offsets),
+        }
+    }
+
+    /// The settings for the copies of these topics. A refusal for one topic does not affect the others.
+    pub(super) async fn settings(
+        &mut self,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, Result<Configs, String>>, String> {
+        let keys = settings::KEYS.map(StrBytes::from_static_str);
+        let requests = topics.chunks(TOPICS_PER_REQUEST).map(|names| {
+            let resources = names.iter().map(|name| {
+                DescribeConfigsResource::default()
+                    .with_resource_type(ResourceKind::Topic.id())
+                    .with_resource_name(name.clone().into())
+                    .with_configuration_keys(Some(keys.to_vec()))
+            });
+            DescribeConfigsRequest::default().with_resources(resources.collect())
+        });
+        let requests = self.to_any(requests.collect());
+        let omitted = |name: &String| {
+            (name.clone(), Err(format!("The source has not described the settings of {name}.")))
+        };
+        let mut described = BTreeMap::from_iter(topics.iter().map(omitted));
+        self.call(DESCRIBE_CONFIGS, requests, |_, _, response| {
+            for result in &response.results {
+                let name = result.resource_name.as_str();
+                if let Some(outcome) = described.get_mut(name) {
+                    let values = result
+                        .configs
+                        .iter()
+                        .filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?)));
+                    let checked = check(result.error_code, || {
+                        format!("the settings of {name} (DESCRIBE_CONFIGS)")
+                    });
+                    *outcome = checked.map(|()| settings::of_copy(values));
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(described)
+    }
+
+    pub(super) fn to_all<R: Clone>(&self, request: &R) -> Requests<R> {
+        self.addresses.keys().map(|id| (*id, vec![request.clone()])).collect()
+    }
+
+    /// Prefers a broker whose last call has succeeded.
+    pub(super) fn to_any<R>(&self, requests: Vec<R>) -> Requests<R> {
+        let id = self.peers.keys().chain(self.addresses.keys()).next();
+        [(id.copied().unwrap_or(-1), requests)].into()
+    }
+
+    /// Whether a connected broker serves this version.
+    pub(super) fn serves<R: Message>(&self, id: i32, version: i16) -> bool {
+        self.peers.get(&id).is_some_and(|it| it.common_version(R::key(), version..=version).is_ok())
+    }
+
+    /// Passes each response to `take`, with its broker and its request. An error is returned after all brokers have been called.
+    pub(super) async fn call<R: Message>(
+        &mut self,
+        versions: RangeInclusive<i16>,
+        mut requests: Requests<R>,
+        mut take: impl FnMut(i32, &R, R::Response) -> Result<(), String>,
+    ) -> Result<(), String> {
+        requests.retain(|_, it| !it.is_empty());
+        let mut outcome = Ok(());
+        while !requests.is_empty() {
+            let mut calls = Vec::new();
+            while calls.len() < CALLS_MAX
+                && let Some((id, requests)) = requests.pop_first()
+            {
+                calls.push((id, self.peers.remove(&id), requests));
+            }
+            let mut pending = Vec::new();
+            for (id, peer, requests) in &mut calls {
+                pending.push(self.call_broker(*id, peer.take(), versions.clone(), requests));
+            }
+            let results = join_all(pending).await;
+            for ((id, _, requests), result) in calls.into_iter().zip(results) {
+                let taken = result.map_err(|err| unreadable(&err)).and_then(|(peer, responses)| {
+                    self.peers.insert(id, peer);
+                    requests
+                        .iter()
+                        .zip(responses)
+                        .try_for_each(|(request, response)| take(id, request, response))
+                });
+                outcome = outcome.and(taken);
+            }
+        }
+        outcome
+    }
+
+    /// Returns the connection only if it can be used again.
+    async fn call_broker<R: Message>(
+        &self,
+        node: i32,
+        peer: Option<Peer>,
+        versions: RangeInclusive<i16>,
+        requests: &[R],
+    ) -> Result<(Peer, Vec<R::Response>), Error> {
+        let address = self.addresses.get(&node).ok_or(Error::NoBroker(node))?;
+        let mut peer = match peer.and_then(Peer::if_open).filter(|it| it.address() == address) {
+            Some(peer) => peer,
+            None => {
+                let connected = Peer::connect(address, &self.caller, self.connect_timeout).await;
+                connected.map_err(|source| Error::Unreachable { node, source })?
+            }
+        };
+        let version = peer.common_version(R::key(), versions)?;
+        let responses = peer.call_each(version, requests, self.request_timeout).await?;
+        Ok((peer, responses))
+    }
+}
+
+/// An error code of the source as a result. `subject` names what was requested.
+pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), String> {
+    refused(code, None).map_err(|refusal| format!("The source refuses {}: {refusal}", subject()))
+}
+
+fn unreadable(err: &Error) -> String {
+    format!("The source cannot be read: {}", explain(err))
+}

@@ -1,0 +1,351 @@
+//! The schema registry's IO. The crate `registry` decides, and this module reads and writes its topic.
+//!
+//! ```text
+//! request -> a known id? -> catch up -> decide -> no records? -> response
+//!                                                 records:  at the leader: decide again -> append -> commit -> replay
+//! ```
+//!
+//! - Every broker replays the committed records. Its state may be old, but it is never rolled back.
+//! - Only the leader of the topic's partition appends, and only behind a log that it has replayed to its last record. The leader
+//!   epoch fences an earlier leader, so no two decisions rest on the same state.
+//! - A stale state serves only hits. A known id is served from any snapshot. Before a 404, a list or the refusal of a record, the
+//!   broker reads up to the leader's high watermark, after the ISR has confirmed that leader.
+//! - A snapshot is published after each replay, so reads and the produce path take no lock.
+//!
+//! The registry does not use the coordinators' runtime, because every broker has its state and a decision can take long. Decisions run
+//! on blocking threads.
+
+mod audit;
+mod forwarder;
+mod readable;
+mod replay;
+mod turns;
+mod writer;
+
+use std::{
+    net::IpAddr,
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use arc_swap::{ArcSwap, Guard};
+use bytes::Bytes;
+use cluster::{ClusterImage, ResourceKind};
+use config::Config;
+use host::{Host, process::version::Build, replay::Reader};
+use hyper::http;
+use network::task;
+use protocol::{api::ApiKey, error::ErrorCode, schema_validation::Validation};
+use registry::{
+    framing::Part,
+    rest::{self, Decision, Operation, Request, Resource, Server},
+    source::Invalid,
+    state::State,
+    validation::subjects,
+};
+use security::{
+    acl::{self, access::Access},
+    principal::Principal,
+};
+use tokio::sync::{Notify, Semaphore};
+use uuid::Uuid;
+
+pub use self::readable::{Readable, Unreadable};
+use self::{audit::Attempt, turns::Turns};
+
+/// Confluent's codes.
+const NOT_PERMITTED: u32 = 42205;
+const STORE_FAILED: u32 = 50001;
+const TIMED_OUT: u32 = 50002;
+const FORWARDING_FAILED: u32 = 50003;
+const NO_LEADER: u32 = 50004;
+
+/// How long a request waits for a blocking thread.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Room in a batch for its header and those of its records, in bytes.
+const BATCH_OVERHEAD: usize = 1024;
+
+type Response = http::Response<Bytes>;
+
+/// A broker's copy of the registry. Without a listener it stays empty until a topic's validation needs it.
+pub struct Registry {
+    host: Arc<Host>,
+    snapshot: ArcSwap<Snapshot>,
+    reader: Reader,
+    /// Starts the task that follows the topic.
+    needed: Notify,
+    writing: Semaphore,
+    /// One blocking thread each: for GET requests, for other requests, which may compare schemas for seconds, and for the leader's
+    /// decisions. None of the three waits for another, and the other CPUs are for producers and consumers.
+    getting: Arc<Semaphore>,
+    proposing: Arc<Semaphore>,
+    leading: Arc<Semaphore>,
+    /// The turns for the checks of records that need a blocking thread.
+    pub validating: Turns,
+    skipped_count: AtomicU64,
+    /// By the first digit of the HTTP status.
+    response_counts: [AtomicU64; 6],
+}
+
+/// The state after a part of the committed log.
+#[derive(Clone, Default)]
+pub struct Snapshot {
+    state: State,
+    /// Nil while there is no topic.
+    topic_id: Uuid,
+    next_offset: i64,
+}
+
+/// A request with its authenticated client.
+pub struct Call {
+    /// The original request, for forwarding to the leader.
+    http: http::Request<Bytes>,
+    request: Request,
+    principal: Principal,
+    host: IpAddr,
+}
+
+impl Registry {
+    pub fn new(host: &Arc<Host>) -> Self {
+        Self {
+            host: Arc::clone(host),
+            snapshot: ArcSwap::default(),
+            reader: Reader::default(),
+            needed: Notify::new(),
+            writing: Semaphore::new(1),
+            getting: Arc::new(Semaphore::new(1)),
+            proposing: Arc::new(Semaphore::new(1)),
+            leading: Arc::new(Semaphore::new(1)),
+            validating: Turns::default(),
+            skipped_count: AtomicU64::default(),
+            response_counts: Default::default(),
+        }
+    }
+
+    /// The state as far as this broker has read it. [`Self::catch_up`] returns a current one.
+    pub fn state(&self) -> Guard<Arc<Snapshot>> {
+        self.snapshot.load()
+    }
+
+    /// Serves a request to the REST API.
+    pub async fn serve(&self, call: Call) -> Result<Response, rest::Error> {
+        let host = &*self.host;
+        let server = server(host);
+        let permissions = call.permissions(host);
+        if let Some(response) = call.request.known(&self.state(), &server, &permissions) {
+            return Ok(response);
+        }
+        let call = Arc::new(call);
+        let snapshot = match self.catch_up().await {
+            Ok(snapshot) => snapshot,
+            Err(code) => {
+                let snapshot = self.snapshot.load_full();
+                let known = move || call.request.known_slowly(&snapshot, &server, &permissions);
+                let known = blocking(&self.getting, known).await?;
+                return known.ok_or_else(|| unavailable(host, code));
+            }
+        };
+        let thread = if call.http.method().is_safe() { &self.getting } else { &self.proposing };
+        let decision = decide(host, &call, &snapshot, thread).await?;
+        // Producers register their schemas at each start, which changes nothing and is not audited.
+        if decision.records.is_empty() && decision.response.status().is_success() {
+            return Ok(decision.response);
+        }
+        let attempt = Attempt::begin(host.audit_log(), &call, &snapshot);
+        let served = if decision.records.is_empty() {
+            Ok(decision.response)
+        } else {
+            self.write(&call, (snapshot, decision)).await
+        };
+        match (attempt, &served) {
+            (Some(attempt), Ok(response)) => attempt.end(response),
+            (Some(attempt), Err(err)) => attempt.end(&err.response()),
+            (None, _) => (),
+        }
+        served
+    }
+
+    /// Those of the topics whose checks would meet a schema that can check no payload, each with the reason. A registry that cannot be
+    /// read does not keep a topic from being created: the last known state decides then, and a busy registry finds nothing.
+    pub async fn uncheckable(&self, topics: Vec<(String, Validation)>) -> Vec<(String, Invalid)> {
+        let snapshot = self.catch_up().await;
+        let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
+        let faults = blocking(&self.proposing, move || subjects::uncheckable(&snapshot, topics));
+        faults.await.unwrap_or_default()
+    }
+
+    pub fn count_response(&self, status: http::StatusCode) {
+        if let Some(count) = self.response_counts.get(usize::from(status.as_u16() / 100)) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// The number of responses whose status begins with `digit`, which is at most 5.
+    pub fn response_count(&self, digit: usize) -> u64 {
+        self.response_counts[digit].load(Relaxed)
+    }
+
+    /// The number of unreadable records that replay has met.
+    pub fn skipped_count(&self) -> u64 {
+        self.skipped_count.load(Relaxed)
+    }
+
+    /// The time since this broker last had all committed records. `None` before the first complete read.
+    pub fn age(&self) -> Option<Duration> {
+        self.reader.current_at().map(|at| at.elapsed())
+    }
+}
+
+impl Deref for Snapshot {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl Call {
+    /// Fails if the request has no route, or a malformed parameter or body.
+    pub fn new(
+        http: http::Request<Bytes>,
+        principal: Principal,
+        host: IpAddr,
+    ) -> Result<Self, rest::Error> {
+        Ok(Self { request: Request::parse(&http)?, http, principal, host })
+    }
+
+    pub fn subject(&self, state: &State) -> Option<String> {
+        self.request.subject(state).map(str::to_owned)
+    }
+
+    fn permissions(&self, host: &Host) -> Permissions {
+        Permissions::new(host, host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
+    }
+}
+
+/// Kafka's ACLs and the settings of topics, as the registry consults them.
+struct Permissions {
+    access: Access,
+    image: Arc<ClusterImage>,
+    config: Arc<Config>,
+}
+
+impl Permissions {
+    fn new(host: &Host, access: Access) -> Self {
+        Self { access, image: host.image(), config: Arc::clone(&host.config()) }
+    }
+}
+
+impl rest::Authorizer for Permissions {
+    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let operation = match operation {
+            Operation::Describe => acl::Operation::DESCRIBE,
+            Operation::Write => acl::Operation::WRITE,
+            Operation::Delete => acl::Operation::DELETE,
+            Operation::AlterConfigs => acl::Operation::ALTER_CONFIGS,
+        };
+        match resource {
+            Resource::Topic(name) => self.access.topic(operation, name).is_ok(),
+            Resource::Cluster => self.access.cluster(operation).is_ok(),
+        }
+    }
+
+    fn shows(&self, topic: &str) -> bool {
+        self.access.sees_topic(topic)
+    }
+
+    fn validation(&self, topic: &str) -> Validation {
+        let overrides = self.image.config(ResourceKind::Topic, topic);
+        overrides.map_or_else(Validation::default, |it| self.config.schema_validation(it))
+    }
+
+    fn is_contract(&self, topic: &str, part: Part) -> bool {
+        is_contract(&self.config, &self.image, topic, part)
+    }
+}
+
+/// Whether the schemas of the topic's keys or values are a contract.
+pub fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Part) -> bool {
+    image.config(ResourceKind::Topic, topic).is_some_and(|overrides| {
+        let [key, value] = config.schema_contracts(overrides);
+        match part {
+            Part::Key => key,
+            Part::Value => value,
+        }
+    })
+}
+
+async fn decide(
+    host: &Host,
+    call: &Arc<Call>,
+    snapshot: &Arc<Snapshot>,
+    thread: &Arc<Semaphore>,
+) -> Result<Decision, rest::Error> {
+    let server = server(host);
+    let permissions = call.permissions(host);
+    let call = Arc::clone(call);
+    let snapshot = Arc::clone(snapshot);
+    blocking(thread, move || call.request.decide(&snapshot, &server, &permissions)).await
+}
+
+async fn blocking<T: Send + 'static>(
+    thread: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, rest::Error> {
+    let permit = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(thread).acquire_owned()).await;
+    let permit = permit
+        .map_err(|_| rest::Error::new(TIMED_OUT, "The registry is busy with other requests."))?;
+    // The thread holds the permit, because it goes on when the client disconnects.
+    let done = task::spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    let failed = |_| rest::Error::new(500, "Internal Server Error");
+    done.await.map_err(failed)
+}
+
+fn server(host: &Host) -> Server {
+    let config = &host.fixed_config().registry;
+    // Only the leader's limit counts, and it has a replica.
+    let replica = host.partition(&config.topic, 0);
+    let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
+    Server {
+        cluster_id: host.image().cluster_id.to_string(),
+        version: Build::current().version.to_owned(),
+        commit_id: Build::current().commit.to_owned(),
+        compatibility: (config.compatibility_level.parse()).expect("the config checks the level"),
+        records_size_max: batch_size_max.saturating_sub(BATCH_OVERHEAD),
+    }
+}
+
+/// The error for a topic that cannot be read or written. Clients retry it.
+fn unavailable(host: &Host, code: ErrorCode) -> rest::Error {
+    let number = match code {
+        ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => NO_LEADER,
+        ErrorCode::RequestTimedOut => TIMED_OUT,
+        _ => STORE_FAILED,
+    };
+    rest::Error::new(number, reason(&host.fixed_config().registry.topic, code))
+}
+
+fn reason(topic: &str, code: ErrorCode) -> String {
+    match code {
+        ErrorCode::UnknownTopicOrPartition => {
+            format!(
+                "The topic {topic} does not exist yet. Its creation needs as many brokers as offsets.topic.replication.factor says."
+            )
+        }
+        ErrorCode::TopicAuthorizationFailed => {
+            format!("The principal of this broker needs READ on the topic {topic}.")
+        }
+        ErrorCode::ClusterAuthorizationFailed => {
+            "The principal of this broker needs CLUSTER_ACTION on the cluster.".to_owned()
+        }
+        code => format!("The partition {topic}-0 is not available: {code:?}."),
+    }
+}

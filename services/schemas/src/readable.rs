@@ -1,0 +1,64 @@
+//! The schemas with which one user may decode records.
+//!
+//! Any client that may write to a topic can put any id into a record. A schema of another subject therefore needs the same permission as
+//! at the REST API.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::http;
+use registry::{
+    framing::SchemaId,
+    rest::{Request, Server},
+    schema::Schema,
+    source::Invalid,
+};
+use security::acl::access::Access;
+
+use super::{Permissions, Registry, Snapshot, server};
+
+/// The registry as far as this broker has read it.
+pub struct Readable {
+    snapshot: Arc<Snapshot>,
+    server: Server,
+    permissions: Permissions,
+}
+
+pub enum Unreadable {
+    Unknown,
+    Forbidden,
+    Invalid(Invalid),
+}
+
+impl Readable {
+    pub fn new(registry: &Registry, access: &Access) -> Self {
+        Self {
+            snapshot: registry.snapshot.load_full(),
+            server: server(&registry.host),
+            permissions: Permissions::new(&registry.host, access.clone()),
+        }
+    }
+
+    /// `subject` is that of the key or value, in a topic that the user may read. It may parse the schema, so it blocks.
+    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Arc<Schema>, Unreadable> {
+        let (stored, route) = match id {
+            SchemaId::Id(id) => (self.snapshot.by_id(id, subject), "ids"),
+            SchemaId::Guid(guid) => (self.snapshot.by_guid(guid, subject), "guids"),
+        };
+        let stored = stored.ok_or(Unreadable::Unknown)?;
+        if !self.snapshot.is_registered(stored, subject)
+            && !self.is_served(&format!("/schemas/{route}/{id}?subject={subject}"))
+        {
+            return Err(Unreadable::Forbidden);
+        }
+        self.snapshot.parsed(stored).map_err(Unreadable::Invalid)
+    }
+
+    fn is_served(&self, target: &str) -> bool {
+        let request = http::Request::get(target).body(Bytes::new()).ok();
+        let request = request.and_then(|it| Request::parse(&it).ok());
+        let response =
+            request.and_then(|it| it.known_slowly(&self.snapshot, &self.server, &self.permissions));
+        response.is_some_and(|it| it.status().is_success())
+    }
+}

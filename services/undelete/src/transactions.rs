@@ -1,0 +1,82 @@
+//! The outcomes of the transactions that are open in the copies of a deleted topic.
+//!
+//! An undelete needs all of them. A transaction that is still ongoing could end between this search and the topic's return, and its marker
+//! would then be dropped.
+
+use std::collections::BTreeSet;
+
+use client::{Refusal, undelete::Decisions};
+use controller::decisions::undelete::plan::{Choice, Deletion, OpenTransaction, TransactionEnding};
+use coordinator::{
+    Producer,
+    transaction::outcomes::{Outcome, Search},
+};
+use coordinators::outcomes;
+use host::Host;
+use protocol::error::ErrorCode;
+
+/// The operator's `decisions` count only where the outcome is not known.
+pub(super) async fn endings(
+    host: &Host,
+    deletion: &Deletion,
+    choices: &[Choice],
+    decisions: &Decisions,
+) -> Result<Vec<TransactionEnding>, Refusal> {
+    let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
+    let is_of_older_release =
+        |it: &&Choice| it.copy.open_transaction.is_some() && it.copy.open_transactions.is_empty();
+    if let Some(Choice { index, .. }) = choices.iter().find(is_of_older_release) {
+        return Err(invalid(format!(
+            "Partition {index} has an open transaction, and its broker is an older sordini that cannot end it. Finish the upgrade."
+        )));
+    }
+    let open: Vec<(&Choice, OpenTransaction)> = choices
+        .iter()
+        .flat_map(|choice| choice.copy.open_transactions.iter().map(move |it| (choice, *it)))
+        .collect();
+    if open.is_empty() {
+        return Ok(Vec::new());
+    }
+    // A copy that lacks records may lack some of the transaction, and the markers of later ones.
+    let whole = open.iter().filter(|(choice, _)| choice.loss.is_none());
+    let wanted =
+        whole.map(|(choice, it)| (choice.index, Producer::new(it.producer_id, it.producer_epoch)));
+    let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
+    let unreadable = outcomes::read(host, &mut search).await.err();
+
+    let mut endings = Vec::new();
+    let mut unknown = BTreeSet::new();
+    for (Choice { index, .. }, transaction) in open {
+        let id = transaction.producer_id;
+        let is_committed = match search.outcome(*index, id).filter(|_| unreadable.is_none()) {
+            Some(Outcome::Ongoing(name)) => {
+                return Err(invalid(format!(
+                    "The transaction of {name:?} in partition {index} is still ongoing. Repeat the command when it has ended or timed out."
+                )));
+            }
+            Some(outcome) => outcome == Outcome::Committed,
+            None if decisions.commit.contains(&id) != decisions.abort.contains(&id) => {
+                decisions.commit.contains(&id)
+            }
+            None => {
+                unknown.insert(id);
+                continue;
+            }
+        };
+        endings.push(TransactionEnding { index: *index, transaction, is_committed });
+    }
+    if !unknown.is_empty() {
+        let ids = Vec::from_iter(unknown.iter().map(i64::to_string)).join(",");
+        let advice = match unreadable {
+            Some(code) => format!(
+                "The coordinators' log cannot be read ({code:?}), so try again. If it is lost, decide"
+            ),
+            None => "Decide".to_owned(),
+        };
+        return Err(invalid(format!(
+            "The producers with the ids {ids} had open transactions at the deletion, and their outcomes are not known. Nothing was changed. \
+             {advice} for each with `sordini topics --undelete`, by --commit-producers or --abort-producers."
+        )));
+    }
+    Ok(endings)
+}
