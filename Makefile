@@ -1,8 +1,16 @@
 # Everyday commands. `make help` lists them.
 
-# Outside of the checkout, so that a fresh clone reuses what the last one has compiled.
-CARGO_TARGET_DIR ?= $(HOME)/.cache/sordini/target
-export CARGO_TARGET_DIR
+# The programs are in the checkout. All intermediate files are outside of it, so that a fresh clone reuses the compiled dependencies.
+CARGO_TARGET_DIR ?= $(CURDIR)/target
+CARGO_BUILD_BUILD_DIR ?= $(HOME)/.cache/sordini/build
+export CARGO_TARGET_DIR CARGO_BUILD_BUILD_DIR
+
+# Most tests wait, so three run for each core.
+NEXTEST_TEST_THREADS ?= $(shell expr 3 \* $$(getconf _NPROCESSORS_ONLN))
+export NEXTEST_TEST_THREADS
+
+# For `make test`: the one crate to test, such as `storage`. The crates above it are then not compiled.
+CRATE =
 
 # For `make soak`: how many cases each property test tries, and how often the broker is killed, and how many faults a
 # cluster has. `SEED` chooses other moments and another order.
@@ -12,8 +20,8 @@ KILLS ?= 200
 # For `make simulate` and `make soak`: how long new seeds of the simulation run.
 MINUTES ?= 10
 
-# For `make semver` and `make upgrade`: the commit of the last release.
-RELEASED ?= 7b002c2
+# For `make upgrade`: the commit of the last release.
+RELEASED ?= 32e4e72
 
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
@@ -36,15 +44,19 @@ S3_PORT ?= 8333
 cargo = scripts/with-rocksdb cargo
 PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
+CRATE_TESTS = --locked --package sordini-$(CRATE) $(if $(filter tiered,$(CRATE)),--features stores)
+
+# Runs the tests of a profile in .config/nextest.toml.
+nextest = scripts/summarize $(1) scripts/unprivileged scripts/with-rocksdb scripts/nextest run --profile $(1)
 
 # The binary of the packages and the image has all features.
 SHIPPED = --locked --features gssapi,tiered
 SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unknown-linux-gnu/)$(PROFILE)/sordini
 
 # For `make docs`: the virtual environment of MkDocs.
-MKDOCS = $(CARGO_TARGET_DIR)/mkdocs
+MKDOCS = $(CARGO_BUILD_BUILD_DIR)/mkdocs
 
-.PHONY: help run s3 test lint verify docs fmt simulate soak semver upgrade compat bench image package wheel release kerberos
+.PHONY: help run s3 test faults lint verify search docs fmt simulate soak upgrade compat bench image package wheel release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -56,9 +68,14 @@ run: prerequisites ## Build and start a broker on port 9092 with its data in ./d
 s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with the bucket `tiered` in ./s3-data
 	scripts/seaweedfs run s3-data $(S3_PORT)
 
-test: ## Run the tests of the product, or some of them (ARGS="--test broker produce_fetch::")
+test: ## Run the tests but those of `make faults`, those of one CRATE, or any that ARGS select (ARGS="--test broker produce_fetch::")
 	@scripts/prerequisites tests
-	scripts/summarize scripts/unprivileged $(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
+	$(call nextest,$(if $(findstring --run-ignored,$(ARGS)),long,default)) $(if $(CRATE),$(CRATE_TESTS),$(TESTS)) $(if $(ARGS),--ignore-default-filter $(ARGS))
+	$(if $(CRATE)$(ARGS),,$(cargo) test $(TESTS) --doc)
+
+faults: ## Run the slow tests: real nodes under crashes and outages, and the simulation's fixed seeds
+	@scripts/prerequisites tests
+	$(call nextest,faults) $(TESTS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
 	@scripts/prerequisites tests kerberos
@@ -82,6 +99,10 @@ verify: ## Run the slow checks that a release needs, or some of them (ARGS="dist
 	@scripts/prerequisites python
 	@scripts/verify $(ARGS)
 
+search: ## Search for new faults with new seeds: the soaks and the long campaign (ARGS=--list)
+	@scripts/prerequisites python
+	@scripts/verify --search $(ARGS)
+
 docs: $(MKDOCS)/installed ## Build the manual as a site in ./target/site, or serve it on 127.0.0.1:8000 (ARGS=serve)
 	$(MKDOCS)/bin/mkdocs $(or $(ARGS),build) --config-file docs/site/mkdocs.yml
 
@@ -97,9 +118,6 @@ soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the 
 	@scripts/prerequisites tests
 	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) $(cargo) test $(TESTS) --release
 	$(MAKE) simulate SEED=
-
-semver: tiered-prerequisites ## Check that the library crates break no Rust program that was written for the last release
-	scripts/semver $(RELEASED)
 
 upgrade: tiered-prerequisites ## Build the last release from git, upgrade a cluster of it node by node under load, and go back
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
@@ -149,4 +167,4 @@ tiered-prerequisites:
 
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_TARGET_DIR)/release || echo "The first build takes 10 to 12 minutes on two cores. Later starts take seconds."
+	@test -d $(CARGO_BUILD_BUILD_DIR)/release || echo "The first build takes 10 to 12 minutes on two cores. Later starts take seconds."

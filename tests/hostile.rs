@@ -13,25 +13,25 @@ use common::{
     Client, TestBroker, batch, fetch_request, produce_request,
     requests::{self, Random, Schema},
     resident_bytes, topic_name,
-    wait::{until_ok, until_within},
+    wait::{WAIT_TIMEOUT, until_ok, until_within},
 };
-use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, ApiVersionsRequest, ApiVersionsResponse,
-    ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResponse,
-    DescribeGroupsRequest, DescribeProducersRequest, DescribeTransactionsRequest, FetchRequest,
-    FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, OffsetFetchRequest, ProduceRequest, TransactionalId,
-    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
-    alter_replica_log_dirs_response::AlterReplicaLogDirTopicResult,
-    describe_configs_request::DescribeConfigsResource,
-    describe_producers_request::TopicRequest,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
+use kafka_protocol::{
+    messages::{
+        AlterReplicaLogDirsRequest, ApiVersionsRequest, ApiVersionsResponse,
+        ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResponse,
+        DescribeGroupsRequest, DescribeProducersRequest, DescribeTransactionsRequest, FetchRequest,
+        FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsResponse, OffsetFetchRequest, ProduceRequest, TransactionalId,
+        alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+        alter_replica_log_dirs_response::AlterReplicaLogDirTopicResult,
+        describe_configs_request::DescribeConfigsResource,
+        describe_producers_request::TopicRequest,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics},
+    },
+    protocol::Encodable,
 };
-use kafka_protocol::protocol::Encodable;
 use protocol::error::ErrorCode;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn assert_serves(broker: &TestBroker) {
     let answer: ApiVersionsResponse = broker.client().call(0, &ApiVersionsRequest::default());
@@ -424,7 +424,7 @@ fn a_client_that_does_not_read_is_cut_off() {
     let mut request = fetch_request("t", 0, 0);
     request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
     client.send(12, &request);
-    until_within(PATIENCE, "the client is cut off", || {
+    until_within(WAIT_TIMEOUT, "the client is cut off", || {
         let is_cut_off = 1.0 <= broker.metric(EXPIRED);
         if !is_cut_off {
             assert_serves(&broker);
@@ -483,7 +483,7 @@ fn a_broker_that_stops_serves_nobody_any_more() {
         for _ in 0..5 {
             busy.send(9, &request);
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut acknowledged = 0;
         while Instant::now() < deadline {
             let answer = busy.try_receive::<ProduceRequest>(9);

@@ -13,10 +13,8 @@ use std::{
 };
 
 use common::{
-    TestBroker, batch,
-    nodes::PATIENCE,
-    produce_request, topic_name,
-    wait::{poll, until_ok, until_within},
+    TestBroker, batch, produce_request, topic_name,
+    wait::{WAIT_TIMEOUT, poll, until_ok, until_within},
 };
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FindCoordinatorRequest, InitProducerIdRequest,
@@ -163,7 +161,7 @@ fn a_partition_that_retention_cannot_clear_is_named() {
         let lines = all_lines().into_iter();
         lines.filter(|line| line.contains("partition=from-the-future-0")).collect()
     };
-    until_within(PATIENCE, "the partition is in the log", || !said().is_empty());
+    until_within(WAIT_TIMEOUT, "the partition is in the log", || !said().is_empty());
     drop(broker);
     let said = said();
     assert!(
@@ -257,7 +255,7 @@ fn it_is_said_who_has_fenced_the_producers_of_a_transactional_id() {
         .with_producer_epoch(-1);
     let begin = Instant::now();
     for epoch in [0, 1] {
-        let given = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
+        let given = poll(WAIT_TIMEOUT.saturating_sub(begin.elapsed()), || {
             let answer = client.call(4, &init);
             if answer.error_code == 0 {
                 return Ok(answer.producer_epoch);

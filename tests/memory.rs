@@ -21,7 +21,7 @@ use common::{
     nodes::store,
     peers::{heartbeat, register},
     produce_request, resident_bytes,
-    wait::poll,
+    wait::{WAIT_TIMEOUT, poll},
 };
 use kafka_protocol::messages::ProduceRequest;
 
@@ -31,7 +31,6 @@ const REQUESTS: usize = 12;
 /// Half of all requests.
 const GROWTH_MAX: u64 = (REQUESTS * REQUEST_SIZE / 2) as u64;
 const LARGE_BATCHES: (&str, &str) = ("message.max.bytes", "20000000");
-const PATIENCE: Duration = Duration::from_secs(30);
 
 static TURN: Mutex<()> = Mutex::new(());
 
@@ -51,7 +50,7 @@ fn silent_producers_keep_no_buffers() {
         let answer = producer.call(9, &request);
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
     }
-    let released = poll(PATIENCE, || match resident_bytes().saturating_sub(before) {
+    let released = poll(WAIT_TIMEOUT, || match resident_bytes().saturating_sub(before) {
         grown @ GROWTH_MAX.. => Err(grown),
         _ => Ok(()),
     });

@@ -99,7 +99,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The crates below `src/`.
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 24] = [
     "platform",
     "protocol",
     "security",
@@ -116,14 +116,28 @@ const CRATES: [&str; 16] = [
     "client",
     "tools",
     "console",
+    "host",
+    "activity",
+    "coordinators",
+    "disks",
+    "mirrors",
+    "schemas",
+    "tiering",
+    "undelete",
 ];
 
 /// The directory of a crate. Those on the path of a record stay at the top.
 fn crate_dir(name: &str) -> String {
     match name {
         "." | "protocol" | "storage" | "replication" => name.to_owned(),
+        _ if root().join("services").join(name).exists() => format!("services/{name}"),
         _ => format!("crates/{name}"),
     }
+}
+
+/// The files of the running node: `src/`, the host and the services.
+fn node_sources() -> Vec<PathBuf> {
+    ["crates/host/src", "services", "src"].into_iter().flat_map(sources).collect()
 }
 
 /// The files of all crates that end up in the program.
@@ -150,8 +164,10 @@ fn every_served_key_has_its_file_and_its_line_in_dispatch() {
     for (key, _) in protocol::api::versions::SERVED {
         let name = format!("{key:?}");
         let name = name.trim_suffix("Key");
-        let file = root().join(format!("src/api/{}.rs", snake(name)));
-        assert!(file.exists(), "{name} is served but {} is missing", file.display());
+        let files = ["src/api", "crates/host/src/controller/handlers"]
+            .map(|dir| root().join(format!("{dir}/{}.rs", snake(name))));
+        let file = files.into_iter().find(|it| it.exists());
+        let file = file.unwrap_or_else(|| panic!("{name} is served but has no file in src/api"));
         assert!(
             dispatch.contains(&format!("Req::{name}("))
                 || dispatch.contains(&format!("Body::{name}(")),
@@ -224,13 +240,17 @@ fn every_api_asks_for_a_right() {
 fn loggers(path: &Path) -> Vec<String> {
     const MACROS: [&str; 5] = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
     let text = code(path);
-    let module = name(&path.with_extension(""))
-        .replacen("crates/", "", 1)
-        .replacen("replication/src", "sordini_replication", 1)
-        .replacen("/src", "", 1)
-        .replacen("src", "sordini", 1)
-        .replace("/main", "")
-        .replace('/', "::");
+    let file = name(&path.with_extension(""));
+    let (dir, module) = file.split_once("src/").expect("a crate's source");
+    // The last name in a manifest's head is that of the library, or else that of the package.
+    let manifest = read(&root().join(dir).join("Cargo.toml"));
+    let names = manifest.lines().take_while(|line| *line != "[dependencies]");
+    let library = names.filter_map(|line| line.strip_prefix("name = ")).last().expect("a name");
+    let library = library.trim_matches('"').replace('-', "_");
+    let module = match module {
+        "lib" | "main" => library,
+        _ => format!("{library}::{}", module.replace('/', "::")),
+    };
     let constant = text.split_once("const LOG: &str = \"");
     let constant = constant.and_then(|(_, rest)| rest.split('"').next());
     let lines = MACROS.iter().flat_map(|name| text.match_indices(name));
@@ -254,7 +274,7 @@ fn every_module_that_logs_has_a_logger() {
     let mut modules: Vec<String> = all_sources().iter().flat_map(|path| loggers(path)).collect();
     modules.sort();
     modules.dedup();
-    let list = "src/process/logging/modules.rs";
+    let list = "crates/host/src/process/logging/modules.rs";
     let text = read(&root().join(list));
     let listed = text.lines().filter_map(|line| line.trim().strip_prefix('"'));
     let mut listed: Vec<&str> = listed.filter_map(|line| line.strip_suffix("\",")).collect();
@@ -302,10 +322,9 @@ fn plain_cargo_test_covers_every_crate() {
     let manifest = read(&root().join("Cargo.toml"));
     let members = manifest.lines().find(|it| it.starts_with("default-members"));
     for name in CRATES.into_iter().chain(["."]) {
-        assert!(
-            members.is_some_and(|it| it.contains(&format!("\"{}\"", crate_dir(name)))),
-            "{name}"
-        );
+        let dir = crate_dir(name);
+        let member = if dir.starts_with("services/") { "services/*" } else { &dir };
+        assert!(members.is_some_and(|it| it.contains(&format!("\"{member}\""))), "{name}");
     }
 }
 
@@ -341,7 +360,9 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
 /// `network::task` says why.
 #[test]
 fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
-    for path in ["src", "crates/controller/src", "replication/src"].into_iter().flat_map(sources) {
+    for path in
+        [node_sources(), sources("crates/controller/src"), sources("replication/src")].concat()
+    {
         let text = code(&path);
         for word in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
             assert!(!text.contains(word), "{} uses {word}", name(&path));
@@ -469,7 +490,7 @@ fn n() {}
 fn no_test_sleeps_and_no_code_is_left_for_later() {
     let words =
         ["to".to_owned() + "do!(", "unimple".to_owned() + "mented!(", "FIX".to_owned() + "ME"];
-    for dir in ["src", "tests", "protocol", "storage", "replication", "crates"] {
+    for dir in ["src", "tests", "protocol", "storage", "replication", "crates", "services"] {
         for path in files_under(dir) {
             let text = read(&path);
             for word in &words {
@@ -479,6 +500,19 @@ fn no_test_sleeps_and_no_code_is_left_for_later() {
             let sleeps = "thread::sl".to_owned() + "eep";
             assert!(!is_test || !text.contains(&sleeps), "{} sleeps", path.display());
         }
+    }
+}
+
+/// nextest accepts a filter that matches nothing, so a renamed test would lose its settings unnoticed.
+#[test]
+fn the_tests_that_the_runner_names_exist() {
+    let files = ["tests", "crates"].map(files_under).concat();
+    let text = String::from_iter(files.iter().map(|path| read(path)));
+    let settings = read(&root().join(".config/nextest.toml"));
+    let named = settings.split("test(=").skip(1).filter_map(|it| it.split_once(')'));
+    for (test, _) in named {
+        let function = test.rsplit("::").next().expect("a last part");
+        assert!(text.contains(&format!("fn {function}(")), "there is no test {test}");
     }
 }
 
@@ -591,7 +625,9 @@ fn the_paths_in_the_pages_for_contributors_exist() {
         let text = read(&root().join(&page));
         for word in text.split(|c: char| !is_in_word(c) && !"/.-".contains(c)) {
             let top = word.split_once('/').map_or("", |(top, _)| top);
-            if CRATES.contains(&top) || ["src", "tests", "crates", "packaging"].contains(&top) {
+            if CRATES.contains(&top)
+                || ["src", "tests", "crates", "services", "packaging"].contains(&top)
+            {
                 let path = root().join(word.trim_end_matches('.'));
                 assert!(path.exists(), "{page}: there is no {word}");
                 count += 1;

@@ -309,7 +309,7 @@ fn a_refused_client_waits_for_its_answer_and_others_do_not() {
     let mut other = client(&broker);
     log_in(&mut other, &login("PLAIN", "alice", "geheim")).expect("a login");
     is_served(&mut other);
-    refused.set_patience(Duration::from_millis(1));
+    refused.set_timeout(Duration::from_millis(1));
     let err = refused.receive_frame().expect_err("no answer yet");
     assert!(matches!(err.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut), "{err}");
 }

@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 use crate::common::{
     Client, TestBroker, topic_name,
-    wait::{until_ok, until_within},
+    wait::{WAIT_TIMEOUT, until_ok, until_within},
 };
 
 /// Assignments at once, and sessions as short as a group wants them.
@@ -38,8 +38,6 @@ const SETTINGS: [(&str, &str); 4] = [
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.min.session.timeout.ms", "100"),
 ];
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn text(text: &str) -> StrBytes {
     text.to_owned().into()
@@ -509,7 +507,7 @@ fn a_classic_group_becomes_one_of_the_consumer_protocol_and_a_classic_one_again(
     assert_eq!(world.say("B -1"), "-1");
     assert_eq!(world.shown(), "GroupIdNotFound");
     // A real broker calls the others in the same breath; here it is the next thing that is done.
-    until_within(PATIENCE, "the classic member is told of the rebalance", || {
+    until_within(WAIT_TIMEOUT, "the classic member is told of the rebalance", || {
         world.classic_heartbeat(&id, 2) == "RebalanceInProgress"
     });
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text("g"))]);

@@ -25,12 +25,12 @@ use uuid::Uuid;
 
 use crate::common::{
     CONTROLLER, Client, TestBroker, batch,
-    nodes::{Nodes, PATIENCE},
+    nodes::Nodes,
     peers::{DIRECTORY, closed_port, heartbeat, register, register_at, registration},
     produce_request,
     roaming::leader,
     topic_name,
-    wait::{until, until_equal},
+    wait::{WAIT_TIMEOUT, until, until_equal},
 };
 
 const METADATA: Uuid = Uuid::from_u128(1);
@@ -134,7 +134,7 @@ fn a_broker_fails_when_another_process_has_taken_its_id() {
     assert_eq!(first.client().call(0, &request).error_code, 0);
     assert_eq!(register_with_empty_disk(&first), 0);
     let running = second.running.as_ref().expect("it runs");
-    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let failed = async { tokio::time::timeout(WAIT_TIMEOUT, running.failed()).await };
     let failure = second.runtime.block_on(failed).expect("it fails");
     assert!(failure.to_string().contains("node.id 2"), "{failure}");
 }

@@ -46,7 +46,7 @@ use crate::{
         http::CONSOLE,
         ports::free_address,
         produce_request, topic_name, values,
-        wait::{until, until_within},
+        wait::{WAIT_TIMEOUT, until, until_within},
     },
     console::until_shown,
 };
@@ -59,9 +59,6 @@ const INVALID_REQUEST: i16 = 42;
 
 /// The directory on the disk that fails.
 const FAULTY: &str = "/faulty";
-
-/// How long anything may take that is waited for.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A broker with two log directories: the first, with the metadata log, on the machine's disk, the second
 /// on one that can be made to fail.
@@ -131,9 +128,9 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
 
     machine.faulty.fail_in(0, Fault::Die);
     let fails = || produce(&mut broker.client(), bad[0], "lost") == KAFKA_STORAGE_ERROR;
-    until_within(PATIENCE, "the disk fails", fails);
+    until_within(WAIT_TIMEOUT, "the disk fails", fails);
     // The other partition on it has not been written to, and is told of all the same.
-    until_within(PATIENCE, "the directory is given up", || {
+    until_within(WAIT_TIMEOUT, "the directory is given up", || {
         leaders(&mut client, "orders")[&bad[1]].error_code == LEADER_NOT_AVAILABLE
     });
     for (index, partition) in leaders(&mut client, "orders") {
@@ -298,25 +295,25 @@ fn a_cordoned_directory_takes_nothing_new_and_keeps_what_it_has() {
 
     // The other way round, while it runs.
     assert_eq!(cordon(&mut client, &first), 0);
-    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [true, false]);
+    until_within(WAIT_TIMEOUT, "it is told", || cordoned(&mut client) == [true, false]);
     client.create_topic("others", 1);
     assert_eq!(in_directory(&mut client, FAULTY), [0]);
     assert_eq!(produce(&mut client, 1, "where it is"), 0);
     assert_eq!(moved(&mut client, FAULTY, 0), 0);
     // Its copy is shown beside it until it has.
-    until_within(PATIENCE, "it has moved", || {
+    until_within(WAIT_TIMEOUT, "it has moved", || {
         in_directory(&mut client, FAULTY) == [0, 0] && in_directory(&mut client, &first) == [1, 2]
     });
     assert_eq!(moved(&mut client, &first, 0), INVALID_REPLICA_ASSIGNMENT);
 
     assert_eq!(cordon(&mut client, "/elsewhere"), INVALID_REQUEST);
     assert_eq!(cordon(&mut client, "*"), 0);
-    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [true, true]);
+    until_within(WAIT_TIMEOUT, "it is told", || cordoned(&mut client) == [true, true]);
     let answer: CreateTopicsResponse = client.call(7, &Client::new_topic("more", 1, &[]));
     assert_eq!(answer.topics[0].error_code, INVALID_REPLICATION_FACTOR);
     assert_eq!(produce(&mut client, 1, "still there"), 0);
     assert_eq!(cordon(&mut client, ""), 0);
-    until_within(PATIENCE, "it is told", || cordoned(&mut client) == [false, false]);
+    until_within(WAIT_TIMEOUT, "it is told", || cordoned(&mut client) == [false, false]);
     client.create_topic("more", 1);
 }
 
@@ -366,7 +363,7 @@ fn replicas_move_no_faster_than_they_may() {
     };
     let begun = Instant::now();
     assert_eq!(moved(&mut client, to, 0), 0);
-    until_within(PATIENCE, "it has moved", || in_directory(&mut client, from).is_empty());
+    until_within(WAIT_TIMEOUT, "it has moved", || in_directory(&mut client, from).is_empty());
     assert!(Duration::from_secs(COUNT as u64 - 1) <= begun.elapsed());
 }
 
@@ -385,7 +382,7 @@ fn the_console_of_another_node_tells_why_a_node_has_stopped_and_keeps_its_events
     machine.first_is_broken.store(true, Ordering::Release);
     client.create_topic_on("orders", &[2, 2, 2]);
     let running = second.running.as_ref().expect("it runs");
-    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let failed = async { tokio::time::timeout(WAIT_TIMEOUT, running.failed()).await };
     let why = second.runtime.block_on(failed).expect("it has failed");
     second.runtime.block_on(running.announce(&why));
     second.stop();
@@ -407,7 +404,7 @@ fn without_the_metadata_the_broker_cannot_go_on() {
     machine.first_is_broken.store(true, Ordering::Release);
     client.create_topic("orders", 2);
     let running = broker.running.as_ref().expect("it runs");
-    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let failed = async { tokio::time::timeout(WAIT_TIMEOUT, running.failed()).await };
     let why = broker.runtime.block_on(failed).expect("it has failed");
     let first = broker.dir.path().join("data");
     // The broker and the controller both notice it, and the first gives the reason.
@@ -427,7 +424,7 @@ fn without_the_metadata_the_broker_cannot_go_on() {
     machine.first_is_broken.store(true, Ordering::Release);
     client.create_topic("orders", 2);
     let running = broker.running.as_ref().expect("it runs");
-    let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
+    let failed = async { tokio::time::timeout(WAIT_TIMEOUT, running.failed()).await };
     broker.runtime.block_on(failed).expect("it has failed");
 }
 
@@ -561,7 +558,7 @@ fn a_partition_in_two_directories_goes_on_in_one() {
         };
         let there = &places[home];
         assert_eq!(moved(&mut client, &dirs[1 - home], index), 0);
-        until_within(PATIENCE, "it has moved", || !there.exists());
+        until_within(WAIT_TIMEOUT, "it has moved", || !there.exists());
         assert_eq!(records(&mut client, index), ["before", "after"]);
     }
 }
@@ -587,7 +584,7 @@ fn a_deleted_topic_gives_its_space_back() {
         let path = path.strip_prefix(&data).unwrap_or(Path::new(""));
         path.to_string_lossy().starts_with("orders-")
     };
-    until_within(PATIENCE, "the files are removed", || {
+    until_within(WAIT_TIMEOUT, "the files are removed", || {
         let mut files = std::fs::read_dir(&data).expect("it is there");
         !files.any(|file| is_of_topic(&file.expect("a file").path()))
     });
@@ -690,7 +687,9 @@ fn without_the_journal_of_the_controller_the_broker_cannot_go_on() {
     });
     let created = created.count();
     assert!((1..100).contains(&created), "{created}");
-    until_within(PATIENCE, "it has ended", || process.0.try_wait().is_ok_and(|it| it.is_some()));
+    until_within(WAIT_TIMEOUT, "it has ended", || {
+        process.0.try_wait().is_ok_and(|it| it.is_some())
+    });
     let said = std::fs::read_to_string(said).expect("what it said");
     let why = said
         .lines()
@@ -731,7 +730,7 @@ impl Process {
             .spawn()
             .expect("the program runs");
         let process = Process(child);
-        until_within(PATIENCE, "it listens", || TcpStream::connect(address).is_ok());
+        until_within(WAIT_TIMEOUT, "it listens", || TcpStream::connect(address).is_ok());
         process
     }
 

@@ -11,9 +11,9 @@ use storage::{directory, disk, properties::encode_uuid};
 
 use crate::{
     common::{
-        nodes::{Nodes, PATIENCE, brokers, quorum},
+        nodes::{Nodes, brokers, quorum},
         roaming::{Producer, Reader, are_in_sync},
-        wait::poll,
+        wait::{WAIT_TIMEOUT, poll},
     },
     listeners::starting::until_probe,
 };
@@ -418,7 +418,7 @@ impl Cluster {
             voters.sort_unstable();
             voters == ids
         });
-        let listed = poll(PATIENCE, || {
+        let listed = poll(WAIT_TIMEOUT, || {
             let status = self.quorum_tool(at, "describe --status");
             let status = status.unwrap_or_else(|err| err);
             let voters = status.lines().find(|it| it.starts_with("CurrentVoters:"));

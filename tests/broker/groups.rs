@@ -11,36 +11,36 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    LeaveGroupRequest, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
-    SyncGroupRequest, SyncGroupResponse,
-    join_group_request::JoinGroupRequestProtocol,
-    leave_group_request::MemberIdentity,
-    leave_group_response::MemberResponse,
-    offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
-    offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
-    offset_fetch_request::{
-        OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+use kafka_protocol::{
+    messages::{
+        ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+        FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
+        LeaveGroupRequest, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
+        OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
+        SyncGroupRequest, SyncGroupResponse,
+        join_group_request::JoinGroupRequestProtocol,
+        leave_group_request::MemberIdentity,
+        leave_group_response::MemberResponse,
+        offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
+        offset_fetch_request::{
+            OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+        },
+        sync_group_request::SyncGroupRequestAssignment,
     },
-    sync_group_request::SyncGroupRequestAssignment,
+    protocol::StrBytes,
 };
-use kafka_protocol::protocol::StrBytes;
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::common::{
     Client, TestBroker, batch, receive_of, topic_name,
-    wait::{until_ok, until_within},
+    wait::{WAIT_TIMEOUT, until_ok, until_within},
 };
 
 /// Two partitions, and members that need not wait for one another.
 const SETTINGS: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "2"), ("group.initial.rebalance.delay.ms", "0")];
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a member says it reads: the topic `t`, in Kafka's form.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
@@ -697,7 +697,7 @@ fn offsets_of_a_deleted_topic_are_gone_also_when_its_name_is_used_again() {
     assert_eq!(client.call(5, &request).responses[0].error_code, 0);
     client.create_topic("u", 1);
     client.produce("u", 0, batch(&["new"]));
-    until_within(PATIENCE, "the offset of the deleted topic is gone", || {
+    until_within(WAIT_TIMEOUT, "the offset of the deleted topic is gone", || {
         committed(&mut client, "g").len() == 1
     });
     assert_eq!(committed(&mut client, "g"), ["t-0=1:"]);

@@ -20,8 +20,10 @@ use storage::{
 };
 
 use crate::common::{
-    CONTROLLER, TestBroker, batch, nodes::PATIENCE, roaming::leader, topic_name, values,
-    wait::until_ok,
+    CONTROLLER, TestBroker, batch,
+    roaming::leader,
+    topic_name, values,
+    wait::{WAIT_TIMEOUT, until_ok},
 };
 
 const DISK: &str = "data";
@@ -172,7 +174,7 @@ fn a_deleted_log_leaves_the_checkpoints_first() {
         .with_timeout_ms(10_000);
     let mut client = cluster.brokers[&2].client();
     client.send(5, &request);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while cluster.path(2, LOG).exists() {
         assert!(Instant::now() < deadline);
     }

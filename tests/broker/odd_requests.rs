@@ -22,8 +22,8 @@ use protocol::{
 use uuid::Uuid;
 
 use crate::common::{
-    Client, TestBroker, batch, fetch_request, nodes::PATIENCE, produce_request, receive_of,
-    topic_name, values, wait::until_within,
+    Client, TestBroker, batch, fetch_request, produce_request, receive_of, topic_name, values,
+    wait::{WAIT_TIMEOUT, until_within},
 };
 
 fn built(builder: BatchBuilder, values: &[&str]) -> Bytes {
@@ -121,7 +121,7 @@ fn coordinated(client: &mut Client, id: &'static str) {
     let find =
         FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![id.into()]);
     let there = ErrorCode::TransactionalIdNotFound.code();
-    until_within(PATIENCE, "the id has a coordinator", || {
+    until_within(WAIT_TIMEOUT, "the id has a coordinator", || {
         client.call(4, &find).coordinators[0].error_code == 0
             && client.call(0, &request).transaction_states[0].error_code == there
     });

@@ -17,10 +17,11 @@ use protocol::error::ErrorCode;
 
 use crate::common::{
     Client, batch,
-    nodes::{BROKER, Nodes, PATIENCE, brokers, have_voters_caught_up, quorum},
+    nodes::{BROKER, Nodes, brokers, have_voters_caught_up, quorum},
     produce_request,
     roaming::{Producer, Reader, are_in_sync},
     topic_name, values,
+    wait::WAIT_TIMEOUT,
 };
 
 #[test]
@@ -317,7 +318,7 @@ fn a_node_waits_for_a_majority_however_long_that_takes_and_its_metrics_say_so() 
     cluster.until_told(&[1], "this broker waits until a majority");
     let shows_state = |state: u8| {
         let mut socket = TcpStream::connect(metrics).expect("it listens");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a time-out");
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a time-out");
         let request = b"GET /metrics HTTP/1.1\r\nConnection: close\r\n\r\n";
         socket.write_all(request).expect("it reads");
         let page = io::read_to_string(socket).expect("an answer");

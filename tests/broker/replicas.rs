@@ -13,11 +13,8 @@ use crate::common::{
     self, Client, TestBroker, batch, fetch_request,
     roaming::{Reader, Transactions},
     topic_name, values,
-    wait::{poll, until_within},
+    wait::{WAIT_TIMEOUT, poll, until_within},
 };
-
-/// How long a test waits for what must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
 fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
@@ -131,7 +128,7 @@ fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() 
     assert_eq!(client.call(1, &request).responses[0].error_code, 0);
 
     let second = first.rejoin(second, 2);
-    until_within(PATIENCE, "the follower shows a lag", || {
+    until_within(WAIT_TIMEOUT, "the follower shows a lag", || {
         1.0 <= second.metric("kafka_server_replicafetchermanager_maxlag")
     });
     let active = "kafka_controller_kafkacontroller_activecontrollercount";
@@ -237,7 +234,7 @@ fn log(broker: &TestBroker) -> Vec<u8> {
 fn until(client: &mut Client, expected: (i32, &[i32])) {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-    let told = poll(PATIENCE, || {
+    let told = poll(WAIT_TIMEOUT, || {
         let metadata = client.call(12, &request);
         let partition = metadata.topics[0].partitions.first();
         let state = partition.map(|it| {

@@ -24,9 +24,10 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 
 use crate::common::{
-    nodes::{Nodes, PATIENCE, brokers},
+    nodes::{Nodes, brokers},
     roaming::{Bootstrap, Link, Producer, Reader, Transactions, Wanted, are_in_sync},
     topic_name,
+    wait::WAIT_TIMEOUT,
 };
 
 /// Written by the idempotent producer, and read by the group.
@@ -170,7 +171,7 @@ impl Load {
 
     /// Returns when each client has done something more.
     fn go_on(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         for count in [&self.writes, &self.reads, &self.transactions] {
             let wanted = count.load(Relaxed) + STEPS_BETWEEN_RESTARTS;
             let (lock, timeout) = (

@@ -32,9 +32,10 @@ use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
-use crate::common::{Client, TestBroker, batch, fetch_request, topic_name, wait::until_within};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::common::{
+    Client, TestBroker, batch, fetch_request, topic_name,
+    wait::{WAIT_TIMEOUT, until_within},
+};
 
 const AUTHORIZER: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -153,7 +154,7 @@ impl Site {
     fn prepare(&mut self) -> uuid::Uuid {
         let administrator = &mut self.administrator;
         administrator.create_topic(TOPIC, 1);
-        until_within(PATIENCE, "the topic takes a record", || {
+        until_within(WAIT_TIMEOUT, "the topic takes a record", || {
             administrator.produce(TOPIC, 0, batch(&["a"])).responses[0].partition_responses[0]
                 .error_code
                 == 0
@@ -170,11 +171,11 @@ impl Site {
             let find = kafka_protocol::messages::FindCoordinatorRequest::default()
                 .with_key("any".into())
                 .with_key_type(key_type);
-            until_within(PATIENCE, "there is a coordinator", || {
+            until_within(WAIT_TIMEOUT, "there is a coordinator", || {
                 administrator.call(3, &find).error_code == 0
             });
         }
-        until_within(PATIENCE, "the offset is committed", || {
+        until_within(WAIT_TIMEOUT, "the offset is committed", || {
             administrator.call(8, &commit).topics[0].partitions[0].error_code == 0
         });
         let init = InitProducerIdRequest::default()
@@ -182,7 +183,7 @@ impl Site {
             .with_transaction_timeout_ms(10_000)
             .with_producer_id(ProducerId(-1))
             .with_producer_epoch(-1);
-        until_within(PATIENCE, "there is a producer id", || {
+        until_within(WAIT_TIMEOUT, "there is a producer id", || {
             administrator.call(4, &init).error_code == 0
         });
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
@@ -470,7 +471,7 @@ fn a_topic_is_created_by_asking_for_it_only_with_the_right_to_create_it() {
     allow(Operation::DESCRIBE);
     assert_eq!(client.call(12, &metadata).topics[0].error_code, 29);
     allow(Operation::CREATE);
-    until_within(PATIENCE, "the topic is created", || {
+    until_within(WAIT_TIMEOUT, "the topic is created", || {
         client.call(12, &metadata).topics[0].error_code == 0
     });
 }

@@ -16,7 +16,7 @@ use kafka_protocol::{
 
 use crate::common::{
     self, Client, TestBroker, batch, fetch_request, produce_request, topic_name, values,
-    wait::until_within,
+    wait::{WAIT_TIMEOUT, until_within},
 };
 
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -26,9 +26,6 @@ const LISTENER_NOT_FOUND: i16 = 72;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-
-/// How long a test waits for what must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_broker_serves_what_controllers_of_another_process_give_it() {
@@ -59,7 +56,7 @@ fn a_client_that_asks_the_wrong_broker_is_told_where_the_leader_is() {
     let second = first.join(&[]);
     create(&mut second.client(), 2);
     let mut client = first.client();
-    until_within(PATIENCE, "the first broker knows the topic", || {
+    until_within(WAIT_TIMEOUT, "the first broker knows the topic", || {
         !metadata(&mut client, "orders").topics[0].partitions.is_empty()
     });
     let port = second.address.port();
@@ -137,7 +134,7 @@ fn configs_that_one_broker_is_told_hold_on_all() {
         .with_configuration_keys(Some(vec!["retention.ms".into()]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     for broker in [&first, &second] {
-        until_within(PATIENCE, "the broker has the config", || {
+        until_within(WAIT_TIMEOUT, "the broker has the config", || {
             value(&mut broker.client(), &request).as_deref() == Some("3600000")
         });
     }
@@ -163,7 +160,7 @@ fn a_broker_alone_has_configs_of_its_own() {
         .with_resource_name("2".into())
         .with_configuration_keys(Some(vec![KEY.into()]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    until_within(PATIENCE, "the second broker has its config", || {
+    until_within(WAIT_TIMEOUT, "the second broker has its config", || {
         value(&mut second.client(), &request).as_deref() == Some("1000000")
     });
 }
@@ -178,7 +175,7 @@ fn a_broker_that_stops_leaves_the_cluster_and_returns_with_its_records() {
 
     let mut second = second;
     second.stop();
-    until_within(PATIENCE, "the second broker has left", || {
+    until_within(WAIT_TIMEOUT, "the second broker has left", || {
         brokers(&mut first.client()) == [BrokerId(1)]
     });
 
@@ -186,7 +183,7 @@ fn a_broker_that_stops_leaves_the_cluster_and_returns_with_its_records() {
     let properties: Vec<(&str, &str)> =
         properties.iter().map(|(key, value)| (*key, &**value)).collect();
     let second = second.restart(&properties);
-    until_within(PATIENCE, "the second broker leads again", || {
+    until_within(WAIT_TIMEOUT, "the second broker leads again", || {
         let known = metadata(&mut second.client(), "orders");
         let partition = known.topics[0].partitions.first();
         partition.is_some_and(|it| it.leader_id == BrokerId(2))
@@ -234,14 +231,14 @@ fn a_broker_whose_directories_are_cordoned_gets_no_new_partitions() {
         // The cordon of the controller's node must not become part of another broker's list.
         assert_eq!(cordon_at(&first, "1", SET, &of_controller), 0);
         assert_eq!(cordon(operation, dirs), 0, "{dirs}");
-        until_within(PATIENCE, "both brokers are cordoned", || {
+        until_within(WAIT_TIMEOUT, "both brokers are cordoned", || {
             code(1) == INVALID_REPLICATION_FACTOR
         });
         assert_eq!(cordon_at(&first, "1", SUBTRACT, &of_controller), 0);
-        until_within(PATIENCE, "one broker takes replicas", || code(1) == 0);
+        until_within(WAIT_TIMEOUT, "one broker takes replicas", || code(1) == 0);
         assert_eq!(code(2), INVALID_REPLICATION_FACTOR);
         assert_eq!(cordon(SUBTRACT, dirs), 0, "{dirs}");
-        until_within(PATIENCE, "both brokers take replicas", || code(2) == 0);
+        until_within(WAIT_TIMEOUT, "both brokers take replicas", || code(2) == 0);
     }
 }
 
@@ -255,7 +252,7 @@ fn a_new_broker_gets_a_snapshot_if_the_metadata_log_has_lost_its_start() {
     create(&mut first.client(), 1);
     let starts = first.dir.path().join("data/log-start-offset-checkpoint");
     let mut names = (0..).map(|count| format!("t{count}"));
-    until_within(PATIENCE, "the metadata log has lost its start", || {
+    until_within(WAIT_TIMEOUT, "the metadata log has lost its start", || {
         first.client().create_topic(&names.next().expect("a name"), 1);
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("__cluster_metadata"))
     });
@@ -282,7 +279,7 @@ fn a_broker_starts_although_a_metadata_file_of_the_controller_is_damaged() {
         };
         // A checkpoint is skipped while another one is being written, and each topic asks for one more.
         let mut names = (0..).map(|count| format!("t{count}"));
-        until_within(PATIENCE, "a checkpoint has the topic", || {
+        until_within(WAIT_TIMEOUT, "a checkpoint has the topic", || {
             let is_written = newest().is_some_and(|path| name_at(&path).is_some());
             if !is_written {
                 let name = names.next().expect("a name");
@@ -322,7 +319,7 @@ fn internal_topics_wait_for_the_brokers_that_the_first_node_expects() {
     };
     assert_eq!(topics.map(&mut replicas), [None; 3]);
     let _others = ["2", "3"].map(|id| first.join(&[("node.id", id)]));
-    until_within(PATIENCE, "the internal topics are created", || {
+    until_within(WAIT_TIMEOUT, "the internal topics are created", || {
         topics.map(&mut replicas).iter().all(Option::is_some)
     });
     assert_eq!(topics.map(&mut replicas), [Some(3); 3]);
@@ -366,7 +363,7 @@ fn a_topic_that_a_client_names_is_created_as_its_broker_is_configured() {
     let second = first.join(&[("num.partitions", "3"), ("default.replication.factor", "2")]);
     let mut client = second.client();
     let mut partitions = || metadata(&mut client, "named").topics.remove(0).partitions;
-    until_within(PATIENCE, "the topic is created", || !partitions().is_empty());
+    until_within(WAIT_TIMEOUT, "the topic is created", || !partitions().is_empty());
     let replicas = partitions().into_iter().map(|it| it.replica_nodes.len());
     assert_eq!(replicas.collect::<Vec<_>>(), [2, 2, 2]);
 }
@@ -376,7 +373,7 @@ fn brokers_are_shown_as_observers_of_the_quorum() {
     let first = TestBroker::start_with_controller(&[]);
     let _second = first.join(&[]);
     let mut client = first.client();
-    until_within(PATIENCE, "the observer has caught up", || {
+    until_within(WAIT_TIMEOUT, "the observer has caught up", || {
         let quorum = common::nodes::quorum(&mut client);
         let [observer] = &quorum.observers[..] else {
             panic!("{quorum:?}");
@@ -407,7 +404,7 @@ fn a_controller_alone_holds_no_partitions_and_serves_no_clients() {
 /// Creates the topic `orders` with its only replica on this broker.
 fn create(client: &mut Client, broker: i32) {
     client.create_topic_on("orders", &[broker]);
-    until_within(PATIENCE, "the broker knows the topic", || {
+    until_within(WAIT_TIMEOUT, "the broker knows the topic", || {
         !metadata(client, "orders").topics[0].partitions.is_empty()
     });
 }

@@ -19,11 +19,10 @@ use crate::{
     common::{
         Client, NOW, TestBroker,
         http::REGISTRY,
-        nodes::PATIENCE,
         produce_request,
         roaming::{Bootstrap, Link, Wanted},
         topic_name,
-        wait::until_within,
+        wait::{WAIT_TIMEOUT, until_within},
     },
     registry::{
         cluster::until,
@@ -96,7 +95,7 @@ fn until_led(client: &mut Client, topic: &str) {
     let mut builder = BatchBuilder::new();
     builder.push(NOW, Some(b"key"), None, &[]);
     let batch = builder.build().expect("a batch").bytes().clone();
-    until_within(PATIENCE, &format!("the broker leads {topic}"), || {
+    until_within(WAIT_TIMEOUT, &format!("the broker leads {topic}"), || {
         partition(client.produce(topic, 0, batch.clone())).error_code == 0
     });
 }

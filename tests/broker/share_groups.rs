@@ -37,11 +37,8 @@ use crate::common::{
     self, Client, TestBroker, batch, produce_request,
     share::{ACCEPT, Member, RELEASE, RENEW, acquired, group},
     topic_name,
-    wait::{poll, until_within},
+    wait::{WAIT_TIMEOUT, poll, until_within},
 };
-
-/// How long a busy machine may take.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 impl Member {
     /// A member that has accepted offset 0 of these partitions of a [`queue`], so that the leader has all their states.
@@ -249,7 +246,7 @@ type Letter = (Option<String>, Vec<(String, String)>);
 fn dead_letters(broker: &TestBroker, topic: &str, count: usize) -> Vec<Letter> {
     let mut client = broker.client();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let letters = poll(PATIENCE, || {
+    let letters = poll(WAIT_TIMEOUT, || {
         let mut answer = client.fetch(topic, 0, 0);
         let partition = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
         let records = partition.and_then(|partition| partition.records).unwrap_or_default();
@@ -301,7 +298,7 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
         .with_transaction_timeout_ms(60_000);
-    let producer = poll(PATIENCE, || {
+    let producer = poll(WAIT_TIMEOUT, || {
         client.call(4, &find);
         let producer = client.call(4, &init);
         if producer.error_code == 0 { Ok(producer) } else { Err(format!("{producer:?}")) }
@@ -348,7 +345,7 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     assert_eq!(dead_letters(&broker, "dlq.t", 2), [first, second]);
     let there = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_count";
     let begin = Instant::now();
-    let time_left = || PATIENCE.saturating_sub(begin.elapsed());
+    let time_left = || WAIT_TIMEOUT.saturating_sub(begin.elapsed());
     until_within(time_left(), "the records are finished", || {
         2.0 <= broker.metric(there) && broker.metric("sordini_sharegroup_lag") <= 0.0
     });
@@ -619,7 +616,7 @@ fn console_consumer(broker: &TestBroker, count: usize) -> Command {
         .args(["share-consume", "--topic", "t", "--group", "g"])
         .args(["--bootstrap-server", &broker.address.to_string()])
         .args(["--max-messages", &count.to_string()])
-        .args(["--timeout-ms", &PATIENCE.as_millis().to_string()])
+        .args(["--timeout-ms", &WAIT_TIMEOUT.as_millis().to_string()])
         .env_clear()
         .stderr(Stdio::null());
     command
@@ -711,7 +708,7 @@ fn the_end_of_a_connection_ends_all_of_its_sessions() {
             .with_group_id(Some(group()))
             .with_member_id(Some(id.into()))
             .with_max_wait_ms(10);
-        until_within(PATIENCE, &format!("{id} has a session"), || {
+        until_within(WAIT_TIMEOUT, &format!("{id} has a session"), || {
             client.call(1, &request).error_code == 0
         });
     };
@@ -783,7 +780,7 @@ fn offsets(broker: &TestBroker, times: usize) -> v2::DescribeShareGroupOffsetsRe
     request.encode(&mut body, 0).expect("a request");
     let mut client = broker.client();
     // A full response takes tens of thousands of calls of the share coordinator, which are slow in a debug build.
-    client.set_patience(common::nodes::PATIENCE);
+    client.set_timeout(WAIT_TIMEOUT);
     let answer = client.call_own(ApiKey::DescribeShareGroupOffsets, 1, &body);
     v2::DescribeShareGroupOffsetsResponse::decode(answer.expect("an answer"), 1).expect("offsets")
 }
@@ -881,7 +878,7 @@ fn coordinator_and_leader() -> (TestBroker, TestBroker) {
     coordinator.client().create_topic_on("t", &[2]);
     let (mut client, probe) =
         (leader.client(), common::fetch_request("t", 0, 0).with_max_wait_ms(0));
-    until_within(PATIENCE, "the second broker leads", || {
+    until_within(WAIT_TIMEOUT, "the second broker leads", || {
         client.call(12, &probe).responses[0].partitions[0].error_code == 0
     });
     (coordinator, leader)

@@ -21,9 +21,10 @@ use security::{sasl::oauthbearer::Message, tls};
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, net::TcpListener};
 
-use crate::common::{Client, TestBroker, wait::until_within};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use crate::common::{
+    Client, TestBroker,
+    wait::{WAIT_TIMEOUT, until_within},
+};
 
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
@@ -195,7 +196,7 @@ fn log_in(broker: &TestBroker, token: &str) -> Result<String, String> {
 
 #[track_caller]
 fn until(is_so: impl FnMut() -> bool) {
-    until_within(PATIENCE, "the condition", is_so);
+    until_within(WAIT_TIMEOUT, "the condition", is_so);
 }
 
 #[test]

@@ -12,8 +12,9 @@ use tokio::runtime::Builder;
 
 use crate::common::{
     TestBroker,
-    nodes::{Nodes, PATIENCE},
+    nodes::Nodes,
     peers::{heartbeat, register},
+    wait::WAIT_TIMEOUT,
 };
 
 #[test]
@@ -64,15 +65,15 @@ fn a_broker_responds_to_witnesses_while_all_its_workers_are_held_up() {
     let witness = Builder::new_current_thread().enable_all().build().unwrap();
     witness.block_on(async {
         let (caller, probe) = (Caller::plain("sordini-witness-2"), ApiVersionsRequest::default());
-        let mut peer = Peer::connect(&address, &caller, PATIENCE).await.unwrap();
-        peer.call(2, &probe, PATIENCE).await.unwrap();
+        let mut peer = Peer::connect(&address, &caller, WAIT_TIMEOUT).await.unwrap();
+        peer.call(2, &probe, WAIT_TIMEOUT).await.unwrap();
 
         let ((_hold, held), (tell, is_held)) = (mpsc::channel::<()>(), mpsc::channel());
         workers.spawn(async move { (tell.send(()), held.recv()) });
         is_held.recv().unwrap();
-        peer.call(2, &probe, PATIENCE).await.unwrap();
+        peer.call(2, &probe, WAIT_TIMEOUT).await.unwrap();
         // No other request gets that thread.
-        let other = peer.call(12, &MetadataRequest::default(), PATIENCE).await;
+        let other = peer.call(12, &MetadataRequest::default(), WAIT_TIMEOUT).await;
         assert!(matches!(other, Err(network::peer::Error::Closed { .. })));
     });
     workers.block_on(running.stop());

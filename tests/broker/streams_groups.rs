@@ -24,11 +24,8 @@ use protocol::{
 
 use crate::common::{
     self, Client, TestBroker,
-    wait::{poll, until_within},
+    wait::{WAIT_TIMEOUT, poll, until_within},
 };
-
-/// How long a busy machine may take.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 
@@ -63,7 +60,7 @@ pub(crate) fn join(
 ) -> StreamsGroupHeartbeatResponse {
     let begin = Instant::now();
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
-    until_within(PATIENCE, "the group has a coordinator", || {
+    until_within(WAIT_TIMEOUT, "the group has a coordinator", || {
         client.call(4, &find).coordinators[0].error_code == 0
     });
     let join = StreamsGroupHeartbeatRequest {
@@ -75,7 +72,7 @@ pub(crate) fn join(
         process_id: Some("process".into()),
         ..member()
     };
-    let joined = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
+    let joined = poll(WAIT_TIMEOUT.saturating_sub(begin.elapsed()), || {
         let joined = heartbeat(client, &join);
         // The coordinator has just been found, and may still be loading.
         match ErrorCode::try_from_code(joined.error_code) {
@@ -153,7 +150,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let mut client = broker.client();
     client.create_topic("lines", 2);
     let begin = Instant::now();
-    let time_left = || PATIENCE.saturating_sub(begin.elapsed());
+    let time_left = || WAIT_TIMEOUT.saturating_sub(begin.elapsed());
     let member = member();
     let joined = join(&mut client, words());
     assert_eq!(joined.error_code, 0, "{:?}", joined.error_message);

@@ -23,8 +23,8 @@ use tempfile::TempDir;
 
 use crate::common::{
     self, TestBroker, batch, fetch_request,
-    nodes::{Nodes, PATIENCE, brokers, store},
-    wait::until,
+    nodes::{Nodes, brokers, store},
+    wait::{WAIT_TIMEOUT, until},
 };
 
 /// Kafka's number for a broker's configuration.
@@ -46,7 +46,7 @@ fn records_are_the_same_with_and_without_encryption() {
     let request = fetch_request("t", 0, 0);
     // Again on the same connection: nothing is left over.
     for _ in 0..3 {
-        let encrypted = broker.runtime.block_on(peer.call(12, &request, PATIENCE));
+        let encrypted = broker.runtime.block_on(peer.call(12, &request, WAIT_TIMEOUT));
         assert_eq!(encrypted.expect("an answer").responses, plain.responses);
     }
     let records = plain.responses[0].partitions[0].records.as_ref();
@@ -62,7 +62,7 @@ fn requests_of_every_size_are_read_to_their_end() {
         let mut peer = connect(&broker, "SSL", &[]).expect("a connection");
         for size in (60_000..1_000_000).step_by(37_001).flat_map(|large| [large, 1]) {
             let request = common::produce_request("t", 0, batch(&[&"x".repeat(size)]));
-            let produced = broker.runtime.block_on(peer.call(9, &request, PATIENCE));
+            let produced = broker.runtime.block_on(peer.call(9, &request, WAIT_TIMEOUT));
             assert_eq!(
                 produced.expect("an answer").responses[0].partition_responses[0].error_code,
                 0
@@ -101,7 +101,7 @@ fn who_does_not_speak_tls_is_sent_away_and_who_says_nothing_holds_up_nobody() {
         })
         .collect();
     let mut stranger = TcpStream::connect(address).expect("it listens");
-    let patience = stranger.set_read_timeout(Some(PATIENCE));
+    let patience = stranger.set_read_timeout(Some(WAIT_TIMEOUT));
     patience.expect("a time-out above 0");
     stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it reads");
     let mut answer = Vec::new();
@@ -318,7 +318,7 @@ fn a_login_goes_through_an_encrypted_connection() {
             tls: Some(Arc::new(client(&[]))),
         };
         let connecting =
-            async { Peer::connect(&address, &security.caller("test"), PATIENCE).await };
+            async { Peer::connect(&address, &security.caller("test"), WAIT_TIMEOUT).await };
         let entered = broker.runtime.block_on(connecting);
         assert_eq!(entered.is_ok(), enters, "{entered:?}");
     }
@@ -407,9 +407,9 @@ fn connect(
     };
     let address = address(broker, listener).to_string();
     broker.runtime.block_on(async {
-        let mut peer = Peer::connect(&address, &security.caller("test"), PATIENCE).await?;
+        let mut peer = Peer::connect(&address, &security.caller("test"), WAIT_TIMEOUT).await?;
         let version = peer.version::<DescribeClusterRequest>(0)?;
-        peer.call(version, &DescribeClusterRequest::default(), PATIENCE).await?;
+        peer.call(version, &DescribeClusterRequest::default(), WAIT_TIMEOUT).await?;
         Ok(peer)
     })
 }

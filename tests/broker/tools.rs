@@ -45,15 +45,12 @@ use regex::regex;
 use crate::common::{
     self, TestBroker,
     peers::{heartbeat, register},
-    wait::{poll, until_ok, until_within},
+    wait::{WAIT_TIMEOUT, poll, until_ok, until_within},
 };
 
 /// One partition to load, and members that need not wait for one another.
 const SETTINGS: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "1"), ("group.initial.rebalance.delay.ms", "0")];
-
-/// For how long a command is run again while others go on.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn topics() {
@@ -379,7 +376,7 @@ impl Going {
     /// The next line on its standard output.
     #[track_caller]
     fn prints(&self) -> String {
-        match self.printed.recv_timeout(PATIENCE) {
+        match self.printed.recv_timeout(WAIT_TIMEOUT) {
             Ok(line) => line,
             Err(_) => panic!("it prints no more, and says {:?}", self.said.try_recv()),
         }
@@ -388,7 +385,7 @@ impl Going {
     /// The next line on its standard error.
     #[track_caller]
     fn says(&self) -> String {
-        self.said.recv_timeout(PATIENCE).expect("it says something")
+        self.said.recv_timeout(WAIT_TIMEOUT).expect("it says something")
     }
 
     /// Closes its input, so that it ends. What it has printed besides, and its exit code.
@@ -560,7 +557,7 @@ fn a_group_of_the_newer_protocol_is_shown_with_its_epochs() {
 
     let mut epoch = 0;
     let mut owned: Option<Vec<heartbeat::TopicPartitions>> = None;
-    until_within(PATIENCE, "the member gets its partitions", || {
+    until_within(WAIT_TIMEOUT, "the member gets its partitions", || {
         let answer = client.call(1, &beat(epoch, owned.as_deref()));
         if answer.error_code != 0 {
             return false;
@@ -784,7 +781,7 @@ fn check_with(file: &str, asked: Asked) {
         {
             writeln!(wanted, "{line}").expect("memory");
         }
-        let (Ok(last) | Err(last)) = poll(PATIENCE, || {
+        let (Ok(last) | Err(last)) = poll(WAIT_TIMEOUT, || {
             let last = outcome(command, &input, &asked, dir.path());
             if last == wanted || beside.0.is_empty() { Ok(last) } else { Err(last) }
         });

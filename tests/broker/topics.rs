@@ -22,7 +22,10 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use uuid::Uuid;
 
-use crate::common::{Client, TestBroker, batch, nodes::PATIENCE, topic_name, wait::until_within};
+use crate::common::{
+    Client, TestBroker, batch, topic_name,
+    wait::{WAIT_TIMEOUT, until_within},
+};
 
 fn topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic::default()
@@ -103,7 +106,7 @@ fn assert_described_while_logs_are_opened(
     let resource =
         DescribeConfigsResource::default().with_resource_type(2).with_resource_name("t".into());
     let configs = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    until_within(PATIENCE, "the broker knows the topic", || {
+    until_within(WAIT_TIMEOUT, "the broker knows the topic", || {
         client.call(4, &configs).results[0].error_code == 0
     });
 
@@ -549,7 +552,7 @@ fn what_is_not_to_be_created_by_asking_is_not() {
         (answer.error_code, answer.is_internal)
     };
     let wait_for = |client: &mut Client, name: &str, is_internal: bool| {
-        until_within(PATIENCE, &format!("{name} is created"), || {
+        until_within(WAIT_TIMEOUT, &format!("{name} is created"), || {
             asked(client, name, false) == (0, is_internal)
         });
     };

@@ -9,7 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use regex::regex;
 use serde_json::{Value, json};
 
-use super::{TestBroker, nodes::PATIENCE};
+use super::{TestBroker, wait::WAIT_TIMEOUT};
 
 /// The setting that turns the schema registry on.
 pub(crate) const REGISTRY: (&str, &str) = ("sordini.registry.listener", "127.0.0.1:0");
@@ -76,7 +76,7 @@ impl Http {
     /// The same, where the server may be gone.
     pub(crate) fn try_call(&self, method: &str, target: &str, body: &str) -> io::Result<Response> {
         let mut socket = TcpStream::connect(self.address)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         socket.write_all(self.request(method, target, body).as_bytes())?;
         let mut text = String::new();
         socket.read_to_string(&mut text)?;

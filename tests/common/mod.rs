@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test uses its part of this")]
 
 pub(crate) mod http;
+pub(crate) mod loopback;
 pub(crate) mod nodes;
 pub(crate) mod peers;
 pub(crate) mod ports;
@@ -229,8 +230,8 @@ impl Client {
     }
 
     /// How long an answer may take. Then the connection is of no use any more.
-    pub(crate) fn set_patience(&mut self, patience: Duration) {
-        let set = self.socket.set_read_timeout(Some(patience));
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        let set = self.socket.set_read_timeout(Some(timeout));
         set.expect("a time-out above 0");
     }
 

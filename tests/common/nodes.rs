@@ -3,14 +3,10 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{
-        Arc,
-        atomic::{AtomicU8, Ordering::Relaxed},
-        mpsc,
-    },
+    sync::{Arc, mpsc},
     thread,
     time::Duration,
 };
@@ -32,15 +28,13 @@ use tempfile::TempDir;
 
 use super::{
     Client,
+    loopback::Subnet,
     ports::free_address,
     roaming::Bootstrap,
     small_disk::SmallDisk,
     topic_name,
-    wait::{becomes_true, poll},
+    wait::{WAIT_TIMEOUT, becomes_true, poll},
 };
-
-/// How long a test waits for what must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nobody waits for the end of a time-out: they are longer than the test.
 const TIMEOUTS: &[&str] =
@@ -51,9 +45,6 @@ const SETTINGS: &[&str] = &[
     "sordini.metrics.listener=",
     "sordini.console.listener=",
 ];
-
-/// How many clusters this process has had.
-static NETWORKS: AtomicU8 = AtomicU8::new(0);
 
 /// A node that is no controller.
 pub(crate) const BROKER: i32 = 4;
@@ -116,14 +107,8 @@ impl Drop for Nodes {
 
 impl Nodes {
     pub(crate) fn new() -> Self {
-        let network = NETWORKS.fetch_add(1, Relaxed);
-        // The ports stay free while a node is down, because no other test uses these hosts.
-        let free = |id: i32| {
-            let [.., process] = std::process::id().to_be_bytes();
-            let host =
-                Ipv4Addr::new(127, process | 1, network, u8::try_from(id).expect("few nodes"));
-            (id, [host; 2].map(free_address))
-        };
+        let subnet = Subnet::new();
+        let free = |id| (id, [subnet.host(id); 2].map(free_address));
         let dir = |id| (id, tempfile::tempdir().expect("a directory"));
         Self {
             has_broker_alone: false,
@@ -286,7 +271,11 @@ impl Nodes {
         // `waitid` has no timeout, so another thread calls it. `WNOWAIT` leaves the exit status for `wait`.
         let (sender, changed) = mpsc::channel();
         thread::spawn(move || sender.send(waitid(Id::Pid(pid), states | WaitPidFlag::WNOWAIT)));
-        assert!(matches!(changed.recv_timeout(PATIENCE), Ok(Ok(_))), "it runs:\n{}", self.log(id));
+        assert!(
+            matches!(changed.recv_timeout(WAIT_TIMEOUT), Ok(Ok(_))),
+            "it runs:\n{}",
+            self.log(id)
+        );
     }
 
     /// From now on the node cannot write to any file.
@@ -323,10 +312,10 @@ impl Nodes {
 
     /// Connects as soon as the node has opened this port.
     pub(crate) fn connect(&self, id: i32, address: SocketAddr) -> Client {
-        let connected = poll(PATIENCE, || Client::try_connect(address));
+        let connected = poll(WAIT_TIMEOUT, || Client::try_connect(address));
         let mut client =
             connected.unwrap_or_else(|err| panic!("node {id}: {err}\n{}", self.log(id)));
-        client.set_patience(PATIENCE);
+        client.set_timeout(WAIT_TIMEOUT);
         client
     }
 
@@ -372,7 +361,7 @@ impl Nodes {
     pub(crate) fn until_told(&self, ids: &[i32], text: &str) {
         let is_logged = || ids.iter().any(|id| self.log(*id).contains(text));
         assert!(
-            becomes_true(PATIENCE, is_logged),
+            becomes_true(WAIT_TIMEOUT, is_logged),
             "none of {ids:?} says {text:?}:\n{}",
             self.log(ids[0])
         );
@@ -394,7 +383,11 @@ impl Nodes {
     #[track_caller]
     pub(crate) fn until(&self, what: &str, id: i32, mut is_so: impl FnMut(&mut Client) -> bool) {
         let mut client = self.client(id);
-        assert!(becomes_true(PATIENCE, || is_so(&mut client)), "not so: {what}\n{}", self.log(id));
+        assert!(
+            becomes_true(WAIT_TIMEOUT, || is_so(&mut client)),
+            "not so: {what}\n{}",
+            self.log(id)
+        );
     }
 }
 

@@ -9,14 +9,17 @@ use std::{
 
 use tokio::net::TcpSocket;
 
+use super::loopback::process_slot;
+
 /// Below the ephemeral ports. The system gives those to any listener on port 0 and to any client, also while a server is down.
 const PORTS: Range<u32> = 10_000..20_000;
 
 /// A free port of `host`. Calls get different ports until all [`PORTS`] were tried.
 pub(crate) fn free_address(host: impl Into<IpAddr>) -> SocketAddr {
     static TRIED: AtomicU32 = AtomicU32::new(0);
-    // Test programs that run together have process ids that are close, and start far apart.
-    let (host, first) = (host.into(), std::process::id().wrapping_mul(3_823));
+    // Tests that run together start far apart. So do two runs of the tests, whose slots are the same, by their process ids.
+    let first = u32::from(process_slot()) * 419 + std::process::id() % 200;
+    let host = host.into();
     let bound = PORTS.into_iter().find_map(|_| {
         let offset = first.wrapping_add(TRIED.fetch_add(1, Relaxed)) % (PORTS.end - PORTS.start);
         let address = SocketAddr::new(host, u16::try_from(PORTS.start + offset).ok()?);

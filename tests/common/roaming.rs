@@ -21,7 +21,9 @@ use kafka_protocol::{
 };
 use protocol::{batch::BatchBuilder, error::ErrorCode};
 
-use super::{Client, fetch_request, nodes::PATIENCE, produce_request, read_committed, topic_name};
+use super::{
+    Client, fetch_request, produce_request, read_committed, topic_name, wait::WAIT_TIMEOUT,
+};
 
 /// Before a request is sent again.
 const BACKOFF: Duration = Duration::from_millis(2);
@@ -58,7 +60,7 @@ impl Link {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if let Some(answer) = self.try_call(version, request, &code) {
                 return answer;
@@ -209,7 +211,7 @@ impl Reader {
     /// Reads until there are this many records, and then to the end. The markers of a transaction may still be on their way
     /// when its producer hears that it has ended.
     pub(crate) fn read_all(&mut self, count: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while self.read() || self.read.len() < count && Instant::now() < deadline {}
     }
 

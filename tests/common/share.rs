@@ -14,10 +14,8 @@ use protocol::{api::ApiKey, share as v2};
 use uuid::Uuid;
 
 use super::{
-    Client, TestBroker,
-    nodes::PATIENCE,
-    topic_name,
-    wait::{poll, until_within},
+    Client, TestBroker, topic_name,
+    wait::{WAIT_TIMEOUT, poll, until_within},
 };
 
 /// What members say of records.
@@ -67,10 +65,10 @@ impl Member {
         let begin = Instant::now();
         // The first question has the coordinators' topic made.
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
-        until_within(PATIENCE, "the group has a coordinator", || {
+        until_within(WAIT_TIMEOUT, "the group has a coordinator", || {
             member.client.call(4, &find).coordinators[0].error_code == 0
         });
-        let assigned = poll(PATIENCE.saturating_sub(begin.elapsed()), || {
+        let assigned = poll(WAIT_TIMEOUT.saturating_sub(begin.elapsed()), || {
             let request = ShareGroupHeartbeatRequest::default()
                 .with_group_id(group())
                 .with_member_id(member.id.clone())

@@ -8,7 +8,7 @@ use std::{
 
 /// Reports that the calling test is skipped. It must return at once, and not go on with less than its name promises.
 ///
-/// `scripts/summarize` groups the tests by `why`, which should therefore name no temporary path.
+/// `scripts/summarize` repeats the line after all tests have run.
 pub(crate) fn skip(why: impl Display) {
     let test = thread::current();
     let name = test.name().expect("the test's own thread");

@@ -6,14 +6,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::nodes::PATIENCE;
+/// How long a test waits for what must happen. It is generous, because only a test that fails waits that long.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 const INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 #[track_caller]
 pub(crate) fn until(condition: impl FnMut() -> bool) {
-    until_within(PATIENCE, "the condition", condition);
+    until_within(WAIT_TIMEOUT, "the condition", condition);
 }
 
 #[track_caller]
@@ -32,9 +33,9 @@ pub(crate) fn until_equal<T: PartialEq + Debug>(mut read: impl FnMut() -> T, exp
 /// Returns the first success of `check`. At the timeout, the test fails with the last error.
 #[track_caller]
 pub(crate) fn until_ok<T, E: Display>(check: impl FnMut() -> Result<T, E>) -> T {
-    match poll(PATIENCE, check) {
+    match poll(WAIT_TIMEOUT, check) {
         Ok(value) => value,
-        Err(err) => panic!("after {PATIENCE:?}: {err}"),
+        Err(err) => panic!("after {WAIT_TIMEOUT:?}: {err}"),
     }
 }
 

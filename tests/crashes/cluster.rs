@@ -13,12 +13,13 @@ use kafka_protocol::messages::{
 };
 
 use crate::{
-    PATIENCE, Run, SETTINGS,
+    Run, SETTINGS,
     check::{Place, World},
     clients::Generation,
     common::{
         nodes::{brokers, quorum_request},
         requests::Random,
+        wait::WAIT_TIMEOUT,
     },
     kernel,
     link::{Link, Shared, StopAtEnd, Wanted},
@@ -168,7 +169,8 @@ fn nothing_is_lost_when_disks_are_full_or_hang() {
 /// The setting is the one that the manual recommends. The other faults make followers truncate logs that are in the journal.
 #[test]
 fn nothing_is_lost_when_all_nodes_lose_power_and_every_write_is_synced() {
-    use {Fault::PowerCutAll, Victim::Leader};
+    use Fault::PowerCutAll;
+    use Victim::Leader;
     let mut nodes = Nodes::new(Network::Proxy(Proxy::new()));
     nodes.settings = &["log.flush.interval.messages=1"];
     let others =
@@ -195,7 +197,7 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
         for id in IDS {
             nodes.start(id, &settings);
         }
-        let shared = Shared::new(nodes.addresses(), PATIENCE);
+        let shared = Shared::new(nodes.addresses(), WAIT_TIMEOUT);
         let serving = |id| shared.try_client(id).map(|mut client| brokers(&mut client));
         for id in IDS {
             wait("three brokers serve", || serving(id) == Some(IDS.into()));
@@ -224,7 +226,7 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
     }
     let shared = Shared::new(nodes.addresses(), ANSWER_MAX);
     // Nothing has happened yet, so that everything is answered.
-    let calm = Shared::new(nodes.addresses(), PATIENCE);
+    let calm = Shared::new(nodes.addresses(), WAIT_TIMEOUT);
     wait("three brokers serve", || broker_count(&calm, 1) == Some(IDS.len()));
     let mut client = calm.try_client(1).expect("it serves");
     let workload = Workload::prepare(&mut client);
@@ -276,7 +278,7 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
         reader.join().expect("what it was shown")
     });
 
-    let reader = Shared::new(nodes.addresses(), PATIENCE);
+    let reader = Shared::new(nodes.addresses(), WAIT_TIMEOUT);
     let mut link = Link::new(&reader, run.seed);
     let world = reading::settled(&mut link, &places, &workload.chains);
     for id in IDS {

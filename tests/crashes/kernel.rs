@@ -18,6 +18,7 @@ use std::{
 };
 
 use crate::{
+    common::wait::WAIT_TIMEOUT,
     network::{Addresses, CLIENTS, Way},
     nodes::IDS,
 };
@@ -210,9 +211,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{
-        PATIENCE, SETTINGS, common::small_disk::SmallDisk, network::Network, nodes::Nodes, wait,
-    };
+    use crate::{SETTINGS, common::small_disk::SmallDisk, network::Network, nodes::Nodes, wait};
 
     /// How long a test listens to be sure that nothing comes.
     const SILENCE: Duration = Duration::from_millis(300);
@@ -246,15 +245,15 @@ mod tests {
             for (from, to) in [(CLIENTS, 1), (1, CLIENTS)] {
                 nodes.network.set(from, to, Way::Cut);
                 assert_eq!(failure(address, SILENCE), Some(ErrorKind::TimedOut));
-                assert_eq!(failure(nodes.addresses()[&2], PATIENCE), None);
+                assert_eq!(failure(nodes.addresses()[&2], WAIT_TIMEOUT), None);
                 nodes.network.heal();
-                assert_eq!(failure(address, PATIENCE), None);
+                assert_eq!(failure(address, WAIT_TIMEOUT), None);
             }
             nodes.network.set(CLIENTS, 1, Way::Slow);
             wait("a slow way loses a SYN", || {
                 failure(address, SILENCE) == Some(ErrorKind::TimedOut)
             });
-            assert_eq!(failure(address, PATIENCE), None);
+            assert_eq!(failure(address, WAIT_TIMEOUT), None);
         });
     }
 
@@ -266,7 +265,7 @@ mod tests {
             let mut socket = TcpStream::connect(address).expect("the node listens");
             nodes.network.kernel().remove(1);
             nodes.kill(1);
-            assert_eq!(failure(address, PATIENCE), Some(ErrorKind::HostUnreachable));
+            assert_eq!(failure(address, WAIT_TIMEOUT), Some(ErrorKind::HostUnreachable));
             nodes.network.add(1);
             let hear = |mut socket: &TcpStream, patience| {
                 socket.set_read_timeout(Some(patience)).expect("above 0");
@@ -274,7 +273,7 @@ mod tests {
             };
             assert_eq!(hear(&socket, SILENCE), Err(ErrorKind::WouldBlock));
             socket.write_all(&[0]).expect("the connection seems open");
-            assert_eq!(hear(&socket, PATIENCE), Err(ErrorKind::ConnectionReset));
+            assert_eq!(hear(&socket, WAIT_TIMEOUT), Err(ErrorKind::ConnectionReset));
         });
     }
 
@@ -286,7 +285,7 @@ mod tests {
         }
         let addresses = nodes.addresses();
         for address in addresses.values() {
-            wait("a node listens", || failure(*address, PATIENCE).is_none());
+            wait("a node listens", || failure(*address, WAIT_TIMEOUT).is_none());
         }
         (nodes, addresses[&1])
     }

@@ -25,9 +25,8 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 
 use crate::{
-    PATIENCE,
     check::{Outcome, Place, Transaction},
-    common::{Client, requests::Random, topic_name},
+    common::{Client, requests::Random, topic_name, wait::WAIT_TIMEOUT},
     wait,
 };
 
@@ -72,7 +71,7 @@ impl Shared {
         // Where packets are lost, the kernel would try to connect for minutes.
         let socket = TcpStream::connect_timeout(self.addresses.get(&id)?, self.patience);
         let mut client = socket.and_then(Client::of).ok()?;
-        client.set_patience(self.patience);
+        client.set_timeout(self.patience);
         Some(client)
     }
 
@@ -201,7 +200,7 @@ impl<'a> Link<'a> {
         version: i16,
         request: &R,
     ) -> Result<R::Response, Halt> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             if self.shared.is_stopped() {
                 return Err(Halt::Stopped);
@@ -223,7 +222,7 @@ impl<'a> Link<'a> {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Halt> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut asked = Instant::now();
         loop {
             let answer = self.call(wanted, version, request)?;

@@ -41,8 +41,7 @@ mod workload;
 
 use std::{env, fmt, time::Duration};
 
-/// How long anything may take that is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::common::wait::WAIT_TIMEOUT;
 
 /// Small segments and an eager cleaner: the logs of the coordinators are rolled and compacted all the time.
 const SETTINGS: [&str; 13] = [
@@ -92,5 +91,5 @@ fn number_of(name: &str) -> Option<u64> {
 
 #[track_caller]
 fn wait(what: &str, is_so: impl FnMut() -> bool) {
-    common::wait::until_within(PATIENCE, what, is_so);
+    common::wait::until_within(WAIT_TIMEOUT, what, is_so);
 }

@@ -6,13 +6,7 @@
 //! - An address refuses connections while its node does. Others learn from this that a process is gone.
 //! - The first request on a connection says who has made it.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    net::{Ipv4Addr, SocketAddr},
-    sync::atomic::{AtomicU8, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -24,9 +18,10 @@ use tokio::{
     sync::watch,
 };
 
-use crate::common::ports::free_address;
-
-use crate::network::{Addresses, CLIENTS, Way};
+use crate::{
+    common::{loopback::Subnet, ports::free_address},
+    network::{Addresses, CLIENTS, Way},
+};
 
 /// How much is passed on at once.
 const CHUNK_SIZE: usize = 16 << 10;
@@ -49,32 +44,25 @@ struct Ways {
 }
 
 pub(crate) struct Proxy {
-    /// Different for each proxy of this process, whose tests run side by side.
-    number: u8,
+    subnet: Subnet,
     runtime: Runtime,
     ways: watch::Sender<Ways>,
 }
 
 impl Proxy {
     pub(crate) fn new() -> Self {
-        static COUNT: AtomicU8 = AtomicU8::new(0);
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         Self {
-            number: COUNT.fetch_add(1, Relaxed),
+            subnet: Subnet::new(),
             runtime: runtime.expect("a runtime"),
             ways: watch::Sender::default(),
         }
     }
 
     pub(crate) fn add(&self, node: i32) -> Addresses {
-        // The ports stay free while a node is down, because no other test uses these hosts.
-        let [.., process] = std::process::id().to_be_bytes();
-        let [own, advertised] = [200, 201].map(|part| {
-            let id = u8::try_from(node).expect("few nodes");
-            let host = Ipv4Addr::new(127, process | 1, part, self.number * 8 + id);
-            [host; 2].map(free_address)
-        });
+        let [own, advertised] =
+            [node, 100 + node].map(|host| [self.subnet.host(host); 2].map(free_address));
         for (advertised, own) in advertised.into_iter().zip(own) {
             self.forward(node, advertised, own);
         }

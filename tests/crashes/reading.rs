@@ -9,10 +9,12 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 
 use crate::{
-    PATIENCE,
     check::{Chain, Place, Reading, World},
     clients::{self, INPUT_PARTITIONS, TRANSACTION_TIMEOUT},
-    common::{read_committed, topic_name, wait::poll},
+    common::{
+        read_committed, topic_name,
+        wait::{WAIT_TIMEOUT, poll},
+    },
     link::{Link, Wanted},
 };
 
@@ -21,8 +23,8 @@ pub(crate) fn settled(link: &mut Link<'_>, places: &[Place], chains: &[Chain]) -
     // A partition does not show a transaction that has added it and written nothing. It gets a marker all the same.
     let have_ended = || link.shared.have_transactions_ended().ok_or(());
     // One reading of a long run outlasts any timeout here, so it must not begin while transactions still have time.
-    let _ = poll(TRANSACTION_TIMEOUT + PATIENCE / 4, have_ended);
-    let polled = poll(PATIENCE / 4, || {
+    let _ = poll(TRANSACTION_TIMEOUT + WAIT_TIMEOUT / 8, have_ended);
+    let polled = poll(WAIT_TIMEOUT / 8, || {
         let world = read(link, places, chains);
         let is_settled = world.committed.values().all(Option::is_some)
             && world.partitions.values().all(|it| it.last_stable_offset == it.high_watermark);

@@ -46,7 +46,7 @@ fn flood(broker: &Broker, count: usize, request: &ProduceRequest) -> u64 {
     let (sender, responses) = mpsc::channel();
     for mut client in clients {
         let (frame, sender) = (frame.clone(), sender.clone());
-        client.set_patience(Duration::MAX);
+        client.set_timeout(Duration::MAX);
         // After a failure the broker is killed, which ends the thread.
         thread::spawn(move || {
             let sent = client.send_raw(&prefix).and(client.send_raw(&frame));

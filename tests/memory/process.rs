@@ -78,7 +78,7 @@ impl Broker {
 
     pub(super) fn client(&self) -> Client {
         let mut client = Client::connect(self.address);
-        client.set_patience(Duration::from_secs(180));
+        client.set_timeout(Duration::from_secs(180));
         client
     }
 

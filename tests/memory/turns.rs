@@ -20,10 +20,9 @@ use kafka_protocol::{
 use super::{TURN, elements::produce};
 use crate::common::{
     Client, TestBroker, batch, fetch_request,
-    nodes::PATIENCE,
     peers::{heartbeat, register},
     produce_request, topic_name,
-    wait::{until, until_within},
+    wait::{WAIT_TIMEOUT, until, until_within},
 };
 
 const BUDGET: (&str, &str) = ("queued.max.request.bytes", "1");
@@ -112,7 +111,7 @@ fn a_slow_sender_is_closed_when_another_request_needs_its_memory() {
     until(|| 90e6 <= broker.metric(USED));
     thread::scope(|scope| {
         // The client's timeout paces the trickle.
-        slow.set_patience(Duration::from_millis(100));
+        slow.set_timeout(Duration::from_millis(100));
         scope.spawn(|| {
             for _ in 0..200 {
                 if slow.send_raw(&[0; 1000]).is_err() {
@@ -139,7 +138,7 @@ fn a_client_that_reads_no_response_is_closed_when_another_request_needs_its_memo
     until(|| 10e6 <= broker.metric(USED));
     let mut other = broker.client();
     // The broker must first handle the large request, which is slow with a debug build on a busy machine.
-    other.set_patience(PATIENCE);
+    other.set_timeout(WAIT_TIMEOUT);
     other.send(9, &produce(10_000));
     other.receive_frame().expect("a response");
     assert_eq!(broker.metric(EVICTIONS), 1.0);

@@ -2,14 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{CRATES, code, crate_dir, is_in_word, name, read, root, sources};
+use super::{CRATES, code, crate_dir, is_in_word, name, node_sources, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
-const CRATE_ARROWS: [&str; 8] = [
+const CRATE_ARROWS: [&str; 12] = [
+    "src -> activity, mirrors -> coordinators -> tiering -> host",
+    "mirrors -> undelete -> coordinators",
+    "src -> disks -> tiering",
+    "src -> schemas -> host -> console, coordinator, replication",
     "src -> console, tools -> client -> config -> network -> security -> protocol",
-    "src -> coordinator -> config",
+    "coordinator -> config",
     "console, tools -> controller, registry",
-    "src -> replication -> controller -> balancer, network, storage",
+    "replication -> controller -> balancer, network, storage",
     "config -> balancer -> cluster -> security",
     "config -> tiered -> storage -> protocol",
     "registry -> protocol",
@@ -20,37 +24,36 @@ const CRATE_ARROWS: [&str; 8] = [
 const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
 
 /// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
-const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
+const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services";
+
+/// The arrows between the modules of `crates/host/`. The other modules are the parts of `Host`, and may use these.
+const HOST_ARROWS: &str = "controller -> request, metrics -> process";
 
 /// The arrows between the modules of `crates/controller/`.
 const CONTROLLER_ARROWS: &str =
     "active -> quorum -> decisions -> metadata -> blocking, wait -> error";
 
 /// The files that import upward or without an arrow, and what they import.
-const EXCEPTIONS: [(&str, &str); 3] = [
+const EXCEPTIONS: [(&str, &str); 1] = [
     // Binds a listener that a dynamic configuration adds.
     ("src/broker/listeners.rs", "server"),
-    // Prints it for `--version`, and must use no other module.
-    ("src/cli.rs", "version"),
-    // Calls the handlers of a controller in the same process.
-    ("src/host/link/request.rs", "api"),
 ];
 
 /// The files that open connections. Mirrors connect to their sources, and all others but the router probe whether a node is alive.
 const CONNECTING: [&str; 6] = [
+    "crates/host/src/controller/probe.rs",
+    "crates/host/src/router/multiplexers.rs",
+    "crates/host/src/router/pool.rs",
+    "services/mirrors/src/copying/locator.rs",
+    "services/mirrors/src/rounds/reader.rs",
     "src/broker/membership/witness.rs",
-    "src/controller/probe.rs",
-    "src/host/router/multiplexers.rs",
-    "src/host/router/pool.rs",
-    "src/services/mirrors/copying/locator.rs",
-    "src/services/mirrors/rounds/reader.rs",
 ];
 
 /// The services, the creation of their topics, and the handlers that route to a coordinator.
 const NAMING_INTERNAL_TOPICS: [&str; 6] = [
-    "src/services/",
-    "src/controller/internal_topics.rs",
-    "src/controller/warnings.rs",
+    "services/",
+    "crates/host/src/controller/internal_topics.rs",
+    "crates/host/src/controller/warnings.rs",
     "src/api/add_offsets_to_txn.rs",
     "src/api/find_coordinator.rs",
     "src/api/txn_offset_commit.rs",
@@ -75,7 +78,7 @@ fn crates_use_only_the_crates_below_them() {
             // It has the clock.
             "network" => user == "coordinator",
             // Only the node counts.
-            _ => true,
+            _ => user != "host",
         };
         for used in ["tokio", "kafka-protocol", "network", "metrics"] {
             let uses = depends_on(&manifest, used);
@@ -102,6 +105,14 @@ fn the_modules_of_the_node_use_only_the_modules_below_them() {
 }
 
 #[test]
+fn the_modules_of_the_host_use_only_the_modules_below_them() {
+    let mut upward = upward_imports("crates/host/src", HOST_ARROWS);
+    let layers = Vec::from_iter(HOST_ARROWS.split(|c| !is_in_word(c)));
+    upward.retain(|(file, _)| file.split(['/', '.']).nth(3).is_some_and(|it| layers.contains(&it)));
+    assert_eq!(upward, []);
+}
+
+#[test]
 fn the_modules_of_the_controller_use_only_the_modules_below_them() {
     assert_eq!(upward_imports("crates/controller/src", CONTROLLER_ARROWS), []);
 }
@@ -110,7 +121,7 @@ fn the_modules_of_the_controller_use_only_the_modules_below_them() {
 fn only_the_router_and_the_probes_connect_to_other_nodes() {
     let connects = |path: &PathBuf| code(path).contains("Peer::connect");
     let found: Vec<String> =
-        sources("src").into_iter().filter(connects).map(|it| name(&it)).collect();
+        node_sources().into_iter().filter(connects).map(|it| name(&it)).collect();
     assert_eq!(found, CONNECTING);
 }
 
@@ -122,7 +133,7 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
         "topic_name::SHARE_STATE",
         "metadata::TOPIC",
     ];
-    for path in sources("src") {
+    for path in node_sources() {
         let (text, name) = (code(&path), name(&path));
         let may_name = NAMING_INTERNAL_TOPICS.iter().any(|it| name.starts_with(it));
         let named = names.iter().find(|it| text.contains(*it));
@@ -133,7 +144,7 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
 #[test]
 fn the_architecture_page_shows_these_arrows() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, CONTROLLER_ARROWS]) {
+    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, HOST_ARROWS, CONTROLLER_ARROWS]) {
         assert!(page.contains(arrows), "{arrows}");
     }
 }

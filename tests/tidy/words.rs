@@ -31,7 +31,10 @@ const FOREIGN_NAMES: [&str; 5] =
 #[test]
 fn every_crate_is_written_in_the_words_of_the_field() {
     let mut found = Vec::new();
-    for path in ["src", "protocol", "storage", "replication", "crates"].map(files_under).concat() {
+    for path in ["src", "protocol", "storage", "replication", "crates", "services"]
+        .map(files_under)
+        .concat()
+    {
         let name = name(&path);
         for (line, text) in (1..).zip(read(&path).lines()) {
             if text.ends_with(PROMISED) {

@@ -8,8 +8,8 @@ use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreati
 use super::{log_in, login};
 use crate::common::{
     Client, framed,
-    nodes::{METADATA, Nodes, PATIENCE, brokers, quorum},
-    wait::until_within,
+    nodes::{METADATA, Nodes, brokers, quorum},
+    wait::{WAIT_TIMEOUT, until_within},
 };
 
 const SHORT_SESSIONS: &str = "connections.max.reauth.ms=2000";
@@ -124,5 +124,5 @@ fn is_served(client: &mut Client) -> bool {
 
 #[track_caller]
 fn until_closed(mut client: Client) {
-    until_within(PATIENCE, "the connection is closed", || !is_served(&mut client));
+    until_within(WAIT_TIMEOUT, "the connection is closed", || !is_served(&mut client));
 }

@@ -26,9 +26,9 @@ use crate::{
     common::{
         Client, NOW, TestBroker, batch,
         http::{CONSOLE, Http, REGISTRY, Response},
-        nodes::PATIENCE,
         roaming::{Bootstrap, Transactions},
         topic_name,
+        wait::WAIT_TIMEOUT,
     },
     registry::{cluster::until, security::SASL},
 };
@@ -74,7 +74,7 @@ fn set_acl(client: &mut Client, topic: &'static str, operation: Operation, permi
 fn follow(console: &Http, page: &str) -> impl FnMut(&str) + use<> {
     let target = &all(&console.get(page), r#"data-stream="([^"]*)""#)[0];
     let mut socket = TcpStream::connect(console.address).expect("it listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let request = console.request("GET", target, "");
     socket.write_all(request.as_bytes()).expect("it reads");
     let mut lines = BufReader::new(socket).lines().map_while(Result::ok);

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use super::{commit, produce, prometheus::Prometheus};
 use crate::common::{
     Client, fetch_request,
-    nodes::{Nodes, PATIENCE, brokers},
+    nodes::{Nodes, brokers},
     roaming::{Link, Wanted},
+    wait::WAIT_TIMEOUT,
 };
 
 /// Each line has a dashboard and the name of a metric.
@@ -74,7 +75,7 @@ fn prometheus_answers_the_queries_of_dashboards_with_true_values() {
 
     let present = names().into_iter().map(str::to_owned);
     let mut open: Vec<String> = present.chain(lines(CONDITIONS).map(expand)).collect();
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !open.is_empty() && Instant::now() < deadline {
         traffic.step(&nodes);
         open.retain(|query| !prometheus.query(query).is_ok_and(|found| !found.is_empty()));

@@ -24,9 +24,9 @@ use super::{TOPIC, error_code, post, record};
 use crate::common::{
     Client, TestBroker,
     http::{Http, REGISTRY, Response},
-    nodes::{Nodes, PATIENCE},
+    nodes::Nodes,
     topic_name,
-    wait::until_within,
+    wait::{WAIT_TIMEOUT, until_within},
 };
 
 /// Three processes with the registry on.
@@ -73,7 +73,7 @@ fn partition(client: &mut Client) -> (i32, usize) {
 
 #[track_caller]
 pub(crate) fn until(what: &str, is_so: impl FnMut() -> bool) {
-    until_within(PATIENCE, what, is_so);
+    until_within(WAIT_TIMEOUT, what, is_so);
 }
 
 /// Sets its flag when it is dropped, so that a failed assertion ends the other threads.

@@ -8,11 +8,11 @@ mod watched;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     path::Path,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU8, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
         mpsc,
     },
     time::Duration,
@@ -47,6 +47,7 @@ use tokio::{
 use uuid::Uuid;
 
 use self::watched::{Call, watched};
+use crate::loopback::Subnet;
 
 pub(crate) const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
@@ -61,9 +62,6 @@ const FROM_LEADER: [i16; 2] = [20_002, 20_003];
 
 /// How many other requests a node handles while one is on a slow link.
 const MEANWHILE: usize = 5;
-
-/// Every cluster has addresses of its own, so that a port that was let go is there again.
-static NETWORK: AtomicU8 = AtomicU8::new(1);
 
 pub(crate) struct Cluster {
     pub(crate) timeouts: Timeouts,
@@ -102,10 +100,9 @@ pub(crate) type Starting = JoinHandle<Result<(Controller, Arc<Directory>, JoinHa
 
 impl Cluster {
     pub(crate) fn new(count: i32) -> Cluster {
-        let network = NETWORK.fetch_add(1, Relaxed);
+        let subnet = Subnet::new();
         let address = |id: i32| {
-            let host = u8::try_from(10 + id).expect("few nodes");
-            let free = std::net::TcpListener::bind((Ipv4Addr::new(127, 1, network, host), 0));
+            let free = std::net::TcpListener::bind((subnet.host(10 + id), 0));
             (id, free.and_then(|it| it.local_addr()).expect("a free port"))
         };
         Cluster {

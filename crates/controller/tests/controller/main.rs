@@ -1,6 +1,8 @@
 //! Controllers through the public API, on real directories and over loopback.
 
 mod common;
+#[path = "../../../../tests/common/loopback.rs"]
+mod loopback;
 
 mod apache_kafka;
 mod membership;
