@@ -21,12 +21,17 @@ install_packages() {
   fi
 }
 
+discard() { # discard DIRECTORY MARKER: the marker goes first, so that a killed run leaves nothing that looks complete
+  rm -f "$1/$2"
+  rm -rf "$1"
+}
+
 maven_jars() { # maven_jars POM DIRECTORY: what the pom asks for, once per version of the pom
   cmp -s "$1" "$2/pom.xml" && return
   # Debian's versions suffice for the ZooKeeper of `make test`.
   need java default-jdk-headless
   need mvn maven
-  rm -rf "$2"
+  discard "$2" pom.xml
   mvn -q -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies \
     -DoutputDirectory="$2" -DincludeScope=runtime
   cp "$1" "$2/pom.xml"
@@ -35,7 +40,7 @@ maven_jars() { # maven_jars POM DIRECTORY: what the pom asks for, once per versi
 python_packages() { # python_packages REQUIREMENTS DIRECTORY: a virtual environment, once per version of the list and of Python
   cmp -s "$1" "$2/requirements.txt" && PATH=$2/bin:$PATH require python 2>/dev/null && return
   require python
-  rm -rf "$2"
+  discard "$2" requirements.txt
   python3 -m venv "$2"
   "$2/bin/pip" install -q -r "$1"
   cp "$1" "$2/requirements.txt"
