@@ -1,0 +1,207 @@
+"""The steps of `make verify` and of `make search`.
+
+A missing input would let an old outcome count, so the inputs are generous. A step that runs the product depends on all that is shipped.
+A new file in compat-tests is an input of every step with real clients.
+"""
+
+from .plan import Files, Input, Load, Output, Step
+
+
+def files(*pathspecs: str) -> Files:
+    return Files(("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", *pathspecs))
+
+
+def uncommitted(source: Files) -> Output:
+    """A step that clones the last commit has not seen these changes, so it runs again when they are committed."""
+    return Output(("git", "status", "--porcelain", *source.command[source.command.index("--"):]))
+
+
+RUST = Output(("rustc", "--version"))
+# A binary names its version and its commit, and the step `release` compares them with the checkout's.
+VERSION = Output(("scripts/with-version", "printenv", "SORDINI_VERSION", "SORDINI_COMMIT"))
+PRODUCT = (Files(("scripts/with-version", "--files")), VERSION, RUST)
+HELPERS = ("scripts/debian-root", "scripts/seaweedfs", "scripts/unprivileged", "scripts/zookeeper")
+# The tests also read documents. A change to one of those does not repeat a step, because `.ci/run` has these tests too.
+TESTS = files(":(glob)**/tests/**", ":(glob)**/tests.rs", ".config", "scripts/nextest", "scripts/summarize", *HELPERS,
+              "compat-tests/kafka", "compat-tests/talk", "compat-tests/zookeeper")
+# Only the steps that name one of these parts of compat-tests use it.
+PRIVATE = ("cgroup-v2", "chart", "compose", "console", "containers", "exactly-once", "examples", "first-hour", "fresh-system", "image",
+           "kafka-cluster", "kubernetes", "migration", "mirroring", "mixed-cluster", "package", "pages", "registry", "release", "systemd",
+           "tiered", "wheel", "with-prometheus-3")
+HARNESS = files("compat-tests", *HELPERS, *(f":!compat-tests/{name}" for name in (*PRIVATE, "results.md", "*README.md")))
+CONTAINERS = ("compat-tests/containers", "compat-tests/compose")
+IMAGE = ("compat-tests/image", *CONTAINERS, "docs/docker.md", "docs/mirroring.md", "examples/mirroring")
+FRESH = files("compat-tests/fresh-system", "scripts/debian-root")
+ADVICE = files("Makefile", "Cargo.toml", "scripts/prerequisites", "scripts/require", "scripts/with-*")
+
+# The broker's tests that need the ballast, XFS, the boot id, hints for the page cache, /proc, a signal at the death of a parent, or an
+# abstract socket.
+LINUX_TESTS = ("full_disks", "space_that_xfs", "killed_brokers_lead_without_waiting", "out_of_the_page_cache", "queries_of_dashboards",
+               "ends_with_its_sandbox", "a_new_broker_with_a_new_zookeeper", "the_first_broker_returns_empty", "at_an_abstract_socket")
+CAMPAIGN_SETUPS = ("three-delayed", "three", "one-delayed", "one")
+
+
+def build(command: str, minutes: int, lock: str, *installs: str) -> Step:
+    """Cargo locks the directory of a profile, so a second build with that profile would only wait."""
+    return Step(command, PRODUCT, Load.BUSY, minutes, locks=(lock,), installs=("package", *installs))
+
+
+def clients(command: str, minutes: int, *own: str, load: Load = Load.WAITING, needs: tuple[str, ...] = ("dist",),
+            locks: tuple[str, ...] = (), installs: tuple[str, ...] = ()) -> Step:
+    """A step with real clients. It gets the product, and so that input, from the steps that it needs."""
+    inputs = (HARNESS, files(*own)) if own else (HARNESS,)
+    return Step(command, inputs, load, minutes, needs, locks, ("compat", *installs))
+
+
+def script(name: str, minutes: int, *own: str) -> Step:
+    return clients(f"compat-tests/{name}", minutes, f"compat-tests/{name}", *own)
+
+
+def unprivileged(name: str, minutes: int, load: Load = Load.WAITING) -> Step:
+    """For a script that opens another program's files, or the package's."""
+    return clients(f"scripts/unprivileged compat-tests/{name}", minutes, f"compat-tests/{name}", load=load)
+
+
+def docker(command: str, minutes: int, *own: str, needs: tuple[str, ...] = ("dist",)) -> Step:
+    """The tests' Docker engines share a directory and a control group."""
+    return clients(command, minutes, *CONTAINERS, *own, needs=needs, locks=("docker",), installs=("kubernetes",))
+
+
+def suite(name: str, minutes: int, *options: str) -> Step:
+    # The tests of kafka-go have fixed ports.
+    locks = (name,) if name == "kafka-go" else ()
+    return clients(" ".join(("compat-tests/run --write --suite", name, *options)), minutes, locks=locks)
+
+
+def tests(command: str, minutes: int, *inputs: Input, load: Load = Load.BUSY, needs: tuple[str, ...] = (),
+          installs: tuple[str, ...] = ()) -> Step:
+    """Two runs of the Rust tests would share a build directory and their loopback addresses."""
+    return Step(command, (*PRODUCT, TESTS, *inputs), load, minutes, needs, ("tests",), ("tests", *installs))
+
+
+VERIFY = {
+    "dist": build('make package PROFILE=pgo PACKAGES="$OUT" && dpkg-deb -x "$OUT"/*_amd64.deb "$OUT/unpacked"', 41, "dist", "go"),
+    "dist-arm64": build(
+        'make package ARCH=aarch64 PACKAGES="$OUT" && dpkg-deb -x "$OUT"/*_arm64.deb "$OUT/unpacked"', 33, "dist", "cross"
+    ),
+    "wheel": build('make wheel PACKAGES="$OUT"', 30, "release", "wheel"),
+    "wheel-arm64": build('make wheel ARCH=aarch64 PACKAGES="$OUT"', 39, "release", "wheel", "cross"),
+    "wheel-tests": clients(
+        'compat-tests/wheel "$VERIFY"/wheel/*_x86_64.whl', 2, "compat-tests/wheel", "packaging/python", needs=("wheel",)
+    ),
+    "package": clients(
+        'compat-tests/package "$VERIFY/dist" && compat-tests/package "$VERIFY/dist-arm64"', 3,
+        "compat-tests/package", *CONTAINERS, "tests/released", needs=("dist", "dist-arm64"),
+    ),
+    "systemd": clients('compat-tests/systemd "$VERIFY/dist"', 6, "compat-tests/systemd", *CONTAINERS, installs=("debian-root",)),
+    "release": docker('compat-tests/release "$OUT"', 4, "compat-tests/release", needs=("dist", "dist-arm64", "wheel", "wheel-arm64")),
+    "arm64": clients(
+        'export EMULATED="$VERIFY/dist-arm64/unpacked/usr/bin/sordini" SORDINI="$PWD/compat-tests/sordini/arm64"'
+        " && compat-tests/run --ci --client={kcat,franz-go,java} && compat-tests/run --ci --logins --client={kcat,java}",
+        11, needs=("dist-arm64",),
+    ),
+    "kubernetes": docker(
+        'compat-tests/kubernetes --chart "$VERIFY"/release/*/*.tgz', 46, "compat-tests/kubernetes", "docs/kubernetes.md",
+        needs=("dist", "release"),
+    ),
+    "image": docker("compat-tests/image", 7, *IMAGE),
+    "cgroup-v2": docker("compat-tests/cgroup-v2", 9, "compat-tests/cgroup-v2", ".ci/entrypoint", *IMAGE),
+    "pages": script("pages", 1, "docs"),
+    "first-hour": script("first-hour", 1, "docs/first-hour.md", *CONTAINERS),
+    "registry": script("registry", 1),
+    "console": script("console", 1),
+    "examples": clients(
+        '"$SORDINI" sandbox --nodes 3 --topic orders:3 --topic invoices:3 -- compat-tests/examples', 2,
+        "compat-tests/examples", "examples", installs=("go",),
+    ),
+    "scenarios": clients("compat-tests/run --ci --write", 24),
+    "scenarios-cluster": clients("compat-tests/run --ci --write --nodes 3", 14),
+    "logins": clients("compat-tests/run --ci --write --logins", 4),
+    "confluent-rust-lint": Step(
+        "compat-tests/confluent-rust/client lint", (files("compat-tests/confluent-rust", "compat-tests/talk"), RUST), Load.BUSY, 1
+    ),
+    **{name: suite(name, 2) for name in ("franz-go", "franz-go:tls", "kafka-go", "kafka-python")},
+    **{f"{name}-cluster": suite(name, 2, "--nodes 3") for name in ("franz-go", "kafka-go", "kafka-python")},
+    "librdkafka": suite("librdkafka", 35),
+    "librdkafka-cluster": suite("librdkafka", 35, "--nodes 3"),
+    "librdkafka:share": suite("librdkafka:share", 7),
+    "librdkafka:security": suite("librdkafka:security", 13),
+    # The setups take turns. One that has a single core stalls the clients in Python for longer than a stopping broker redirects them.
+    **{
+        f"exactly-once:{name}": clients(
+            f"compat-tests/exactly-once --seed 1 --events 50 --setup {name}", 7, "compat-tests/exactly-once", load=Load.ALONE
+        )
+        for name in CAMPAIGN_SETUPS
+    },
+    "tiered": unprivileged("tiered", 2),
+    "mixed-cluster": unprivileged("mixed-cluster", 1),
+    "kafka-cluster": unprivileged("kafka-cluster", 4),
+    "mirroring": unprivileged("mirroring", 4),
+    # Without the CPU, Apache Kafka's controllers log errors, and its brokers time out while they register.
+    "migration": unprivileged("migration", 20, Load.ALONE),
+    # The next three compile everything, and would come close to the timeout beside another step.
+    "make-image": Step("compat-tests/image --make --short", (*PRODUCT, HARNESS, files(*IMAGE)), Load.ALONE, 40),
+    "fresh-run": Step("compat-tests/fresh-system run", (*PRODUCT, FRESH), Load.ALONE, 12, installs=("debian-root",)),
+    "fresh-test": Step(
+        "compat-tests/fresh-system test", (*PRODUCT, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
+    ),
+    # This step compiles nothing and starts no broker.
+    "fresh-prerequisites": Step(
+        "compat-tests/fresh-system prerequisites", (FRESH, ADVICE, uncommitted(ADVICE)), Load.WAITING, 3, installs=("debian-root",),
+    ),
+    # Only the dependencies have code in C and C++.
+    "gcc": Step(
+        "scripts/toolchains gcc", (files("scripts/toolchains", "Cargo.lock", "*Cargo.toml", ".cargo", "crates/platform"), RUST),
+        Load.BUSY, 46, installs=("gssapi",),
+    ),
+    # Any crate could call a function that only Linux has.
+    "macos": Step("scripts/toolchains macos", (*PRODUCT, files("scripts/toolchains")), Load.BUSY, 5),
+    # Without the feature tiered, as `make run` and plain `cargo test` are.
+    "posix": tests(
+        "scripts/zookeeper install && cargo test --locked -p sordini-platform --all-features"
+        " && scripts/unprivileged cargo test --locked --features sordini-platform/posix --test broker --"
+        + "".join(f" --skip {name}" for name in LINUX_TESTS),
+        27,
+    ),
+    "xfs": tests(
+        'export FILE_SYSTEM=xfs && make test ARGS="--test broker --test crashes disk power" && make test ARGS="--test outages"', 6
+    ),
+    "prometheus-3": tests(
+        "compat-tests/with-prometheus-3 promtool test rules prometheus/tests/*.yml"
+        ' && compat-tests/with-prometheus-3 make test ARGS="--test broker metrics::dashboards"',
+        2, files("compat-tests/with-prometheus-3"),
+    ),
+    "kerberos": tests("make kerberos", 8, installs=("kerberos",)),
+    "upgrade": tests("make upgrade", 12),
+    "outages": tests(
+        'DEFAULT_FENCING=1 OUTAGES_PROGRAM="$SORDINI" TMPDIR=/dev/shm'
+        ' make test ARGS="--test outages --run-ignored only --no-capture every_outage"',
+        20, load=Load.WAITING, needs=("dist",),
+    ),
+    # It starts six nodes of Apache Kafka at once, and gives each a minute to open its port.
+    "outages-kafka": tests(
+        'compat-tests/kafka/broker prepare && make test ARGS="--test outages --run-ignored only --no-capture apache_kafka"',
+        8, load=Load.ALONE, installs=("compat",),
+    ),
+}
+
+# These steps draw new seeds, so an outcome of theirs is never a reason to skip them.
+SEARCH = {
+    # With `--run-ignored`, make chooses the profile of nextest that ends no test for being slow.
+    "soak-models": tests('PROPTEST_CASES=400 make test ARGS="--run-ignored default --lib --test elections --test balancer"', 21),
+    "soak-simulation": Step("make simulate MINUTES=30", (*PRODUCT, TESTS), Load.BUSY, 30, locks=("simulation",)),
+    "soak-mirrors": Step("make simulate KIND=mirror MINUTES=30", (*PRODUCT, TESTS), Load.BUSY, 30, locks=("simulation",)),
+    # Its clients have session timeouts of 1.5 s, and stop making progress without the CPU.
+    "soak-crashes": tests(
+        'DEFAULT_FENCING=1 KILLS=30 make test ARGS="--run-ignored default --test crashes --test controller --test following"',
+        10, load=Load.ALONE,
+    ),
+    # The search runs during development, so it takes the binary that compiles soonest with optimization.
+    **{
+        f"soak-exactly-once:{name}": Step(
+            f'make binary && SORDINI="$CARGO_TARGET_DIR/release/sordini" compat-tests/exactly-once --events 125 --setup {name}',
+            (*PRODUCT, HARNESS, files("compat-tests/exactly-once")), Load.ALONE, 16, installs=("compat",),
+        )
+        for name in CAMPAIGN_SETUPS
+    },
+}
