@@ -18,7 +18,7 @@ for await (const value of createInterface({ input: process.stdin })) {
     } catch {
       // KafkaJS keeps its connection to a frozen broker, and may request all metadata there.
       producer = undefined;
-      brokers.push(brokers.shift());
+      brokers.push(...brokers.splice(0, 1));
     }
   } while (!producer);
   process.stdout.write(`${value}\n`);
