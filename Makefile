@@ -56,7 +56,7 @@ SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unkn
 # For `make docs`: the virtual environment of MkDocs.
 MKDOCS = $(CARGO_BUILD_BUILD_DIR)/mkdocs
 
-.PHONY: help run s3 test faults lint verify search docs fmt simulate soak upgrade compat bench image package wheel release kerberos
+.PHONY: help run s3 test faults lint verify search docs clean fmt simulate soak upgrade compat bench image package wheel release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -106,6 +106,9 @@ search: ## Search for new faults with new seeds: the soaks and the long campaign
 docs: $(MKDOCS)/installed ## Build the manual as a site in ./target/site, or serve it on 127.0.0.1:8000 (ARGS=serve)
 	$(MKDOCS)/bin/mkdocs $(or $(ARGS),build) --config-file docs/site/mkdocs.yml
 
+clean: ## Remove what any checkout has compiled of the workspace's own crates for the tests, and keep the dependencies
+	cargo clean --workspace
+
 fmt: ## Format the code
 	cargo fmt --all
 	@if command -v gofmt >/dev/null; then gofmt -w crates/bench/load; fi
@@ -122,7 +125,7 @@ soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the 
 upgrade: tiered-prerequisites ## Build the last release from git, upgrade a cluster of it node by node under load, and go back
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
-	cd $(CARGO_TARGET_DIR)/$(RELEASED) && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir target --bin sordini
+	cd $(CARGO_TARGET_DIR)/$(RELEASED) && CARGO_BUILD_BUILD_DIR=target CARGO_INCREMENTAL=0 cargo build --locked --target-dir target --bin sordini
 	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/debug/sordini scripts/unprivileged $(cargo) test $(TESTS) --test released upgrade -- --ignored
 
 compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")

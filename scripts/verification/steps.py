@@ -1,6 +1,7 @@
 """The steps of `make verify` and of `make search`.
 
-A missing input would let an old outcome count, so the inputs are generous. A step that runs the product depends on all that is shipped.
+A missing input would let an old outcome count, so the inputs are generous. A step that tests the product depends on all that is shipped.
+A step that tests how it is built, or one part of it, depends on `BUILD` and on that part. `.ci/run` covers the rest of the code.
 A new file in compat-tests is an input of every step with real clients.
 """
 
@@ -20,6 +21,8 @@ RUST = Output(("rustc", "--version"))
 # A binary names its version and its commit, and the step `release` compares them with the checkout's.
 VERSION = Output(("scripts/with-version", "printenv", "SORDINI_VERSION", "SORDINI_COMMIT"))
 PRODUCT = (Files(("scripts/with-version", "--files")), VERSION, RUST)
+# These files have the version, so a step that depends on them runs at least once for each release.
+BUILD = (files("Makefile", "Cargo.lock", "*Cargo.toml", ".cargo", "scripts/prerequisites", "scripts/with-rocksdb"), RUST)
 HELPERS = ("scripts/debian-root", "scripts/seaweedfs", "scripts/unprivileged", "scripts/zookeeper")
 # The tests also read documents. A change to one of those does not repeat a step, because `.ci/run` has these tests too.
 TESTS = files(":(glob)**/tests/**", ":(glob)**/tests.rs", ".config", "scripts/nextest", "scripts/summarize", *HELPERS,
@@ -73,10 +76,10 @@ def suite(name: str, minutes: int, *options: str) -> Step:
     return clients(" ".join(("compat-tests/run --write --suite", name, *options)), minutes, locks=locks)
 
 
-def tests(command: str, minutes: int, *inputs: Input, load: Load = Load.BUSY, needs: tuple[str, ...] = (),
-          installs: tuple[str, ...] = ()) -> Step:
+def tests(command: str, minutes: int, *inputs: Input, of: tuple[Input, ...] = PRODUCT, load: Load = Load.BUSY,
+          needs: tuple[str, ...] = (), installs: tuple[str, ...] = ()) -> Step:
     """Two runs of the Rust tests would share a build directory and their loopback addresses."""
-    return Step(command, (*PRODUCT, TESTS, *inputs), load, minutes, needs, ("tests",), ("tests", *installs))
+    return Step(command, (*of, TESTS, *inputs), load, minutes, needs, ("tests",), ("tests", *installs))
 
 
 VERIFY = {
@@ -140,10 +143,13 @@ VERIFY = {
     # Without the CPU, Apache Kafka's controllers log errors, and its brokers time out while they register.
     "migration": unprivileged("migration", 20, Load.ALONE),
     # The next three compile everything, and would come close to the timeout beside another step.
-    "make-image": Step("compat-tests/image --make --short", (*PRODUCT, HARNESS, files(*IMAGE)), Load.ALONE, 40),
-    "fresh-run": Step("compat-tests/fresh-system run", (*PRODUCT, FRESH), Load.ALONE, 12, installs=("debian-root",)),
+    "make-image": Step(
+        "compat-tests/image --make --short",
+        (*BUILD, HARNESS, files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)), Load.ALONE, 40,
+    ),
+    "fresh-run": Step("compat-tests/fresh-system run", (*BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
     "fresh-test": Step(
-        "compat-tests/fresh-system test", (*PRODUCT, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
+        "compat-tests/fresh-system test", (*BUILD, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
     ),
     # This step compiles nothing and starts no broker.
     "fresh-prerequisites": Step(
@@ -161,7 +167,7 @@ VERIFY = {
         "scripts/zookeeper install && cargo test --locked -p sordini-platform --all-features"
         " && scripts/unprivileged cargo test --locked --features sordini-platform/posix --test broker --"
         + "".join(f" --skip {name}" for name in LINUX_TESTS),
-        27,
+        27, of=(*BUILD, files("crates/platform")),
     ),
     "xfs": tests(
         'export FILE_SYSTEM=xfs && make test ARGS="--test broker --test crashes disk power" && make test ARGS="--test outages"', 6
@@ -169,9 +175,12 @@ VERIFY = {
     "prometheus-3": tests(
         "compat-tests/with-prometheus-3 promtool test rules prometheus/tests/*.yml"
         ' && compat-tests/with-prometheus-3 make test ARGS="--test broker metrics::dashboards"',
-        2, files("compat-tests/with-prometheus-3"),
+        2, files("compat-tests/with-prometheus-3"), of=(*BUILD, files("prometheus", "grafana", "*metrics*.rs", "src/node/collectors*")),
     ),
-    "kerberos": tests("make kerberos", 8, installs=("kerberos",)),
+    "kerberos": tests(
+        "make kerberos", 8, of=(*BUILD, files("crates/security", "crates/network", "crates/config", "src/server", "src/main.rs")),
+        installs=("kerberos",),
+    ),
     "upgrade": tests("make upgrade", 12),
     "outages": tests(
         'DEFAULT_FENCING=1 OUTAGES_PROGRAM="$SORDINI" TMPDIR=/dev/shm'
