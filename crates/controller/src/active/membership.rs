@@ -172,7 +172,6 @@ impl Controller {
                 format!("A quorum has at most {VOTERS_MAX} voters."),
             );
         }
-        self.responding_voters().await?;
         voters.membership.forget(id);
         voters.peers.set_address(id, &address);
         let added = match check_observer(&node, &address, voters.client.describe(id, false).await) {
@@ -239,7 +238,7 @@ impl Controller {
             );
             return refuse(Reason::VoterNotFound, why);
         }
-        let responding = self.responding_voters().await?;
+        let responding = self.responding_voters().await;
         let down: Vec<i32> = remaining
             .iter()
             .copied()
@@ -345,7 +344,7 @@ impl Controller {
         {
             return invalid("This controller has no listener (controller.listener.names).");
         }
-        let responding = self.responding_voters().await?;
+        let responding = self.responding_voters().await;
         if let Some(id) =
             self.voters().ids().find(|id| responding.iter().all(|it| it.voter_id != *id))
         {
@@ -401,8 +400,8 @@ impl Controller {
         }
     }
 
-    /// The voters that take part in Raft now, with directory ids but no endpoints. Refuses if one runs a release without dynamic quorums.
-    async fn responding_voters(&self) -> Result<Vec<VoterNode>, Failure> {
+    /// The voters that take part in Raft now, with directory ids but no endpoints.
+    async fn responding_voters(&self) -> Vec<VoterNode> {
         let node = |voter_id, voter_directory_id| VoterNode {
             voter_id,
             voter_directory_id,
@@ -417,22 +416,11 @@ impl Controller {
             self.voters().membership.others().into_iter().map(describe).collect();
         let mut responding = vec![node(self.shared.node_id, self.voters().node.directory_id())];
         for (id, described) in described.join_all().await {
-            match described {
-                Ok(Description { directory, state: ReportedState::Member { .. } }) => {
-                    responding.push(node(id, directory))
-                }
-                Err(err) if err.kind() == io::ErrorKind::Unsupported => {
-                    return refuse(
-                        Reason::UnsupportedVersion,
-                        format!(
-                            "The voter {id} runs a release without dynamic quorums: upgrade it first."
-                        ),
-                    );
-                }
-                _ => (),
+            if let Ok(Description { directory, state: ReportedState::Member { .. } }) = described {
+                responding.push(node(id, directory));
             }
         }
-        Ok(responding)
+        responding
     }
 
     async fn change(&self, change: Change) -> Result<(), Error> {

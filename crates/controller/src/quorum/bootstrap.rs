@@ -53,8 +53,7 @@ struct VoterReport {
     id: NodeId,
     cluster_id: String,
     status: VoterStatus,
-    /// `None` if its release has none.
-    identities: Option<Arc<Identities>>,
+    identities: Arc<Identities>,
 }
 
 /// The cluster has other voters than this node's configuration names.
@@ -148,7 +147,7 @@ impl Bootstrap {
                 continue;
             }
             if own.is_some() {
-                let mut tables = reports.iter().filter_map(|it| it.identities.as_ref());
+                let mut tables = reports.iter().map(|it| &it.identities);
                 if tables.all(|it| it.table.get(&self.node.id) == own.as_ref()) {
                     return Ok(Some(reports));
                 }
@@ -164,7 +163,7 @@ impl Bootstrap {
     fn lost_majority(&self, reports: &[VoterReport]) -> Option<Vec<NodeId>> {
         initial_state(reports.iter().map(|it| &it.status)).lost_end?;
         let had_log = |id: &NodeId| {
-            let tables = reports.iter().filter_map(|it| it.identities.as_ref());
+            let tables = reports.iter().map(|it| &it.identities);
             // A recovery registers former voters without a directory.
             tables.filter_map(|it| it.table.get(id)).any(|it| !it.directory.is_nil())
         };
@@ -283,7 +282,7 @@ impl Bootstrap {
                     id,
                     cluster_id: self.node.cluster_id().to_owned(),
                     status: VoterStatus::default(),
-                    identities: Some(self.identities.current()),
+                    identities: self.identities.current(),
                 });
             }
             sleep(POLL_INTERVAL).await;
@@ -304,8 +303,8 @@ impl Bootstrap {
                     let cluster_id = cluster_id.to_owned();
                     return Err(VotersChanged { cluster_id, voters });
                 }
-                Err(err) if err.kind() != io::ErrorKind::Unsupported => sleep(POLL_INTERVAL).await,
-                _ => return Ok(()),
+                Err(_) => sleep(POLL_INTERVAL).await,
+                Ok(_) => return Ok(()),
             }
         }
     }

@@ -483,11 +483,12 @@ impl Cluster {
         body.extend(cluster_id.as_bytes());
         body.extend(u32::try_from(voters.len()).unwrap().to_be_bytes());
         voters.iter().for_each(|id| body.extend(id.to_be_bytes()));
-        body.extend([0]);
+        // The quorum is static, there are no identities, and the request is for the status.
+        body.extend([0; 5]);
         let mut request = BytesMut::new();
         request.extend(u32::try_from(10 + body.len()).unwrap().to_be_bytes());
         request.extend(20_000i16.to_be_bytes());
-        request.extend([0, 1, 0, 0, 0, 7, 0xff, 0xff]);
+        request.extend([0, 4, 0, 0, 0, 7, 0xff, 0xff]);
         request.extend(body);
         let mut socket = TcpStream::connect(self.addresses[&id]).await.unwrap();
         socket.write_all(&request).await.unwrap();

@@ -438,14 +438,16 @@ async fn an_append_that_contradicts_committed_entries_is_refused() {
     cluster.start_all().await;
     let leader = cluster.active().await;
     let [follower, _] = cluster.others(leader);
-    // The header of an append in version 1.
-    let mut frame = vec![0x4e, 0x22, 0, 1, 0, 0, 0, 7, 0xff, 0xff];
+    // The header of an append in version 4.
+    let mut frame = vec![0x4e, 0x22, 0, 4, 0, 0, 0, 7, 0xff, 0xff];
     frame.put_i32(leader);
     frame.put_i32(follower);
     frame.put_u16(22);
     frame.put_slice(common::CLUSTER.as_bytes());
     // The count of the voters, and their ids.
     [3, 1, 2, 3].into_iter().for_each(|it| frame.put_i32(it));
+    // The quorum is static, and there are no identities.
+    frame.put_slice(&[0; 4]);
     // A committed vote.
     frame.put_i64(i64::from(cluster.image(leader).epoch) + 100);
     frame.put_i32(leader);

@@ -48,7 +48,7 @@ const LOSES_A_TOPIC: u64 = 140;
 /// Set in the process that runs a seed.
 const CHILD_SEED: &str = "ELECTIONS_CHILD_SEED";
 
-/// Has the nodes speak version 2 of their messages, which has no identities.
+/// Has the network remove the identities from all messages.
 const WITHOUT_IDENTITIES: &str = "ELECTIONS_WITHOUT_IDENTITIES";
 
 #[test]
@@ -82,8 +82,10 @@ fn a_seed_has_one_trace() {
 fn a_replaced_disk_that_votes_is_found() {
     let loses =
         |seed: &u64| run(*seed, true).is_err_and(|it| it.contains("lacks the acknowledged"));
-    let seed = (LOSES_A_TOPIC..LOSES_A_TOPIC + 200).find(loses);
-    run(seed.expect("a seed that loses a topic"), false).unwrap();
+    let seed = (LOSES_A_TOPIC..LOSES_A_TOPIC + 1000).find(loses);
+    let seed = seed.expect("a seed that loses a topic");
+    println!("The search is shortest with LOSES_A_TOPIC = {seed}.");
+    run(seed, false).unwrap();
 }
 
 /// The body of the process that [`run`] starts.

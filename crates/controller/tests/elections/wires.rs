@@ -3,6 +3,7 @@
 use std::{
     hash::{Hash, Hasher},
     io,
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -79,15 +80,14 @@ impl World {
             if !server.is_alive() {
                 return Ok(());
             }
-            let version = i16::from_be_bytes([request[2], request[3]]);
-            let response = match self.has_identities || version <= 2 {
-                true => match server.voters.handle(request.clone().into()).await {
-                    Ok(response) => response.to_vec(),
-                    Err(why) => panic!("{why}: {request:02x?}"),
-                },
-                // As a release that knows the versions 1 and 2.
-                false => [&[0, 0, 0, 8], &request[4..8], &[0, 1, 0, 2]].concat(),
+            let table = (!self.has_identities).then(|| take_identities(&mut request));
+            let mut response = match server.voters.handle(request.clone().into()).await {
+                Ok(response) => response.to_vec(),
+                Err(why) => panic!("{why}: {request:02x?}"),
             };
+            if let Some(table) = table {
+                echo_table(&mut response, &table);
+            }
             if !server.is_alive() {
                 return Ok(());
             }
@@ -102,4 +102,39 @@ impl World {
     pub(crate) fn digest(&self) -> u64 {
         self.state().messages.finish()
     }
+}
+
+/// Removes the identities from a request, and returns their encoded table.
+fn take_identities(request: &mut Vec<u8>) -> Vec<u8> {
+    // The key, the version and the correlation id come before the client id, and the two node ids after it.
+    let cluster_id = end_of_list(request, 8, 1) + 8;
+    // Two bytes are enough for the count of voters.
+    let is_dynamic = end_of_list(request, end_of_list(request, cluster_id, 1) + 2, 4);
+    let table = table_at(request, is_dynamic + 1);
+    let taken = request[table.clone()].to_vec();
+    request.splice(is_dynamic + 1..table.end, [0; 3]);
+    taken
+}
+
+/// Replaces the identities in a response by the request's own table. A new voter waits until the others have registered it.
+fn echo_table(response: &mut Vec<u8>, table: &[u8]) {
+    // The size, the correlation id, the versions and the sender come before the cluster id.
+    let start = end_of_list(response, 16, 1);
+    let end = table_at(response, start).end;
+    response.splice(start..end, [&[0], table].concat());
+    let size = u32::try_from(response.len() - 4).unwrap();
+    response[..4].copy_from_slice(&size.to_be_bytes());
+}
+
+/// The table of the identities that begin at `start`. It follows the sender's own identity, which is optional.
+fn table_at(message: &[u8], start: usize) -> Range<usize> {
+    const IDENTITY_SIZE: usize = 24;
+    let table = start + 1 + usize::from(message[start]) * IDENTITY_SIZE;
+    table..end_of_list(message, table, 4 + IDENTITY_SIZE)
+}
+
+/// The end of a list or a string that begins at `start` with its count, as an i16.
+fn end_of_list(message: &[u8], start: usize, item_size: usize) -> usize {
+    let count = i16::from_be_bytes([message[start], message[start + 1]]);
+    start + 2 + usize::try_from(count).unwrap_or(0) * item_size
 }

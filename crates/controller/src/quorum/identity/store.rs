@@ -7,7 +7,7 @@
 //!
 //! - A voter without a log sends its identity to all others before it requests the ends of their logs.
 //! - The leader registers a learner before it promotes it.
-//! - A log that an earlier release has begun or promoted registers itself, once it votes and has caught up.
+//! - A log that no table has, such as one from before `raft.identities`, registers itself, once it votes and has caught up.
 
 use std::{
     path::PathBuf,
@@ -118,7 +118,7 @@ impl IdentityStore {
     }
 
     /// Registers the Raft log that has last responded for the learner `id`, if it is in `directory`. Returns whether the table has that
-    /// log, or `true` if the learner's release has no identities.
+    /// log, or `true` if the learner has reported no identity.
     pub(crate) async fn register_learner(
         self: &Arc<Self>,
         id: NodeId,
@@ -134,15 +134,11 @@ impl IdentityStore {
         Ok(self.current().table.get(&id) == Some(&identity))
     }
 
-    /// Registers this node's Raft log if no other node does. `has_older_leader`: the leader's release has no identities.
-    pub(crate) async fn register_own(
-        self: &Arc<Self>,
-        has_older_leader: bool,
-    ) -> Result<(), Error> {
+    /// Registers this node's Raft log if no other node does.
+    pub(crate) async fn register_own(self: &Arc<Self>) -> Result<(), Error> {
         let id = self.node.id;
         let known = self.current();
-        let is_due =
-            (known.table.get(&id)).is_none_or(|it| has_older_leader && Some(*it) != known.own);
+        let is_due = !known.table.contains_key(&id);
         let has_caught_up = || self.node.member().is_some_and(|it| it.log.lost_end().is_none());
         match known.own {
             Some(own) if is_due && self.has_vote() && has_caught_up() => {
@@ -152,7 +148,8 @@ impl IdentityStore {
         }
     }
 
-    /// Merges the identities of a message from this cluster. Fails with the reason if the message must be ignored.
+    /// Merges the identities of a message, which are `None` unless it names this cluster. Fails with the reason if the message must be
+    /// ignored.
     pub(crate) async fn verify(
         self: &Arc<Self>,
         sender: NodeId,

@@ -33,7 +33,6 @@ impl Client {
         response.await.ok()?.body.into_status()
     }
 
-    /// Fails with `Unsupported` if the node's release lacks this request.
     pub(crate) async fn describe(&self, id: NodeId, with_log: bool) -> io::Result<Description> {
         let request = RequestBody::Describe { with_log };
         match self.call(id, request, self.node.timeouts().election).await? {
@@ -129,9 +128,7 @@ impl Client {
         };
         match &response {
             Ok(_) => peer.set_program(Some(Software::Sordini)),
-            Err(err) if err.kind() == io::ErrorKind::Unsupported || peer.is_kafka() => {
-                return response;
-            }
+            Err(_) if peer.is_kafka() => return response,
             Err(_) => peer.set_program(None),
         }
         let outcome = match response.as_ref().map_err(io::Error::kind) {
@@ -159,7 +156,7 @@ impl Client {
     ) -> io::Result<Response> {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         self.check_not_replaced()?;
-        self.identities.register_own(false).await.map_err(io::Error::other)?;
+        self.identities.register_own().await.map_err(io::Error::other)?;
         let request = Request { header: self.header(id), body };
         let response = connection.send(&request, &self.node.monitor).await?;
         self.check_response(id, &request.body, &response).map_err(invalid)?;
@@ -168,10 +165,9 @@ impl Client {
             && !header.cluster_id.is_empty()
             && header.cluster_id == request.header.cluster_id
         {
-            let identities = header.identities.as_ref();
-            self.identities.verify(id, identities).await.map_err(invalid)?;
+            self.identities.verify(id, Some(&header.identities)).await.map_err(invalid)?;
             if let Ok(peer) = self.peers.get(id) {
-                peer.set_identity(identities.and_then(|it| it.own));
+                peer.set_identity(header.identities.own);
             }
         }
         // A node also refuses Raft's own requests whenever it starts or stops.
@@ -195,11 +191,11 @@ impl Client {
             cluster_id: self.node.cluster_id().to_owned(),
             voters: voter_set.ids().into_iter().collect(),
             is_dynamic: voter_set.is_dynamic,
-            identities: Some(self.identities.current()),
+            identities: self.identities.current(),
         }
     }
 
-    /// A replaced Raft log sends nothing, because voters of earlier releases would count it.
+    /// A replaced Raft log sends nothing, because it must neither vote nor lead.
     fn check_not_replaced(&self) -> io::Result<()> {
         if self.identities.is_replaced() && self.node.member().is_some() {
             Err(io::Error::new(io::ErrorKind::NotConnected, "this node has no vote"))

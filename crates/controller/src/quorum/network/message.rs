@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! request    sender i32, recipient i32, cluster id,
-//!            voters [i32], is dynamic (2+), identities (3+),
+//!            voters [i32], is dynamic, identities,
 //!            body                                               under an API key of sordini's, in Kafka's frame
 //! response   oldest i16, newest i16                             the versions that its sender supports
-//!            sender i32, cluster id, identities (3+)
+//!            sender i32, cluster id, identities
 //!            0, body                                            the result for this key
 //!            1, text                                            refused, and why
 //!            2                                                  accepted, without a result
@@ -16,8 +16,7 @@
 //!   does not support it responds with only the two numbers that begin every response, and gets the request again in the newest common
 //!   version. So controllers can be upgraded one at a time, in any order. Any change of these bytes needs a new version, and the old one
 //!   stays until no supported release needs it.
-//! - Version 1 supports only a static quorum. Version 2 adds memberships, and more kinds of requests under the first key. Version 3 adds
-//!   the [identities](crate::quorum::identity), and version 4 a snapshot's [tail](crate::metadata::tail).
+//! - Version 4 is the only one that a supported release sends.
 //! - Everything is big-endian. A string has its size before it as an i16, and a list its count.
 //! - No memory is reserved for a size that is only announced. Records are slices of the frame.
 
@@ -36,20 +35,11 @@ use self::fields::*;
 use crate::quorum::{
     identity::Identities,
     log::Base,
-    types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote, membership_of},
+    types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote},
 };
 
 /// The supported versions, which are the same for all keys.
-pub(super) const VERSIONS: RangeInclusive<i16> = 1..=4;
-
-/// The first version in which voters can change, and take over from Apache Kafka.
-const DYNAMIC: i16 = 2;
-
-/// The first version with the identities of Raft logs.
-const IDENTIFIED: i16 = 3;
-
-/// The first version in which a snapshot comes with its tail.
-const WITH_TAIL: i16 = 4;
+pub(super) const VERSIONS: RangeInclusive<i16> = 4..=4;
 
 /// The most voters that a quorum can have.
 pub(crate) const VOTERS_MAX: usize = 99;
@@ -74,8 +64,7 @@ pub(super) struct RequestHeader {
     pub(super) voters: Vec<NodeId>,
     /// The voter set can change, so it may differ from the recipient's.
     pub(super) is_dynamic: bool,
-    /// `None` before version 3.
-    pub(super) identities: Option<Arc<Identities>>,
+    pub(super) identities: Arc<Identities>,
 }
 
 #[derive(Debug, Clone)]
@@ -119,7 +108,7 @@ pub(crate) struct SnapshotChunk {
     /// The size of the whole file, in bytes.
     pub(crate) size: u64,
     pub(crate) position: u64,
-    /// The last batches that the snapshot covers. Only the last chunk has any, and none has before version 4.
+    /// The last batches that the snapshot covers. Only the last chunk has any.
     pub(crate) tail: Bytes,
     pub(crate) bytes: Bytes,
 }
@@ -142,8 +131,7 @@ pub(crate) struct ResponseHeader {
     pub(crate) sender: NodeId,
     /// Empty if the sender does not know it yet.
     pub(crate) cluster_id: String,
-    /// `None` before version 3.
-    pub(crate) identities: Option<Arc<Identities>>,
+    pub(crate) identities: Arc<Identities>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -271,31 +259,14 @@ impl Request {
         }
     }
 
-    /// Whether `version` can express it.
-    pub(super) fn fits(&self, version: i16) -> bool {
-        let is_static = match &self.body {
-            RequestBody::Describe { .. }
-            | RequestBody::TakeoverVote { .. }
-            | RequestBody::Resign { .. } => false,
-            RequestBody::InstallSnapshot(chunk) => chunk.vote.committed,
-            RequestBody::Status
-            | RequestBody::PreVote(_)
-            | RequestBody::Vote(_)
-            | RequestBody::AppendEntries(_) => true,
-        };
-        DYNAMIC <= version || is_static && !self.header.is_dynamic
-    }
-
-    pub(super) fn encode(&self, version: i16) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_i32(self.header.sender);
         out.put_i32(self.header.recipient);
         put_text(&mut out, &self.header.cluster_id);
         put_ids(&mut out, &self.header.voters);
-        if DYNAMIC <= version {
-            out.put_u8(self.header.is_dynamic.into());
-        }
-        put_identities(&mut out, self.header.identities.as_deref(), version);
+        out.put_u8(self.header.is_dynamic.into());
+        self.header.identities.encode(&mut out);
         match &self.body {
             RequestBody::Status => out.put_u8(0),
             RequestBody::PreVote(request) => {
@@ -322,38 +293,32 @@ impl Request {
                 put_log_id(&mut out, request.leader_commit);
                 put_count(&mut out, request.entries.len());
                 for entry in &request.entries {
-                    put_entry(&mut out, entry, version);
+                    put_entry(&mut out, entry);
                 }
             }
             RequestBody::InstallSnapshot(chunk) => {
                 put_vote(&mut out, &chunk.vote);
                 put_log_id(&mut out, Some(chunk.last));
-                if DYNAMIC <= version {
-                    put_stored_membership(&mut out, &chunk.membership);
-                }
+                put_stored_membership(&mut out, &chunk.membership);
                 out.put_i64(chunk.end_offset);
                 out.put_i32(chunk.epoch);
                 out.put_u64(chunk.size);
                 out.put_u64(chunk.position);
-                if WITH_TAIL <= version {
-                    put_bytes(&mut out, &chunk.tail);
-                }
+                put_bytes(&mut out, &chunk.tail);
                 put_bytes(&mut out, &chunk.bytes);
             }
         }
         out.freeze()
     }
 
-    pub(super) fn decode(key: i16, version: i16, mut body: Bytes) -> Result<Request, Malformed> {
+    pub(super) fn decode(key: i16, mut body: Bytes) -> Result<Request, Malformed> {
         let body = &mut body;
         let sender = body.try_get_i32()?;
         let recipient = body.try_get_i32()?;
         let cluster_id = text(body)?;
         let voters = ids(body)?;
-        let is_dynamic = DYNAMIC <= version && flag(body)?;
-        let identities = identities(body, version)?;
-        // Before version 2 the only membership is that of the first entry.
-        let only = (version < DYNAMIC).then(|| membership_of(voters.iter().copied()));
+        let is_dynamic = flag(body)?;
+        let identities = identities(body)?;
         let request = match key {
             QUORUM_CONTROL => match body.try_get_u8()? {
                 0 => RequestBody::Status,
@@ -376,7 +341,7 @@ impl Request {
                 let leader_commit = optional_log_id(body)?;
                 let mut next = prev_log_id.map_or(Some(0), |id| id.index.checked_add(1));
                 let entries = list(body, ENTRIES_MAX, "entries", |body| {
-                    let entry = entry(body, only.as_ref())?;
+                    let entry = entry(body)?;
                     if next != Some(entry.log_id.index) {
                         return Err(Malformed::new("entries that are not consecutive"));
                     }
@@ -394,15 +359,12 @@ impl Request {
                 vote: vote(body)?,
                 last: optional_log_id(body)?
                     .ok_or_else(|| Malformed::new("a snapshot without a last entry"))?,
-                membership: match only {
-                    Some(only) => StoredMembership::new(Some(LogId::default()), only),
-                    None => stored_membership(body)?,
-                },
+                membership: stored_membership(body)?,
                 end_offset: body.try_get_i64()?,
                 epoch: body.try_get_i32()?,
                 size: body.try_get_u64()?,
                 position: body.try_get_u64()?,
-                tail: if WITH_TAIL <= version { bytes(body)? } else { Bytes::new() },
+                tail: bytes(body)?,
                 bytes: bytes(body)?,
             }),
             _ => return Err(Malformed::new("an unknown API key")),
@@ -410,12 +372,7 @@ impl Request {
         end(body)?;
         let header =
             RequestHeader { sender, recipient, cluster_id, voters, is_dynamic, identities };
-        let request = Request { header, body: request };
-        if request.fits(version) {
-            Ok(request)
-        } else {
-            Err(Malformed::new("a request of a later version"))
-        }
+        Ok(Request { header, body: request })
     }
 }
 
@@ -434,11 +391,11 @@ pub(super) fn supported_versions() -> BytesMut {
 }
 
 impl Response {
-    pub(super) fn encode(&self, version: i16) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let mut out = supported_versions();
         out.put_i32(self.header.sender);
         put_text(&mut out, &self.header.cluster_id);
-        put_identities(&mut out, self.header.identities.as_deref(), version);
+        self.header.identities.encode(&mut out);
         out.put_u8(match self.body {
             ResponseBody::Refused(_) => 1,
             ResponseBody::Accepted => 2,
@@ -494,7 +451,7 @@ impl DecodedResponse {
         }
         let sender = body.try_get_i32()?;
         let cluster_id = text(body)?;
-        let identities = identities(body, version)?;
+        let identities = identities(body)?;
         let response = match body.try_get_u8()? {
             0 => ResponseBody::decode(key, body)?,
             1 => ResponseBody::Refused(text(body)?),

@@ -305,11 +305,7 @@ impl PeerConnection {
         let key = request.key();
         let mut is_retry = false;
         loop {
-            if !request.fits(self.version) {
-                let why = "its release does not support changes of the quorum: upgrade it";
-                return Err(io::Error::new(io::ErrorKind::Unsupported, why));
-            }
-            let body = request.encode(self.version);
+            let body = request.encode();
             monitor.sent_request(body.len());
             let body = self.wire.call(key, self.version, &body).await?;
             monitor.received_response(body.len());

@@ -53,9 +53,9 @@ impl Server {
         let request_size = frame.len();
         let body = match message::VERSIONS.contains(&version) {
             true => {
-                let request = Request::decode(key, version, frame)?;
+                let request = Request::decode(key, frame)?;
                 validation::check_request(&request)?;
-                self.respond(request).await.encode(version)
+                self.respond(request).await.encode()
             }
             // The sender repeats the request in one of these.
             false => message::supported_versions().freeze(),
@@ -95,7 +95,7 @@ impl Server {
             header: ResponseHeader {
                 sender: self.node.id,
                 cluster_id: self.node.cluster_id().to_owned(),
-                identities: Some(self.identities.current()),
+                identities: self.identities.current(),
             },
             body: handled.unwrap_or_else(ResponseBody::Refused),
         }
@@ -105,14 +105,10 @@ impl Server {
     async fn admit(&self, request: &Request) -> Result<(), String> {
         self.check_header(request)?;
         let header = &request.header;
-        let identities = header.identities.as_ref();
         let is_of_cluster =
             !header.cluster_id.is_empty() && header.cluster_id == self.node.cluster_id();
-        self.identities.verify(header.sender, identities.filter(|_| is_of_cluster)).await?;
-        let is_from_older_leader =
-            identities.is_none() && matches!(request.body, RequestBody::AppendEntries(_));
-        let registered = self.identities.register_own(is_from_older_leader);
-        registered.await.map_err(|err| err.to_string())
+        self.identities.verify(header.sender, is_of_cluster.then_some(&header.identities)).await?;
+        self.identities.register_own().await.map_err(|err| err.to_string())
     }
 
     /// Fails if the request is meant for another node, cluster or quorum.

@@ -49,60 +49,44 @@ const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 #[test]
 fn every_message_survives_a_round_trip() {
     for request in requests() {
-        let body = request.encode(NEWEST);
-        let decoded = Request::decode(request.key(), NEWEST, body).unwrap();
+        let body = request.encode();
+        let decoded = Request::decode(request.key(), body).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{request:?}"));
         check_request(&decoded).unwrap();
     }
     for (key, body) in responses() {
         let response = response(body);
-        let decoded = DecodedResponse::decode(key, *VERSIONS.end(), response.encode(NEWEST));
+        let decoded = DecodedResponse::decode(key, *VERSIONS.end(), response.encode());
         assert_eq!(decoded, Ok(DecodedResponse::Response(response)));
     }
 }
 
-/// A controller of an earlier release gets the bytes that it knows, and nothing that it would misread.
+/// Controllers of 0.5.0 send and expect these bytes.
 #[test]
-fn version_1_supports_only_a_static_quorum() {
-    let status = request(RequestBody::Status);
+fn a_request_has_the_bytes_of_version_4() {
+    let status = with_header(request(RequestBody::Status), |it| it.identities = Arc::default());
     let head = [&[0, 0, 0, 1, 0, 0, 0, 2, 0, 22], CLUSTER.as_bytes()].concat();
     let voters = [0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
-    assert_eq!(status.encode(1), [&head[..], &voters, &[0]].concat());
-    let snapshot =
-        with_header(request(RequestBody::InstallSnapshot(chunk())), |it| it.identities = None);
-    let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
-    assert_eq!(format!("{decoded:?}"), format!("{snapshot:?}"));
-    assert!(!with_header(status, |it| it.is_dynamic = true).fits(1));
-    assert!(!request(RequestBody::Resign { term: 7 }).fits(1));
-}
-
-#[test]
-fn only_version_4_has_the_tail_of_a_snapshot() {
-    let tail = Bytes::from_static(b"tail");
-    let with_tail = request(RequestBody::InstallSnapshot(SnapshotChunk { tail, ..chunk() }));
-    let without = request(RequestBody::InstallSnapshot(chunk()));
-    for (version, expected) in [(3, &without), (4, &with_tail)] {
-        let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, version, with_tail.encode(version));
-        assert_eq!(format!("{:?}", decoded.unwrap()), format!("{expected:?}"));
-    }
+    let (is_dynamic, identities, kind) = ([0], [0, 0, 0], [0]);
+    assert_eq!(status.encode(), [&head[..], &voters, &is_dynamic, &identities, &kind].concat());
 }
 
 #[test]
 fn a_truncated_or_overlong_message_is_malformed() {
     for request in requests() {
-        let body = request.encode(NEWEST);
+        let body = request.encode();
         for size in 0..body.len() {
             assert!(
-                Request::decode(request.key(), NEWEST, body.slice(..size)).is_err(),
+                Request::decode(request.key(), body.slice(..size)).is_err(),
                 "{request:?} cut to {size}"
             );
         }
         let longer = [&body[..], &[0]].concat();
-        assert!(Request::decode(request.key(), NEWEST, longer.into()).is_err());
-        assert!(Request::decode(18, NEWEST, body).is_err(), "another key");
+        assert!(Request::decode(request.key(), longer.into()).is_err());
+        assert!(Request::decode(18, body).is_err(), "another key");
     }
     for (key, body) in responses() {
-        let body = response(body).encode(NEWEST);
+        let body = response(body).encode();
         for size in 0..body.len() {
             assert!(DecodedResponse::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
         }
@@ -113,14 +97,14 @@ fn a_truncated_or_overlong_message_is_malformed() {
 #[test]
 fn no_corrupted_byte_causes_a_panic() {
     for request in requests() {
-        let body = request.encode(NEWEST);
+        let body = request.encode();
         for at in 0..body.len() {
             for value in [0, 1, 2, 0x7f, 0x80, 0xff] {
                 let mut changed = BytesMut::from(&body[..]);
                 changed[at] = value;
-                if let Ok(request) = Request::decode(request.key(), NEWEST, changed.freeze()) {
+                if let Ok(request) = Request::decode(request.key(), changed.freeze()) {
                     let _ = check_request(&request);
-                    request.encode(NEWEST);
+                    request.encode();
                 }
             }
         }
@@ -134,11 +118,11 @@ fn a_count_is_checked_before_memory_is_allocated() {
     body.put_i32(2);
     body.put_u16(0);
     body.put_u32(u32::MAX);
-    assert!(Request::decode(QUORUM_CONTROL, NEWEST, body.freeze()).is_err());
+    assert!(Request::decode(QUORUM_CONTROL, body.freeze()).is_err());
 
     let voters: Vec<i32> = (0..100).collect();
     let request = with_header(request(RequestBody::Status), |it| it.voters = voters);
-    let err = Request::decode(QUORUM_CONTROL, NEWEST, request.encode(NEWEST)).unwrap_err();
+    let err = Request::decode(QUORUM_CONTROL, request.encode()).unwrap_err();
     assert!(err.to_string().contains("more voters"), "{err}");
 }
 
@@ -237,7 +221,7 @@ fn a_partial_append_identifies_its_sender() {
         frame.put_i32(7);
         frame.put_i16(3);
         frame.put_slice(b"abc");
-        frame.put(request.encode(NEWEST));
+        frame.put(request.encode());
         frame
     };
     let append = frame(&request(heartbeat()));
@@ -304,7 +288,7 @@ async fn a_response_from_the_wrong_node_fails_the_request() {
     let vote = Vote::new(8, 3);
     let newer = ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
     let false_voter = response_from(9, CLUSTER, newer);
-    let why = error_after(vec![false_voter.encode(NEWEST)]).await;
+    let why = error_after(vec![false_voter.encode()]).await;
     assert!(why.contains("node 9 responds at its address"), "{why}");
 }
 
@@ -312,9 +296,9 @@ async fn a_response_from_the_wrong_node_fails_the_request() {
 #[tokio::test]
 async fn a_voter_without_a_common_version_is_reported_as_such() {
     assert_eq!(common_version(&(0..=7)), Some(NEWEST));
-    assert_eq!(common_version(&(1..=1)), Some(1));
+    assert_eq!(common_version(&(1..=4)), Some(4));
     assert_eq!(common_version(&(NEWEST + 1..=7)), None);
-    assert_eq!(common_version(&(0..=0)), None);
+    assert_eq!(common_version(&(1..=3)), None);
     let versions = Bytes::from_static(&[0, 5, 0, 6]);
     let why = error_after(vec![versions]).await;
     assert!(why.contains("it supports the versions 5..=6"), "{why}");
@@ -324,7 +308,7 @@ async fn a_voter_without_a_common_version_is_reported_as_such() {
     let request =
         [&QUORUM_CONTROL.to_be_bytes()[..], &[0, 99, 0, 0, 0, 7, 0, 0], b"anything"].concat();
     let body = voters.handle(request.into()).await.unwrap();
-    assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 4]);
+    assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 4, 0, 4]);
 }
 
 /// The error of an append if the voter responds with these bytes.
@@ -419,7 +403,7 @@ fn second_of_three(cluster_id: Option<&str>) -> Voters {
 
 fn is_refused(body: RequestBody) -> bool {
     let request = request(body);
-    let decoded = Request::decode(request.key(), NEWEST, request.encode(NEWEST));
+    let decoded = Request::decode(request.key(), request.encode());
     decoded.and_then(|request| check_request(&request)).is_err()
 }
 
@@ -430,7 +414,7 @@ fn identities() -> Arc<Identities> {
 
 fn request(body: RequestBody) -> Request {
     let header = RequestHeader {
-        identities: Some(identities()),
+        identities: identities(),
         sender: 1,
         recipient: 2,
         cluster_id: CLUSTER.to_owned(),
@@ -446,11 +430,8 @@ fn response(body: ResponseBody) -> Response {
 }
 
 fn response_from(sender: i32, cluster_id: &str, body: ResponseBody) -> Response {
-    let header = ResponseHeader {
-        identities: Some(identities()),
-        sender,
-        cluster_id: cluster_id.to_owned(),
-    };
+    let header =
+        ResponseHeader { identities: identities(), sender, cluster_id: cluster_id.to_owned() };
     Response { header, body }
 }
 
@@ -468,7 +449,7 @@ fn chunk() -> SnapshotChunk {
         epoch: 6,
         size: 1000,
         position: 100,
-        tail: Bytes::new(),
+        tail: Bytes::from_static(b"tail"),
         bytes: Bytes::from_static(b"chunk"),
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::{DYNAMIC, Description, IDENTIFIED, Malformed, MemberLog, ReportedState, VOTERS_MAX};
+use super::{Description, Malformed, MemberLog, ReportedState, VOTERS_MAX};
 use crate::quorum::{
     identity::Identities,
     log::Base,
@@ -20,7 +20,7 @@ const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry, version: i16) {
+pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry) {
     put_log_id(out, Some(entry.log_id));
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(BLANK),
@@ -30,23 +30,18 @@ pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry, version: i16) {
         }
         EntryPayload::Membership(membership) => {
             out.put_u8(MEMBERSHIP);
-            if DYNAMIC <= version {
-                put_membership(out, membership);
-            }
+            put_membership(out, membership);
         }
     }
 }
 
-pub(super) fn entry(body: &mut Bytes, fixed: Option<&Membership>) -> Result<Entry, Malformed> {
+pub(super) fn entry(body: &mut Bytes) -> Result<Entry, Malformed> {
     let log_id =
         optional_log_id(body)?.ok_or_else(|| Malformed::new("an entry without a log id"))?;
     let payload = match body.try_get_u8()? {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Batches(bytes(body)?)),
-        MEMBERSHIP => EntryPayload::Membership(match fixed {
-            Some(fixed) => fixed.clone(),
-            None => membership(body)?,
-        }),
+        MEMBERSHIP => EntryPayload::Membership(membership(body)?),
         _ => return Err(Malformed::new("an unknown kind of entry")),
     };
     Ok(Entry { log_id, payload })
@@ -102,18 +97,8 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
     Ok(Description { directory, state })
 }
 
-pub(super) fn put_identities(out: &mut BytesMut, identities: Option<&Identities>, version: i16) {
-    if IDENTIFIED <= version {
-        identities.unwrap_or(&Identities::default()).encode(out);
-    }
-}
-
-pub(super) fn identities(
-    body: &mut Bytes,
-    version: i16,
-) -> Result<Option<Arc<Identities>>, Malformed> {
-    let read = || Identities::decode(body).ok_or_else(|| Malformed::new("invalid identities"));
-    (IDENTIFIED <= version).then(read).map(|it| it.map(Arc::new)).transpose()
+pub(super) fn identities(body: &mut Bytes) -> Result<Arc<Identities>, Malformed> {
+    Identities::decode(body).map(Arc::new).ok_or_else(|| Malformed::new("invalid identities"))
 }
 
 pub(super) fn put_position(out: &mut BytesMut, position: Position) {
