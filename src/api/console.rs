@@ -82,7 +82,6 @@ pub(crate) async fn handle(
             reports::groups::Groups => groups::list,
             reports::groups::Group => groups::detail,
             reports::groups::Examine => groups::examine,
-            reports::groups::Restarts => groups::restarts,
             reports::groups::Offsets => groups::offsets,
             reports::groups::Queues => groups::queues,
             reports::groups::Inspect => inspect::handle,

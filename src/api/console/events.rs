@@ -42,7 +42,6 @@ pub(super) async fn last_states(
 /// permission shows.
 fn redact(kind: &mut Kind, access: &Access) -> bool {
     match kind {
-        _ if kind.is_of_fenced_producer() => true,
         Kind::RefusedBatch { topic, reason, .. } => {
             let read = 1 << Operation::READ.0;
             if let Reason::SchemaViolation(fault) = reason

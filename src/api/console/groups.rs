@@ -19,7 +19,7 @@ use console::reports::{
     groups::{
         Commit, Departure, Detail, EXAMINED_MAX, Evidence, Examine, Group, Groups, INSPECTED_MAX,
         List, Member, Offsets, Outcomes, Position, QueuePartition, QueueParts, Queues, Reader,
-        Rebalance, Restart, Restarts, SHARE, Summary,
+        Rebalance, Restart, SHARE, Summary,
     },
 };
 use coordinator::group::{
@@ -221,15 +221,6 @@ fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance
         by_group.entry(group).or_default().push(rebalance);
     }
     by_group
-}
-
-pub(super) async fn restarts(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    Restarts { id }: Restarts,
-) -> Result<Vec<Restart>, Refusal> {
-    describe_group(ctx, &id)?;
-    Ok(restarts_of(broker, &ctx.access, &id))
 }
 
 fn restarts_of(broker: &Broker, access: &Access, id: &str) -> Vec<Restart> {

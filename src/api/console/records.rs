@@ -18,10 +18,9 @@ use console::{
         scan::{self, READ_SIZE, ScanResult, Scanner},
     },
     reports::{
-        Query, Refusal,
+        Refusal,
         records::{
-            Bounds, BoundsReport, Decoders, Hit, Outcome, Scan, ScanAs, ScanNested, ScanReport,
-            Span, Surplus,
+            Bounds, BoundsReport, Decoders, Hit, Outcome, Scan, ScanAs, ScanReport, Span, Surplus,
         },
     },
     slots::Slot,
@@ -108,20 +107,20 @@ pub(super) async fn bounds(
     Ok(bounded)
 }
 
-pub(super) async fn scan<Q: Query + Into<ScanAs>>(
+pub(super) async fn scan(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: Q,
+    query: impl Into<ScanAs>,
 ) -> Result<ScanReport, Refusal> {
-    step(broker, None, ctx, query.into(), Q::NAME).await
+    step(broker, None, ctx, query.into()).await
 }
 
-pub(super) async fn scan_kafka<Q: Query + Into<ScanAs>>(
+pub(super) async fn scan_kafka(
     kafka: &Kafka,
     ctx: &Context,
-    query: Q,
+    query: impl Into<ScanAs>,
 ) -> Result<ScanReport, Refusal> {
-    step(&kafka.broker, Some(kafka), ctx, query.into(), Q::NAME).await
+    step(&kafka.broker, Some(kafka), ctx, query.into()).await
 }
 
 async fn step(
@@ -129,7 +128,6 @@ async fn step(
     kafka: Option<&Kafka>,
     ctx: &Context,
     ScanAs { scan: mut query, decoders }: ScanAs,
-    name: &str,
 ) -> Result<ScanReport, Refusal> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
@@ -140,12 +138,6 @@ async fn step(
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| Filter::parse(&query.filter));
         let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;
-        // The console of an earlier release means the text, and would get the opposite of `not found`.
-        if filter.is_nested() && name != ScanNested::NAME {
-            let why =
-                "This leader takes \"not\" and parentheses for operators. Put the text in quotes.";
-            return Err(Refusal::Failed(why.to_owned()));
-        }
         let step = SearchStep {
             broker: Arc::clone(broker),
             kafka: kafka.cloned(),

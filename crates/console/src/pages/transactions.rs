@@ -109,7 +109,7 @@ pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, MissingReports) {
     (findings, open.missing)
 }
 
-/// The latest failures of one transactional id, or of all. A broker of an earlier release reports none.
+/// The latest failures of one transactional id, or of all.
 async fn failures(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Vec<Finding> {
     let query = Failures { id: id.map(str::to_owned) };
     let (reports, _) = query_others(cx, &query, silent).await;

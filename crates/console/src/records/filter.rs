@@ -30,16 +30,6 @@ use super::{
 #[derive(Debug)]
 pub struct Filter {
     condition: Condition,
-    syntax: Syntax,
-}
-
-/// How much of the grammar a filter uses. A broker of a release that has less of it would take the rest for text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Syntax {
-    And,
-    Or,
-    /// Parentheses or `not`.
-    Nested,
 }
 
 /// Why a text is no filter.
@@ -82,15 +72,6 @@ impl Filter {
     /// The first mistake in `text`.
     pub fn parse(text: &str) -> Result<Self, Mistake> {
         parser::parse(text)
-    }
-
-    /// Whether it has parentheses or `not`.
-    pub fn is_nested(&self) -> bool {
-        self.syntax == Syntax::Nested
-    }
-
-    pub(crate) fn syntax(&self) -> Syntax {
-        self.syntax
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -38,8 +38,7 @@ pub struct Event {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
-    /// This also covers a client's failed lookup of a topic or a leader. `partition` is -1 if the whole topic is meant. `topic` is empty
-    /// if a broker of an earlier release reports a fenced producer.
+    /// This also covers a client's failed lookup of a topic or a leader. `partition` is -1 if the whole topic is meant.
     RefusedBatch {
         client: Client,
         topic: String,
@@ -161,11 +160,6 @@ impl Events {
 }
 
 impl Kind {
-    /// Whether the transaction coordinator has refused a producer's epoch. Such an event names no topic.
-    pub fn is_of_fenced_producer(&self) -> bool {
-        matches!(self, Self::RefusedBatch { topic, reason, .. } if topic.is_empty() && !reason.is_unavailable())
-    }
-
     pub fn client(&self) -> Option<&Client> {
         match self {
             Self::RefusedBatch { client, .. }

@@ -56,14 +56,11 @@ pub struct Summary {
     pub rates: Option<Rates>,
     /// How many partitions have a lag.
     pub lagging_count: usize,
-    /// Some of those partitions, in the groups that are furthest behind. An earlier release appends partitions without a commit, with
-    /// the offset -1.
+    /// Some of those partitions, in the groups that are furthest behind.
     pub lagging: Vec<Position>,
     /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
-    #[serde(default)]
     pub standing_ms: Vec<i64>,
     /// This has the same meaning as in [`Detail`].
-    #[serde(default)]
     pub usual_standing_ms: i64,
 }
 
@@ -212,17 +209,7 @@ impl Rebalance {
 /// So many starts at one offset may be a crash loop.
 pub const RESTARTS_MIN: usize = 3;
 
-/// The offsets at which a group's consumers have started again and again, for the consoles of earlier releases.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Restarts {
-    pub id: String,
-}
-
-impl Query for Restarts {
-    const NAME: &'static str = "restarts";
-    type Report = Vec<Restart>;
-}
-
+/// An offset at which a group's consumers have started again and again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Restart {
     /// The offset is -1 if none was committed.

@@ -46,7 +46,8 @@ pub struct ScanAs {
     pub decoders: Decoders,
 }
 
-/// A [`ScanAs`] whose filter has parentheses or `not`. A leader that would take them for text does not know this query.
+/// The query of every search. A leader of 0.5.0 takes parentheses and `not` only under its name. Consoles of 0.5.0 also send a bare
+/// [`Scan`] or [`ScanAs`], so those stay queries too.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ScanNested(pub ScanAs);
 

@@ -88,7 +88,7 @@ impl Survey {
             pushed(cx, only.as_ref())
         );
         missing.extend(connections.missing);
-        // A broker of an earlier release lacks the last two queries, and is not reported as silent for that.
+        // A broker that fails only the last two queries is incomplete, but is not reported as silent.
         let silent = (missing.iter().chain(&refusals.missing)).chain(&pushed.missing);
         let mut incomplete: BTreeSet<i32> = silent.map(|(node, _)| *node).collect();
 

@@ -18,7 +18,6 @@ const NAMED_MAX: usize = 3;
 pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
     use Level::{Critical, Good, Info, Warning};
     match kind {
-        _ if kind.is_of_fenced_producer() => (Warning, "Producer fenced"),
         Kind::RefusedBatch { reason, .. } => match reason {
             _ if reason.is_unavailable() => (Warning, "Topic unavailable"),
             Reason::TooLarge { .. } => (Warning, "Batch too large"),
@@ -42,9 +41,6 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
 
 pub(in crate::pages) fn sentence(kind: &Kind) -> Html {
     match kind {
-        Kind::RefusedBatch { client, reason, .. } if kind.is_of_fenced_producer() => html! {
-            (subject(client)) " could not go on with its transaction: " (refusal("", reason)) "."
-        },
         Kind::RefusedBatch { client, topic, partition, reason } => html! {
             (subject(client)) @if reason.is_unavailable() { " could not use " } @else { " could not write to " }
             @if *partition < 0 { "the topic " strong { (topic) } } @else { (link::partition(topic, *partition)) }

@@ -36,7 +36,7 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
     }
     let lines = std::mem::take(&mut detail.lines);
     let query = Examine { ids: vec![id.to_owned()] };
-    // A coordinator of an earlier release has only the details.
+    // The page shows the details alone if the coordinator fails this query.
     let evidence = cx.query(coordinator, &query).await.unwrap_or_default().pop();
     let evidence =
         evidence.unwrap_or_else(|| Evidence { id: id.to_owned(), detail, ..Evidence::default() });

@@ -132,8 +132,7 @@ impl Listing {
         for row in &mut self.rows {
             let own;
             (own, logs) = logs.split_at(row.group.lagging.len());
-            let committed = row.group.lagging.iter().take_while(|it| 0 <= it.offset);
-            row.age = row.age_by(&own[..committed.count()], now);
+            row.age = row.age_by(own, now);
         }
         self
     }
@@ -170,7 +169,7 @@ impl Listing {
             .map(|(node, ids)| async move { cx.query(node, &Examine { ids }).await });
         let reports = join_all(queries.collect::<Vec<_>>());
         let (reports, refusals) = join(reports, GroupRefusals::gather(cx, None)).await;
-        // The groups of a coordinator that does not report, such as one of an earlier release, stay without verdicts.
+        // The groups of a coordinator that does not report stay without verdicts.
         let mut evidence: Vec<Evidence> = reports.into_iter().flatten().flatten().collect();
         evidence.sort_by_key(|it| {
             Reverse((it.id.to_lowercase().contains(&wanted), !it.detail.members.is_empty()))

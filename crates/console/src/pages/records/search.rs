@@ -14,7 +14,7 @@ use security::acl::Operation;
 use super::progress::{Place, Progress};
 use crate::{
     context::{Cx, Params},
-    records::filter::{Filter, Mistake, Syntax},
+    records::filter::{Filter, Mistake},
     reports::{
         Query, Refusal,
         records::{
@@ -49,7 +49,6 @@ pub(super) struct Search {
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
-    syntax: Syntax,
     pub(super) start: Start,
     pub(super) progress: Progress,
     /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
@@ -98,7 +97,6 @@ impl Search {
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
-            syntax: filter.syntax(),
             start: Start::parse(&cx.params)?,
             likely_partitions: filter.likely_partitions(partition_count),
             ..Self::new(cx, topic, detail)
@@ -259,7 +257,6 @@ impl Search {
             topic: topic.to_owned(),
             filter: String::new(),
             is_filtered: false,
-            syntax: Syntax::And,
             start: Start::Oldest,
             progress: Progress::default(),
             failed: BTreeMap::new(),
@@ -327,7 +324,6 @@ impl Search {
         led
     }
 
-    /// An earlier release knows no decoders, so they are sent only if the user has chosen one.
     async fn scan(
         &mut self,
         queries: Vec<(i32, Vec<i32>, Scan)>,
@@ -340,16 +336,10 @@ impl Search {
                 .unwrap_or_default()
         };
         let decoders = Decoders { key: chosen("key_as"), value: chosen("value_as") };
-        // An older leader would take newer syntax for text and find nothing. It refuses the newer query.
-        match self.syntax {
-            Syntax::And if decoders == Decoders::default() => self.query(queries).await,
-            Syntax::And | Syntax::Or => {
-                self.query(wrapped(queries, |scan| ScanAs { scan, decoders })).await
-            }
-            Syntax::Nested => {
-                self.query(wrapped(queries, |scan| ScanNested(ScanAs { scan, decoders }))).await
-            }
-        }
+        let queries = queries.into_iter().map(|(leader, partitions, scan)| {
+            (leader, partitions, ScanNested(ScanAs { scan, decoders }))
+        });
+        self.query(queries.collect()).await
     }
 
     /// Sends each query to its leader, all at once. The partitions of a silent leader fail.
@@ -374,14 +364,6 @@ impl Search {
         }
         Ok(reports)
     }
-}
-
-fn wrapped<Q>(
-    queries: Vec<(i32, Vec<i32>, Scan)>,
-    wrap: impl Fn(Scan) -> Q,
-) -> Vec<(i32, Vec<i32>, Q)> {
-    let queries = queries.into_iter();
-    queries.map(|(leader, partitions, scan)| (leader, partitions, wrap(scan))).collect()
 }
 
 impl Start {

@@ -11,7 +11,7 @@ use std::{
 use memchr::memmem::Finder;
 use registry::{framing::Part, json::Quoted};
 
-use super::{Condition, Filter, Mistake, Syntax, Term};
+use super::{Condition, Filter, Mistake, Term};
 use crate::records::{
     decoding::cut,
     field::{EQUAL, Literal, Step, Test, UNEQUAL},
@@ -44,7 +44,6 @@ struct Parser<'a> {
     /// Invariant: on a boundary of characters.
     at: usize,
     term_count: usize,
-    syntax: Syntax,
 }
 
 pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
@@ -54,7 +53,7 @@ pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let mut parser = Parser { text, at: 0, term_count: 0, syntax: Syntax::And };
+    let mut parser = Parser { text, at: 0, term_count: 0 };
     let condition = match parser.skip_spaces() {
         "" => Condition::All(Vec::new()),
         _ => parser.alternatives(0)?,
@@ -64,8 +63,7 @@ pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
             parser.mistake("This ) has no opening one. To find it, put the text in quotes.")
         );
     }
-    let syntax = parser.syntax;
-    Ok(Filter { condition, syntax })
+    Ok(Filter { condition })
 }
 
 impl<'a> Parser<'a> {
@@ -79,7 +77,6 @@ impl<'a> Parser<'a> {
                 any.push(Condition::All(all));
                 return Ok(Condition::Any(any));
             } else if self.take_word("or") {
-                self.syntax = self.syntax.max(Syntax::Or);
                 any.push(Condition::All(std::mem::take(&mut all)));
             } else if !self.take_word("and") {
                 return Err(self.mistake(
@@ -101,11 +98,9 @@ impl<'a> Parser<'a> {
         }
         let before = *self;
         if self.take_word("not") {
-            self.syntax = Syntax::Nested;
             return Ok(Condition::Not(self.condition(depth + 1)?.into()));
         }
         if self.take("(") {
-            self.syntax = Syntax::Nested;
             let group = self.alternatives(depth + 1)?;
             return self
                 .take(")")

@@ -152,18 +152,6 @@ fn a_regex_that_was_given_up_is_not_negated() {
 }
 
 #[test]
-fn a_filter_knows_how_much_of_the_grammar_it_uses() {
-    for (text, syntax) in [
-        ("f(x) and \"not (a or b)\"", Syntax::And),
-        ("a or b", Syntax::Or),
-        ("(a) or b", Syntax::Nested),
-        ("not a", Syntax::Nested),
-    ] {
-        assert_eq!(Filter::parse(text).unwrap().syntax(), syntax, "{text}");
-    }
-}
-
-#[test]
 fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
     let avro = encoded(1, &[], r#"{"note":null,"order":{"Order":{"id":{"long":4711}}}}"#);
     let matching = ["4711", "value.order.id = 4711", "value.note = null"];
