@@ -1,18 +1,20 @@
-//! What released versions wrote opens whole, and what they offered is offered still.
+//! What any release wrote opens whole, and what 0.5.0 offered is offered still.
 //!
 //! `tests/released/COMMIT/` has a data directory that was closed in good order, and one whose broker was killed.
 //! `tests/released/fill.py` filled them, through librdkafka: what it wrote is what is expected here. From 54c7dc0 on they also hold
-//! what [`check_accounts_and_settings`] expects, and there are the directories of a cluster. Lists beside them name the APIs,
-//! configuration keys, flags and metrics of that version.
+//! what [`check_accounts_and_settings`] expects, and there are the directories of a cluster. The folder of 0.5.0 also has its
+//! [`manual`], and lists of its APIs, configuration keys, flags and metrics.
 
 mod common;
+#[path = "released/manual.rs"]
+mod manual;
 #[path = "released/upgrade.rs"]
 mod upgrade;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Output},
 };
 
 use common::{
@@ -43,7 +45,9 @@ const THIRD: &str = "2116a43";
 const FOURTH: &str = "2d15cd5";
 const FIFTH: &str = "c8c10e0";
 const SIXTH: &str = "7b002c2";
-const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+/// This is 0.5.0.
+const SEVENTH: &str = "32e4e72";
+const RELEASES: [&str; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
@@ -83,7 +87,7 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
-    [SECOND, THIRD, FOURTH, FIFTH, SIXTH].into_iter().for_each(check_cluster);
+    [SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH].into_iter().for_each(check_cluster);
 }
 
 fn check_cluster(release: &str) {
@@ -107,7 +111,7 @@ fn check_cluster(release: &str) {
 #[test]
 #[cfg(feature = "tiered")]
 fn remote_segments_and_schemas_open_whole() {
-    [THIRD, FOURTH, FIFTH, SIXTH].into_iter().for_each(check_services);
+    [THIRD, FOURTH, FIFTH, SIXTH, SEVENTH].into_iter().for_each(check_services);
 }
 
 #[cfg(feature = "tiered")]
@@ -143,7 +147,7 @@ fn check_services(release: &str) {
 /// Most records of `synced` are only in the journal. `deleted` was deleted shortly before the power cut.
 #[test]
 fn the_journal_and_a_deleted_topic_open_whole_after_a_power_cut() {
-    [FOURTH, FIFTH, SIXTH].into_iter().for_each(check_power_cut);
+    [FOURTH, FIFTH, SIXTH, SEVENTH].into_iter().for_each(check_power_cut);
 }
 
 fn check_power_cut(release: &str) {
@@ -214,21 +218,19 @@ fn released(release: &str, name: &str) -> PathBuf {
     all.join(release).join(name)
 }
 
-/// The lines of this list, of all releases.
+/// The lines of this list of 0.5.0.
 fn lines(list: &str) -> BTreeSet<String> {
-    let read = |release| std::fs::read_to_string(released(release, list)).expect("a list");
-    let texts = RELEASES.map(read);
-    let lines = texts.iter().flat_map(|text| text.lines());
-    lines.map(str::to_owned).collect()
+    let text = std::fs::read_to_string(released(SEVENTH, list)).expect("a list");
+    text.lines().map(str::to_owned).collect()
 }
 
 fn sordini(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_sordini"))
-        .args(arguments)
-        .env_clear()
-        .output()
-        .expect("the program runs");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output(arguments).stdout).expect("text")
+}
+
+fn output(arguments: &[&str]) -> Output {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_sordini"));
+    program.args(arguments).env_clear().output().expect("the program runs")
 }
 
 fn unpack(release: &str, archive: &str, to: &Path, arguments: &[&str]) {

@@ -1,12 +1,10 @@
-//! A running cluster takes this version node by node under load, and goes back in the same way.
+//! A running cluster of 0.5.0 takes this version node by node under load, and goes back in the same way.
 //!
-//! `make upgrade` builds the last release and names its binary in `SORDINI_RELEASED`.
+//! `make upgrade` builds 0.5.0 and names its binary in `SORDINI_RELEASED`.
 
 use std::{
     env, mem,
-    path::Path,
     path::PathBuf,
-    process::Command,
     sync::{
         atomic::{AtomicUsize, Ordering::Relaxed},
         mpsc::{self, TryRecvError},
@@ -48,7 +46,7 @@ fn replace_and_go_back(released: PathBuf) {
     let min_isr = ("min.insync.replicas", "2");
     let mut client = cluster.client(1);
     client.create_topic_replicated("plain", &[1, 2, 3], &[min_isr]);
-    // Its records pass through the log directory's journal, which not every release reads.
+    // Its records pass through the log directory's journal.
     let synced = [min_isr, ("flush.messages", "1")];
     client.create_topic_replicated("transactional", &[2, 3, 1], &synced);
     let bootstrap = cluster.bootstrap();
@@ -71,18 +69,16 @@ fn replace_and_go_back(released: PathBuf) {
             }
         });
         restart_all(&mut cluster, "upgraded", rounds);
-        if can_go_back_to(&released) {
-            // The release finds the files that are kept for an undelete.
-            let name = "upgraded-1";
-            let request = DeleteTopicsRequest::default()
-                .with_topic_names(vec![TopicName(name.into())])
-                .with_timeout_ms(30_000);
-            let deleted = cluster.client(1).call(5, &request);
-            assert_eq!(deleted.responses[0].error_code, 0, "{deleted:?}");
-            cluster.program = released;
-            restart_all(&mut cluster, "back", rounds);
-            cluster.create(name, 1);
-        }
+        // The release finds the files that are kept for an undelete.
+        let name = "upgraded-1";
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![TopicName(name.into())])
+            .with_timeout_ms(30_000);
+        let deleted = cluster.client(1).call(5, &request);
+        assert_eq!(deleted.responses[0].error_code, 0, "{deleted:?}");
+        cluster.program = released;
+        restart_all(&mut cluster, "back", rounds);
+        cluster.create(name, 1);
     });
 
     let written: Vec<_> = (0..producer.next).map(|it| it.to_string()).collect();
@@ -111,11 +107,4 @@ fn restart_all(cluster: &mut Nodes, topic_prefix: &str, rounds: &AtomicUsize) {
         cluster.create(&format!("{topic_prefix}-{id}"), other);
         goes_on(cluster);
     }
-}
-
-/// The changelog promises the way back to 0.2.0 and later.
-fn can_go_back_to(program: &Path) -> bool {
-    let version = Command::new(program).arg("--version").output();
-    let version = version.expect("the program runs").stdout;
-    !version.starts_with(b"sordini 0.1.")
 }
