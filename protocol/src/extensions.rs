@@ -34,8 +34,7 @@ tags! {
     DISK_REPORT = 20_003 in BrokerHeartbeat;
     /// Empty in a heartbeat's response, if the controller wants a report of the load. An AssignReplicasToDirs request carries that.
     LOAD_REPORT = 20_004 in BrokerHeartbeat, AssignReplicasToDirs;
-    /// Only nodes of 0.3.0 use it. In the request: the fenced brokers after whose fencing the sender has synced its logs.
-    SYNCED_AFTER = 20_005 in BrokerHeartbeat;
+    // The tag 20_005 is retired, and is not given out again.
     /// In the request: the replica to elect. In each partition of the response: what it waits for.
     UNCLEAN_ELECTION = 20_006 in ElectLeaders;
     /// In a partition of the request: the leader epoch to exceed. Its ISR is empty, so any other controller refuses it.

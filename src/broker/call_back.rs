@@ -40,7 +40,6 @@ pub(super) struct Response {
     pub(super) offset: i64,
     pub(super) has_vote: bool,
     /// The node probes each of its neighbours. The sandbox waits for that.
-    #[serde(default)]
     is_witness: bool,
     /// The reason why the call back has failed, if it has.
     pub(super) error: Option<String>,

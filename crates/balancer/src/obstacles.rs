@@ -105,7 +105,7 @@ impl fmt::Display for Cause {
             Self::Unavailable(id, BrokerState::Unsupported) => {
                 return write!(
                     f,
-                    "broker {id} is needed as a target, but runs Apache Kafka or an older sordini"
+                    "broker {id} is needed as a target, but runs Apache Kafka"
                 );
             }
             Self::Unavailable(id, BrokerState::Unreported) => {

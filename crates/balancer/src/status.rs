@@ -72,7 +72,7 @@ pub enum BrokerState {
     Active,
     /// All its log directories are cordoned.
     Cordoned,
-    /// It runs Apache Kafka or an older sordini, which report no load.
+    /// It runs Apache Kafka, which reports no load.
     Unsupported,
     /// Its report is late.
     Unreported,

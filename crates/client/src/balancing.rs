@@ -26,8 +26,7 @@ impl Client {
         refused(response.error_code, response.error_message.as_ref())?;
         let field = response.unknown_tagged_fields.get(&tag::BALANCER);
         field.and_then(|it| serde_json::from_slice(it).ok()).ok_or_else(|| {
-            let message =
-                "The active controller has no balancer: it is Apache Kafka, or an older sordini.";
+            let message = "The active controller has no balancer: it is Apache Kafka.";
             Refusal::new(ErrorCode::UnsupportedVersion, message).into()
         })
     }

@@ -1,7 +1,7 @@
 //! The call that has a broker judge the cluster's health by the rules of the console's overview.
 //!
 //! The call is a [`Scope`] in a tagged field of a DescribeCluster request, and the report is JSON in that field of the response. Apache
-//! Kafka and earlier releases ignore the field.
+//! Kafka ignores the field.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -102,7 +102,7 @@ impl Client {
                 Err(err) => failure = Some(err),
             }
         }
-        let why = "No broker reports the cluster's health: the brokers run Apache Kafka, or sordini 0.4.0 or older.";
+        let why = "No broker reports the cluster's health: the brokers run Apache Kafka.";
         failure.map_or_else(|| Ok(Report::unknown(why)), Err)
     }
 }

@@ -73,7 +73,7 @@ impl Progress {
 }
 
 impl Client {
-    /// `None` if the broker has no scrub: it runs Apache Kafka, or an earlier release.
+    /// `None` if the broker has no scrub: it runs Apache Kafka.
     pub async fn scrub(&mut self, broker: i32, call: &Call) -> Result<Option<Progress>, Error> {
         match Progress::of(&self.at(broker, 2, &call.request()).await?).transpose() {
             Ok(progress) => Ok(progress),

@@ -19,12 +19,7 @@ pub enum Call {
     /// Returns [`DeletedTopic`]s.
     List,
     /// Returns [`UndeletedTopic`]. The id chooses among deleted topics of one name.
-    Undelete {
-        topic: String,
-        topic_id: Option<Uuid>,
-        #[serde(default)]
-        decisions: Decisions,
-    },
+    Undelete { topic: String, topic_id: Option<Uuid>, decisions: Decisions },
 }
 
 /// An operator's decisions after a refusal.
@@ -123,7 +118,7 @@ pub(crate) fn outcome_in<T: DeserializeOwned>(
         }),
         None => Err(Refusal::new(
             ErrorCode::UnsupportedVersion,
-            format!("{node} {inability}: it is Apache Kafka, or an older sordini."),
+            format!("{node} {inability}: it is Apache Kafka."),
         )),
     }
 }

@@ -3,7 +3,7 @@
 //! - A call ends as soon as the cluster no longer has its route. A frozen node therefore delays it until that node is fenced, and not
 //!   for the request's timeout.
 //! - No call waits for another. The frequent ones share one multiplexed connection to each broker. Any other call has a connection of
-//!   the [`pool`] to itself, and so has each call to Apache Kafka or to a release that does not multiplex.
+//!   the [`pool`] to itself, and so has each call to Apache Kafka.
 //! - Callers serve a request to this broker directly, and encode nothing.
 //!
 //! Fetchers, witnesses and Raft keep connections of their own, because they use each one continuously.

@@ -32,10 +32,9 @@ impl LeaderPurge {
             purges: PurgeState {
                 purged_end: field.try_get_i64().ok()?,
                 serial: field.try_get_u64().ok()?,
-                // Version 0.4.0 sends none of the following fields.
-                end_epoch: field.try_get_i32().unwrap_or(i32::MAX),
-                cleaned_end: field.try_get_i64().unwrap_or(0),
-                latest_epoch: field.try_get_i32().unwrap_or(0),
+                end_epoch: field.try_get_i32().ok()?,
+                cleaned_end: field.try_get_i64().ok()?,
+                latest_epoch: field.try_get_i32().ok()?,
             },
         })
     }

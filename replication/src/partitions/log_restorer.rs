@@ -304,7 +304,6 @@ fn check_copy(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static
         })
     });
     copy.open_transactions = open.collect();
-    copy.open_transaction = copy.open_transactions.iter().map(|it| it.first_offset).min();
     copy.flushed_offset = copy.end_offset;
     Ok(has_lost_records.then_some("has lost records since the deletion"))
 }

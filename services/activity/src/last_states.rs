@@ -75,7 +75,7 @@ async fn share(sources: Sources<'_>, failure: Option<String>) {
     };
     let request =
         ConsoleRequest { query: Some(KEEP.into()), body: body.into(), ..ConsoleRequest::default() };
-    // Apache Kafka and older releases keep no state.
+    // Apache Kafka keeps no state.
     let candidates = Mutex::new(keepers.into_iter());
     let next = || lock(&candidates).next();
     let find_keeper = || async {

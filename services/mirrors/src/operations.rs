@@ -128,7 +128,7 @@ impl Operations<'_> {
         Ok(MirrorDescription { recovery_point_ms, ..self.wait_for_seals(mirror, &pattern).await })
     }
 
-    /// The controller cannot see the seals, and a release without mirrors must not meet a log that lacks its seal.
+    /// The controller cannot see the seals, and Apache Kafka, which has no mirrors, must not meet a log that lacks its seal.
     pub async fn delete(&self, name: String) -> Result<(), Refusal> {
         find(&*self.current_image().await?, &name)?;
         let partitions = self.describe(&name).await?.partitions;

@@ -38,10 +38,9 @@ const DECIDE_TIMEOUT: Duration = Duration::from_secs(20);
 enum Call {
     /// To a broker. Returns [`Report`]s.
     Report(Query),
-    /// To the active controller.
+    /// To the active controller. Brokers of 0.5.0 use the alias for some plans.
+    #[serde(alias = "decide_with_marks")]
     Decide(Plan),
-    /// The same, for a plan of which an earlier release would ignore a part.
-    DecideWithMarks(Plan),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -104,12 +103,7 @@ pub(super) async fn hold(
 /// Sends the plan to the active controller, and again if another one becomes active.
 pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
-    let call = if plan.endings.is_empty() && plan.partial.is_empty() {
-        Call::Decide(plan.clone())
-    } else {
-        Call::DecideWithMarks(plan.clone())
-    };
-    let call = request(tag::UNDELETE_BETWEEN_NODES, &call);
+    let call = request(tag::UNDELETE_BETWEEN_NODES, &Call::Decide(plan.clone()));
     let attempts = async {
         while let Ok(location) = host.link().locate(deadline).await {
             let decided = match location {
@@ -136,9 +130,7 @@ pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
 pub(super) async fn serve(host: &Arc<Host>, role: Role, call: &[u8]) -> CreateTopicsResponse {
     match (serde_json::from_slice(call), role) {
         (Ok(Call::Report(query)), Role::Broker) => response(report(host, query).await),
-        (Ok(Call::Decide(plan) | Call::DecideWithMarks(plan)), Role::Controller) => {
-            response(decide_here(host, plan).await)
-        }
+        (Ok(Call::Decide(plan)), Role::Controller) => response(decide_here(host, plan).await),
         // A newer release has sent it, or a broker that does not know it has forwarded it.
         _ => CreateTopicsResponse::default(),
     }

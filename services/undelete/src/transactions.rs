@@ -23,13 +23,6 @@ pub(super) async fn endings(
     decisions: &Decisions,
 ) -> Result<Vec<TransactionEnding>, Refusal> {
     let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
-    let is_of_older_release =
-        |it: &&Choice| it.copy.open_transaction.is_some() && it.copy.open_transactions.is_empty();
-    if let Some(Choice { index, .. }) = choices.iter().find(is_of_older_release) {
-        return Err(invalid(format!(
-            "Partition {index} has an open transaction, and its broker is an older sordini that cannot end it. Finish the upgrade."
-        )));
-    }
     let open: Vec<(&Choice, OpenTransaction)> = choices
         .iter()
         .flat_map(|choice| choice.copy.open_transactions.iter().map(move |it| (choice, *it)))

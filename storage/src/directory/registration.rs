@@ -3,10 +3,10 @@
 //! ```text
 //! 1                          the version of this file
 //! 4711                       the broker epoch
-//!                            a line that only earlier releases use
+//!                            a line that is ignored; stored files have it
 //! Zk3mB0pWQ8eX1vYd2nTf5g     a line for each topic whose records are synced before they count
 //! AAAAAAAAAAAAAAAAAAAAAA     the nil id
-//! q7LxT2cPRmuB9hKe4sWn1A     a line for each incarnation id; earlier releases take them for topics that do not exist
+//! q7LxT2cPRmuB9hKe4sWn1A     a line for each incarnation id
 //! ```
 //!
 //! A directory without a valid note makes no claim that its records have survived, which is always safe.

@@ -198,7 +198,7 @@ impl<'a> LogWriter<'a> {
         self.state.active.segment.note_written(start..end, settings);
         log.unflushed.add(&log.folder.volume, end - start);
         self.state.snapshots.note_append(end - start, batches.len());
-        // Apache Kafka and sordini 0.4.0 ignore a reset, so they must never have to replay one.
+        // Apache Kafka ignores a reset, so it must never have to replay one.
         if has_reset || self.state.snapshots.is_due() {
             // The producer state is loaded for the snapshot. Even a log without producers needs one, or the next load would scan the log.
             self.producers(now)?;

@@ -93,7 +93,7 @@ fn a_replica_that_begins_before_the_reset_does_not_inherit_the_seal() {
     assert!(log.is_sealed_since(STOP_EPOCH, NOW).unwrap());
 }
 
-/// Apache Kafka and sordini 0.4.0 ignore the batch, and begin with the newest snapshot.
+/// Apache Kafka ignores the batch, and begins with the newest snapshot.
 #[test]
 fn a_reset_is_followed_by_a_snapshot_without_producers() {
     let dir = tempfile::tempdir().unwrap();

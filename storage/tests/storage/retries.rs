@@ -81,7 +81,7 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
     assert_eq!(duplicate_sequences(&follower.log), [2, 3, 4, 5, 6]);
 }
 
-/// Apache Kafka and earlier releases do not send their producer state.
+/// Apache Kafka does not send its producer state.
 #[test]
 fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
     let leader = Node::with_seven_batches(0);

@@ -133,7 +133,7 @@ pub(super) fn is_in_isr_or_elr(partition: &PartitionInfo, id: i32) -> bool {
     partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
 }
 
-/// The replicas with [`Loss::Unverified`]. A controller of 0.3.0 may have listed the leader too.
+/// The replicas with [`Loss::Unverified`]. Metadata that 0.3.0 has stored may list the leader too.
 fn unverified(partition: &PartitionInfo) -> impl Iterator<Item = i32> {
     let listed = partition.last_known_eligible_leader_replicas.iter().copied();
     listed.filter(|id| *id != partition.leader && is_in_isr_or_elr(partition, *id))
@@ -197,7 +197,7 @@ impl Intact {
     }
 
     /// The value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, the topics' ids, the nil id,
-    /// and the incarnation ids. Earlier releases take those for topics that do not exist.
+    /// and the incarnation ids.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.broker_epoch);

@@ -97,7 +97,7 @@ struct Cluster {
     image: ClusterImage,
     rng: Rng,
     incarnations: u128,
-    /// `None` while the brokers run a release that does not report its logs.
+    /// `None` while the brokers run Apache Kafka, which does not report its logs.
     reports: Option<Reports>,
     disks: disks::Reports,
     unclean_elections: u64,

@@ -55,7 +55,7 @@ fn committed_offset(response: &CreateTopicsResponse) -> Result<i64, Refusal> {
     }
     let field = response.unknown_tagged_fields.get(&tag::MIRROR_CHANGE);
     field.and_then(|it| Some(i64::from_be_bytes(*it.first_chunk()?))).ok_or_else(|| {
-        let why = "The active controller has no mirrors: it is Apache Kafka, or an older sordini.";
+        let why = "The active controller has no mirrors: it is Apache Kafka.";
         Refusal::new(Reason::UnsupportedVersion, why)
     })
 }

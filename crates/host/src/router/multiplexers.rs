@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 
 use crate::process::lock;
 
-/// After a broker has declined to multiplex, it is not tried again for this long. It may have been upgraded by then.
+/// After a broker has declined to multiplex, it is not tried again for this long. It may have moved from Apache Kafka to sordini by then.
 const DECLINED_FOR: Duration = Duration::from_secs(60);
 
 pub(super) struct Multiplexers {

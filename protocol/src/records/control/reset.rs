@@ -8,7 +8,7 @@
 //! value   version i16 0 | cause i8: 0 seal, 1 gap
 //! ```
 //!
-//! The batch has no producer. Consumers skip it like any control batch, and Apache Kafka 4.4 and sordini 0.4.0 ignore it.
+//! The batch has no producer. Consumers skip it like any control batch, and Apache Kafka 4.4 ignores it.
 
 use crate::batch::{Batch, BatchBuilder};
 

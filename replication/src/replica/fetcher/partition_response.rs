@@ -185,7 +185,7 @@ impl Fetcher {
     }
 
     /// Requests one of sordini's own tagged fields of OffsetForLeaderEpoch. Returns `None` if the leader does not send it, which is the
-    /// case for Apache Kafka and for earlier releases.
+    /// case for Apache Kafka.
     async fn request_tagged_field(
         &self,
         peer: &mut Peer,

@@ -126,10 +126,8 @@ impl<'a> Comparison<'a> {
         if intact.iter().any(|id| self.missing.contains(id)) {
             return Err(self.wait_for_any(intact));
         }
-        // The syncs of a lost log count no more, and a controller of 0.3.0 lists only some of the members.
-        let awaits_all = members.first().is_none_or(|id| self.lost.contains(id))
-            || !self.has_complete_log()
-                && self.logs.iter().any(|(_, log)| log.start_offset.is_none());
+        // The syncs of a lost log count no more.
+        let awaits_all = members.first().is_none_or(|id| self.lost.contains(id));
         let awaited =
             self.replicas(|id| self.missing.contains(&id) && (awaits_all || members.contains(&id)));
         if !awaited.is_empty() {

@@ -10,7 +10,7 @@ const EPOCHS_MAX: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
     pub(super) offset: i64,
-    /// Brokers of 0.3.0 report neither this nor the high watermark.
+    /// This and the high watermark are `None` if the reported value is not between 0 and the end offset.
     pub start_offset: Option<i64>,
     pub high_watermark: Option<i64>,
     /// The last leader epochs that have records, with their first offsets.

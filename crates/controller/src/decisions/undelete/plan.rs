@@ -63,13 +63,9 @@ pub struct LogCopy {
     /// The leader epoch of its last record.
     pub last_epoch: Option<i32>,
     pub size_bytes: u64,
-    /// The first offset of its oldest open transaction. Known once the copy is held.
-    pub open_transaction: Option<i64>,
-    /// Known once the copy is held. Empty in a report from an earlier release.
-    #[serde(default)]
+    /// Known once the copy is held.
     pub open_transactions: Vec<OpenTransaction>,
     /// The part of a flawed copy that is still readable. Known once the copy is held.
-    #[serde(default)]
     pub remains: Option<Box<LogCopy>>,
 }
 
@@ -133,10 +129,8 @@ pub struct Plan {
     pub isrs: BTreeMap<i32, Vec<Holder>>,
     /// The copies may be gone after this time.
     pub deadline: i64,
-    #[serde(default)]
     pub endings: Vec<TransactionEnding>,
     /// The partitions with a [`Choice::loss`].
-    #[serde(default)]
     pub partial: BTreeSet<i32>,
 }
 
