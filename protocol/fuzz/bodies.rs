@@ -62,15 +62,11 @@ pub(crate) fn request(data: &[u8]) {
         assert_eq!(key, ApiKey::ApiVersions);
         return;
     }
-    let Some(key) = key.in_codec().filter(|key| version <= key.valid_versions().max) else {
-        // Read by a table of our own, of which there is nothing to compare with.
+    let (Some(key), RequestBody::Codec(decoded)) = (key.in_codec(), request.body) else {
+        // The codec lacks our own requests, so there is nothing to compare them with.
         return;
     };
     let mut body = BytesMut::new();
-    let RequestBody::Codec(decoded) = request.body else {
-        return;
-    };
-    let version = versions::in_codec(request.header.api_key, version);
     // Null where a later version may have it decodes, but does not encode.
     if decoded.encode(&mut body, version).is_ok() {
         let again = RequestKind::decode(key, &mut body.freeze(), version)

@@ -122,14 +122,14 @@ api_keys! {
 }
 
 impl ApiKey {
-    /// Returns the key as the `kafka-protocol` crate knows it, or `None` for an API that the crate lacks: see [`crate::streams`].
+    /// Returns the key as the `kafka-protocol` crate knows it, or `None` for an API of [`crate::between_brokers`].
     pub fn in_codec(self) -> Option<messages::ApiKey> {
         messages::ApiKey::try_from(self as i16).ok()
     }
 
     /// Returns the header version of a request in `version`.
     pub fn request_header_version(self, version: i16) -> i16 {
-        // All APIs that the codec lacks are flexible from their first version on.
+        // Our own APIs are flexible from their first version on.
         self.in_codec().map_or(2, |key| key.request_header_version(version))
     }
 
@@ -154,6 +154,6 @@ mod tests {
             count += 1;
         }
         assert!(80 < count);
-        assert_eq!(ApiKey::StreamsGroupHeartbeat.in_codec(), None);
+        assert_eq!(ApiKey::Console.in_codec(), None);
     }
 }

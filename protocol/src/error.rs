@@ -4,9 +4,6 @@ use std::borrow::Cow;
 
 pub use kafka_protocol::ResponseError as ErrorCode;
 
-/// An error code of Apache Kafka 4.4 that the `kafka-protocol` crate has no name for.
-pub const CONTROLLER_ID_NOT_REGISTERED: ErrorCode = ErrorCode::Unknown(136);
-
 /// The reason why bytes could not be decoded.
 ///
 /// A client that sends such bytes has lost its position in the stream, or does not speak Kafka's protocol. The broker can only close the

@@ -3,29 +3,16 @@
 use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::{
-    messages::{self as codec_messages, WriteShareGroupStateResponse, WriteTxnMarkersResponse},
-    protocol::{self as kafka, Encodable},
-};
+use kafka_protocol::protocol::{self as kafka, Encodable};
 
 use crate::{
-    api::{ApiKey, versions},
+    api::ApiKey,
     between_brokers::{
         ConsoleRequest, ConsoleResponse, SchemaRegistryRequest, SchemaRegistryResponse,
     },
     codec,
     error::DecodeError,
-    kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
-    messages::WriteTxnMarkersRequest,
     schema::EncodeError,
-    share::{
-        DescribeShareGroupOffsetsResponse, ReadShareGroupStateSummaryResponse,
-        WriteShareGroupStateRequest,
-    },
-    streams::{
-        StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
-        StreamsGroupHeartbeatResponse,
-    },
 };
 
 /// A request with its API key, its versions and its response.
@@ -34,7 +21,7 @@ pub trait Message {
 
     fn key() -> ApiKey;
 
-    /// The versions that the type has. A request of the codec can also be sent in those that [`versions::in_codec`] maps to them.
+    /// The versions that the type has.
     fn versions() -> RangeInclusive<i16>;
 
     /// Appends the body to `out`.
@@ -47,10 +34,6 @@ pub trait Message {
     /// If `body` is not a response in `version`.
     fn decode_response(body: Bytes, version: i16) -> Result<Self::Response, DecodeError>;
 }
-
-/// A request of the codec whose response has a newer version than the codec knows.
-#[derive(Debug)]
-pub struct Newest<R>(pub R);
 
 impl<R: kafka::Request> Message for R {
     type Response = <R as kafka::Request>::Response;
@@ -65,24 +48,17 @@ impl<R: kafka::Request> Message for R {
     }
 
     fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        let encoded = Encodable::encode(self, out, versions::in_codec(Self::key(), version));
+        let encoded = Encodable::encode(self, out, version);
         encoded.map_err(|err| EncodeError::new(err.to_string()))
     }
 
     fn decode_response(body: Bytes, version: i16) -> Result<Self::Response, DecodeError> {
-        codec::decode_response(body, versions::in_codec(Self::key(), version))
-    }
-}
-
-impl<R: kafka::Request> Newest<R> {
-    fn encode(&self, version: i16) -> Result<BytesMut, EncodeError> {
-        let mut body = BytesMut::new();
-        self.0.encode_body(&mut body, version).map(|()| body)
+        codec::decode(body, version)
     }
 }
 
 macro_rules! messages {
-    ($($key:ident, $versions:expr, $request:ty => $response:ty, $decode:expr;)*) => {$(
+    ($($key:ident: $request:ty => $response:ty;)*) => {$(
         impl Message for $request {
             type Response = $response;
 
@@ -91,7 +67,7 @@ macro_rules! messages {
             }
 
             fn versions() -> RangeInclusive<i16> {
-                $versions
+                <$response>::VERSIONS
             }
 
             fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
@@ -99,29 +75,13 @@ macro_rules! messages {
             }
 
             fn decode_response(body: Bytes, version: i16) -> Result<$response, DecodeError> {
-                $decode(body, version)
+                <$response>::decode(body, version)
             }
         }
     )*};
-    ($($key:ident: $request:ty => $response:ty;)*) => {
-        messages! { $($key, <$response>::VERSIONS, $request => $response, <$response>::decode;)* }
-    };
 }
 
 messages! {
     Console: ConsoleRequest => ConsoleResponse;
-    DescribeShareGroupOffsets: Newest<codec_messages::DescribeShareGroupOffsetsRequest> => DescribeShareGroupOffsetsResponse;
-    ReadShareGroupStateSummary: Newest<codec_messages::ReadShareGroupStateSummaryRequest> => ReadShareGroupStateSummaryResponse;
     SchemaRegistry: SchemaRegistryRequest => SchemaRegistryResponse;
-    StreamsGroupDescribe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
-    StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
-    UnregisterController: UnregisterControllerRequest => UnregisterControllerResponse;
-}
-
-// Only the requests of these are newer than the codec.
-messages! {
-    WriteShareGroupState, Self::VERSIONS, WriteShareGroupStateRequest => WriteShareGroupStateResponse,
-        codec_messages::WriteShareGroupStateRequest::decode_response;
-    WriteTxnMarkers, Self::VERSIONS, WriteTxnMarkersRequest => WriteTxnMarkersResponse,
-        codec_messages::WriteTxnMarkersRequest::decode_response;
 }

@@ -7,21 +7,16 @@
 //! responds with UNSUPPORTED_VERSION and the supported versions, and [`crate::response`] encodes that response in version 0.
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
+use kafka_protocol::{
+    messages::{ApiVersionsRequest, RequestKind},
+    protocol::StrBytes,
+};
 
 use crate::{
     api::{ApiKey, versions},
     between_brokers::{ConsoleRequest, SchemaRegistryRequest},
-    by_topic_id,
     error::DecodeError,
-    kraft::{AddRaftVoterRequest, UnregisterControllerRequest},
-    messages::{ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest},
     shape::{self, BodySummary},
-    share::{ShareAcknowledgeRequest, ShareFetchRequest, WriteShareGroupStateRequest},
-    streams::{
-        StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
-        StreamsGroupTopologyDescriptionUpdateRequest,
-    },
 };
 
 pub use crate::shape::ELEMENTS_MAX;
@@ -45,23 +40,11 @@ pub struct DecodedRequest {
 }
 
 /// The body of a request.
-///
-/// Most bodies are types of the `kafka-protocol` crate, in [`Self::Codec`]. A request has a variant of its own if that crate lacks its API
-/// or its newest version.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RequestBody {
-    ApiVersions(ApiVersionsRequest),
-    WriteTxnMarkers(WriteTxnMarkersRequest),
-    TxnOffsetCommit(TxnOffsetCommitRequest),
-    ShareFetch(ShareFetchRequest),
-    ShareAcknowledge(ShareAcknowledgeRequest),
-    WriteShareGroupState(WriteShareGroupStateRequest),
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest),
-    StreamsGroupDescribe(StreamsGroupDescribeRequest),
-    StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest),
-    UnregisterController(UnregisterControllerRequest),
     SchemaRegistry(SchemaRegistryRequest),
     Console(ConsoleRequest),
+    /// One of Kafka's requests, as a type of the `kafka-protocol` crate.
     Codec(RequestKind),
 }
 
@@ -161,7 +144,7 @@ impl CheckedRequest {
     pub fn decode(self) -> Result<DecodedRequest, DecodeError> {
         let CheckedRequest { header, body, summary } = self;
         let body = match body {
-            None => Ok(RequestBody::ApiVersions(ApiVersionsRequest::default())),
+            None => Ok(RequestBody::Codec(ApiVersionsRequest::default().into())),
             Some(body) if summary.nulls.is_empty() => decode_body(&header, body),
             Some(body) => decode_body(&header, shape::with_nulls(&body, &summary.nulls)),
         };
@@ -208,46 +191,15 @@ fn decode_body(header: &RequestHeader, mut frame: Bytes) -> Result<RequestBody, 
         frame = with_empty_metrics(frame);
     }
     match api_key {
-        ApiKey::ApiVersions => {
-            ApiVersionsRequest::decode(&mut frame, version).map(RequestBody::ApiVersions)
-        }
-        ApiKey::WriteTxnMarkers => {
-            WriteTxnMarkersRequest::decode(&mut frame, version).map(RequestBody::WriteTxnMarkers)
-        }
-        ApiKey::TxnOffsetCommit => {
-            TxnOffsetCommitRequest::decode(&mut frame, version).map(RequestBody::TxnOffsetCommit)
-        }
-        ApiKey::ShareFetch => {
-            ShareFetchRequest::decode(&mut frame, version).map(RequestBody::ShareFetch)
-        }
-        ApiKey::ShareAcknowledge => {
-            ShareAcknowledgeRequest::decode(&mut frame, version).map(RequestBody::ShareAcknowledge)
-        }
-        ApiKey::WriteShareGroupState => WriteShareGroupStateRequest::decode(&mut frame, version)
-            .map(RequestBody::WriteShareGroupState),
-        ApiKey::StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest::decode(&mut frame, version)
-            .map(RequestBody::StreamsGroupHeartbeat),
-        ApiKey::StreamsGroupDescribe => StreamsGroupDescribeRequest::decode(&mut frame, version)
-            .map(RequestBody::StreamsGroupDescribe),
-        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
-            StreamsGroupTopologyDescriptionUpdateRequest::decode(&mut frame, version)
-                .map(RequestBody::StreamsGroupTopologyDescriptionUpdate)
-        }
-        ApiKey::AddRaftVoter => AddRaftVoterRequest::decode(&mut frame, version)
-            .map(|request| RequestBody::Codec(RequestKind::AddRaftVoter(request.into()))),
-        ApiKey::UnregisterController => UnregisterControllerRequest::decode(&mut frame, version)
-            .map(RequestBody::UnregisterController),
         ApiKey::SchemaRegistry => {
             SchemaRegistryRequest::decode(&mut frame, version).map(RequestBody::SchemaRegistry)
         }
         ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(RequestBody::Console),
-        _ => by_topic_id::decode(api_key, version, &mut frame)
-            .unwrap_or_else(|| {
-                let key = api_key.in_codec().ok_or_else(|| DecodeError::new("it has no table"))?;
-                RequestKind::decode(key, &mut frame, versions::in_codec(api_key, version))
-                    .map_err(|err| DecodeError::new(err.to_string()))
-            })
-            .map(RequestBody::Codec),
+        _ => {
+            let key = api_key.in_codec().ok_or_else(|| DecodeError::new("it has no table"))?;
+            let body = RequestKind::decode(key, &mut frame, version);
+            body.map(RequestBody::Codec).map_err(|err| DecodeError::new(err.to_string()))
+        }
     }
 }
 
@@ -277,7 +229,6 @@ mod tests {
     };
 
     use super::*;
-    use crate::schema::{Field, Output};
 
     #[test]
     fn every_version_served_of_every_api_is_understood() {
@@ -323,7 +274,7 @@ mod tests {
         let request = parse(frame.freeze()).unwrap();
         assert_eq!(request.header.version, 99);
         assert_eq!(request.header.correlation_id, 7);
-        assert_eq!(request.body, RequestBody::ApiVersions(ApiVersionsRequest::default()));
+        assert_eq!(request.body, RequestBody::Codec(ApiVersionsRequest::default().into()));
     }
 
     #[test]
@@ -432,54 +383,6 @@ mod tests {
             message.encode(&mut out, version).unwrap();
             out.freeze()
         }
-        match (key, version) {
-            (ApiKey::ApiVersions, _) => {
-                let mut out = Output::default();
-                let form = ApiVersionsRequest::form(version);
-                ApiVersionsRequest::default().write(&mut out, form).unwrap();
-                return out.bytes.into();
-            }
-            (ApiKey::TxnOffsetCommit, _) => {
-                let mut out = Output::default();
-                let form = TxnOffsetCommitRequest::form(version);
-                TxnOffsetCommitRequest::default().write(&mut out, form).unwrap();
-                return out.bytes.into();
-            }
-            (ApiKey::OffsetCommit, 10) => {
-                return Bytes::from_static(b"\x01\xff\xff\xff\xff\x01\0\x01\0");
-            }
-            (ApiKey::ShareFetch, 2) => {
-                let request = ShareFetchRequest::default().encode(2);
-                return request.expect("a request").into();
-            }
-            (ApiKey::ShareAcknowledge, 2) => {
-                let request = ShareAcknowledgeRequest::default().encode(2);
-                return request.expect("a request").into();
-            }
-            (ApiKey::StreamsGroupHeartbeat, _) => {
-                let request = StreamsGroupHeartbeatRequest::default().encode(version);
-                return request.expect("a request").into();
-            }
-            (ApiKey::StreamsGroupDescribe, _) => {
-                let request = StreamsGroupDescribeRequest::default().encode(version);
-                return request.expect("a request").into();
-            }
-            (ApiKey::StreamsGroupTopologyDescriptionUpdate, _) => {
-                let request = StreamsGroupTopologyDescriptionUpdateRequest::default();
-                return request.encode(version).expect("a request").into();
-            }
-            (ApiKey::AddRaftVoter, _) => {
-                let request = AddRaftVoterRequest::default().encode(version);
-                return request.expect("a request").into();
-            }
-            (ApiKey::UnregisterController, _) => {
-                let request = UnregisterControllerRequest::default().encode(version);
-                return request.expect("a request").into();
-            }
-            (ApiKey::OffsetFetch, 10) => return Bytes::from_static(b"\x01\0\0"),
-            _ => (),
-        }
-        let version = versions::in_codec(key, version);
         macro_rules! encode {
             ($($key:ident $request:ident,)*) => {
                 match key {
@@ -573,6 +476,13 @@ mod tests {
             DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest,
             AlterShareGroupOffsets AlterShareGroupOffsetsRequest,
             DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest,
+            ApiVersions ApiVersionsRequest,
+            TxnOffsetCommit TxnOffsetCommitRequest,
+            StreamsGroupHeartbeat StreamsGroupHeartbeatRequest,
+            StreamsGroupDescribe StreamsGroupDescribeRequest,
+            StreamsGroupTopologyDescriptionUpdate StreamsGroupTopologyDescriptionUpdateRequest,
+            AddRaftVoter AddRaftVoterRequest,
+            UnregisterController UnregisterControllerRequest,
         }
     }
 }

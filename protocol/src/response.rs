@@ -1,9 +1,7 @@
 //! Encodes a response for the socket: its size, its header and its body.
 //!
-//! The special cases of response headers are handled only here:
-//! - An ApiVersions response has header version 0 in all its versions, because the client may not know yet which versions the broker
-//!   supports.
-//! - The response to an ApiVersions request of an unsupported version is written in version 0.
+//! The response to an ApiVersions request of an unsupported version is written in version 0, because the client does not know yet which
+//! versions the broker supports.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseKind;
@@ -12,7 +10,6 @@ use crate::{
     api::{ApiKey, versions},
     fetch::{FetchResponse, Records},
     frame,
-    messages::DeleteGroupsResponse,
     request::RequestHeader,
     schema::{EncodeError, Field, Form, Hole, Output},
 };
@@ -37,11 +34,6 @@ impl EncodedResponse {
 ///
 /// Fails if the body has a value that the version cannot carry, or is larger than 2 GiB.
 pub fn to_frame(header: &RequestHeader, body: &ResponseKind) -> Result<Bytes, EncodeError> {
-    if let (ResponseKind::DeleteGroups(body), 3) = (body, header.version) {
-        let mut out = start(header, 0);
-        DeleteGroupsResponse::from(body).write(&mut out, DeleteGroupsResponse::form(3))?;
-        return finish(out).map(|encoded| encoded.head);
-    }
     let mut bytes = BytesMut::with_capacity(frame::USUAL_SIZE);
     put_header(&mut bytes, header);
     body.encode(&mut bytes, body_version(header)).map_err(|err| {
@@ -93,7 +85,7 @@ fn start(header: &RequestHeader, extra: usize) -> Output {
 fn put_header(out: &mut impl BufMut, header: &RequestHeader) {
     out.put_u32(0);
     out.put_i32(header.correlation_id);
-    if header_version(header) >= 1 {
+    if header.api_key.response_header_version(header.version) >= 1 {
         out.put_u8(0); // no tagged fields
     }
 }
@@ -111,20 +103,9 @@ fn set_size(bytes: &mut [u8], holes: &[Hole]) -> Result<(), EncodeError> {
     Ok(())
 }
 
-fn header_version(header: &RequestHeader) -> i16 {
-    match header.api_key {
-        ApiKey::ApiVersions => 0,
-        key => key.response_header_version(header.version),
-    }
-}
-
-fn body_version(header: &RequestHeader) -> i16 {
-    let unserved =
-        versions::served(header.api_key).is_none_or(|range| !range.contains(header.version));
-    match header.api_key {
-        ApiKey::ApiVersions if unserved => 0,
-        key => versions::in_codec(key, header.version),
-    }
+fn body_version(&RequestHeader { api_key, version, .. }: &RequestHeader) -> i16 {
+    let is_served = || versions::served(api_key).is_some_and(|range| range.contains(version));
+    if api_key == ApiKey::ApiVersions && !is_served() { 0 } else { version }
 }
 
 #[cfg(test)]

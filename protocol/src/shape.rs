@@ -1,7 +1,7 @@
 //! Checks the structure of a request against its schema, before the codec (the `kafka-protocol` crate) decodes it.
 //!
-//! The codec reserves memory for as many elements as an array claims to have, before it looks at how many bytes are left. Twenty bytes
-//! could so allocate hundreds of gigabytes. This pass builds nothing, and checks each count against the remaining bytes, and their sum
+//! The codec checks only that an array claims no more elements than there are bytes left. An element can take one byte on the wire and
+//! hundreds in memory, so one large request could allocate many gigabytes. This pass builds nothing, and checks the sum of all counts
 //! against [`ELEMENTS_MAX`].
 //!
 //! Apache Kafka takes any negative size for null, but the codec accepts only -1. The pass records the positions of the other negative

@@ -19,7 +19,7 @@ use config::features;
 use host::request::{Context, NodeClient};
 use kafka_protocol::{
     messages::{
-        ApiVersionsResponse,
+        ApiVersionsRequest, ApiVersionsResponse,
         api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
     },
     protocol::StrBytes,
@@ -31,7 +31,6 @@ use protocol::{
     },
     error::ErrorCode,
     extensions::tag,
-    messages::ApiVersionsRequest,
     program,
 };
 

@@ -18,15 +18,13 @@ use std::{
 
 use host::request::Context;
 use kafka_protocol::messages::{
-    DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
-};
-use protocol::{
-    error::ErrorCode,
-    messages::{
-        DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult,
-        DescribeLogDirsTopic,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName,
+    describe_log_dirs_request::DescribableLogDirTopic,
+    describe_log_dirs_response::{
+        DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
     },
 };
+use protocol::error::ErrorCode;
 use replication::{
     partition::{Partition, PartitionName},
     partitions::Relocation,
@@ -42,10 +40,8 @@ pub(crate) fn handle(
     req: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     if let Err(forbidden) = ctx.access.cluster(Operation::DESCRIBE) {
-        return DescribeLogDirsResponse {
-            error_code: ErrorCode::from(forbidden).code(),
-            ..DescribeLogDirsResponse::default()
-        };
+        return DescribeLogDirsResponse::default()
+            .with_error_code(ErrorCode::from(forbidden).code());
     }
     let requested = req.topics.map(requested_partitions);
     let is_requested = |replica: &ReplicaInDirectory| match &requested {
@@ -63,15 +59,12 @@ pub(crate) fn handle(
     let mut replicas: Vec<ReplicaInDirectory> =
         current.chain(future).filter(is_requested).collect();
     replicas.sort_by(|a, b| (&a.name.topic, a.name.index).cmp(&(&b.name.topic, b.name.index)));
-    let results = partitions.directories().iter().map(|directory| DescribeLogDirsResult {
-        is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
-        ..describe(directory, &replicas)
+    let results = partitions.directories().iter().map(|directory| {
+        describe(directory, &replicas)
+            .with_is_cordoned(image.has_cordoned(broker.node_id(), directory.id()))
     });
     let unusable = partitions.unusable_directories().iter().map(|path| failed(path));
-    DescribeLogDirsResponse {
-        results: results.chain(unusable).collect(),
-        ..DescribeLogDirsResponse::default()
-    }
+    DescribeLogDirsResponse::default().with_results(results.chain(unusable).collect())
 }
 
 /// A replica in a directory: the one that serves, or one that is on its way there.
@@ -123,35 +116,31 @@ fn describe(directory: &Arc<Directory>, replicas: &[ReplicaInDirectory]) -> Desc
     let space = directory.estimated_space();
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
     for replica in replicas.iter().filter(|it| Arc::ptr_eq(&it.directory, directory)) {
-        let partition = DescribeLogDirsPartition {
-            partition_index: replica.name.index,
-            partition_size: saturated(replica.size),
-            offset_lag: replica.lag,
-            is_future_key: replica.is_future,
-        };
+        let partition = DescribeLogDirsPartition::default()
+            .with_partition_index(replica.name.index)
+            .with_partition_size(saturated(replica.size))
+            .with_offset_lag(replica.lag)
+            .with_is_future_key(replica.is_future);
         match topics.last_mut() {
-            Some(topic) if *topic.name == *replica.name.topic => topic.partitions.push(partition),
-            _ => topics.push(DescribeLogDirsTopic {
-                name: replica.name.topic.to_string(),
-                partitions: vec![partition],
-            }),
+            Some(topic) if **topic.name == *replica.name.topic => topic.partitions.push(partition),
+            _ => topics.push(
+                DescribeLogDirsTopic::default()
+                    .with_name(TopicName(replica.name.topic.to_string().into()))
+                    .with_partitions(vec![partition]),
+            ),
         }
     }
-    DescribeLogDirsResult {
-        topics,
-        total_bytes: space.map_or(-1, |it| saturated(it.total)),
-        usable_bytes: space.map_or(-1, |it| saturated(it.usable)),
-        log_dir: shown(directory.path()),
-        ..DescribeLogDirsResult::default()
-    }
+    DescribeLogDirsResult::default()
+        .with_topics(topics)
+        .with_total_bytes(space.map_or(-1, |it| saturated(it.total)))
+        .with_usable_bytes(space.map_or(-1, |it| saturated(it.usable)))
+        .with_log_dir(shown(directory.path()).into())
 }
 
 fn failed(path: &Path) -> DescribeLogDirsResult {
-    DescribeLogDirsResult {
-        error_code: ErrorCode::KafkaStorageError.code(),
-        log_dir: shown(path),
-        ..DescribeLogDirsResult::default()
-    }
+    DescribeLogDirsResult::default()
+        .with_error_code(ErrorCode::KafkaStorageError.code())
+        .with_log_dir(shown(path).into())
 }
 
 /// Clients name a directory by this path when they move a replica, wherever they are themselves.
@@ -164,4 +153,4 @@ fn saturated(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-impl_response!(DescribeLogDirsResponse, quota: throttled, errors: [error_code], own_schema);
+impl_response!(DescribeLogDirsResponse, quota: throttled, errors: [error_code]);

@@ -27,13 +27,15 @@ use coordinators::{
 };
 use host::request::Context;
 use kafka_protocol::messages::{
-    DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+    describe_share_group_offsets_response::{
+        DescribeShareGroupOffsetsResponseGroup as OffsetsOfGroup,
+        DescribeShareGroupOffsetsResponsePartition as OffsetOfPartition,
+        DescribeShareGroupOffsetsResponseTopic as OffsetsOfTopic,
+    },
 };
-use protocol::{
-    error::{ErrorCode, sentence},
-    share::{DescribeShareGroupOffsetsResponse, OffsetOfPartition, OffsetsOfGroup, OffsetsOfTopic},
-};
+use protocol::error::{ErrorCode, sentence};
 use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
@@ -62,14 +64,14 @@ pub(crate) async fn handle(
         if is_again {
             budget.take_bytes(size(described.as_deref().unwrap_or_default()));
         }
-        groups.push(OffsetsOfGroup {
-            error_code: described.as_ref().err().map_or(0, ErrorCode::code),
-            topics: described.unwrap_or_default(),
-            group_id: group.group_id.0,
-            error_message: None,
-        });
+        groups.push(
+            OffsetsOfGroup::default()
+                .with_error_code(described.as_ref().err().map_or(0, ErrorCode::code))
+                .with_topics(described.unwrap_or_default())
+                .with_group_id(group.group_id),
+        );
     }
-    DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
+    DescribeShareGroupOffsetsResponse::default().with_groups(groups)
 }
 
 /// The memory that the description of a group takes.
@@ -129,33 +131,37 @@ async fn describe(
             let key = Key::new(&group_id, topic_id, partition_index);
             let summary = summary(broker, key).await;
             let extent = extents.get(&place(partition_index));
-            partitions.push(OffsetOfPartition {
-                partition_index,
-                start_offset: summary.start_offset,
-                leader_epoch: summary.leader_epoch,
-                lag: extent.and_then(|it| lag(summary, it)).unwrap_or(-1),
-                ..OffsetOfPartition::default()
-            });
+            partitions.push(
+                OffsetOfPartition::default()
+                    .with_partition_index(partition_index)
+                    .with_start_offset(summary.start_offset)
+                    .with_leader_epoch(summary.leader_epoch)
+                    .with_lag(extent.and_then(|it| lag(summary, it)).unwrap_or(-1)),
+            );
         }
-        topics.push(OffsetsOfTopic { topic_name: name.into(), topic_id, partitions });
+        topics.push(
+            OffsetsOfTopic::default()
+                .with_topic_name(TopicName(name.into()))
+                .with_topic_id(topic_id)
+                .with_partitions(partitions),
+        );
     }
     Ok(topics)
 }
 
 /// The client may not know of the topic.
 fn forbidden(name: String, indexes: &BTreeSet<i32>, code: ErrorCode) -> OffsetsOfTopic {
-    let partitions = indexes.iter().map(|index| OffsetOfPartition {
-        partition_index: *index,
-        start_offset: -1,
-        error_code: code.code(),
-        error_message: sentence(code).map(Into::into),
-        ..OffsetOfPartition::default()
+    let partitions = indexes.iter().map(|index| {
+        OffsetOfPartition::default()
+            .with_partition_index(*index)
+            .with_start_offset(-1)
+            .with_error_code(code.code())
+            .with_error_message(sentence(code).map(Into::into))
     });
-    OffsetsOfTopic {
-        topic_name: name.into(),
-        topic_id: Uuid::nil(),
-        partitions: partitions.collect(),
-    }
+    OffsetsOfTopic::default()
+        .with_topic_name(TopicName(name.into()))
+        .with_topic_id(Uuid::nil())
+        .with_partitions(partitions.collect())
 }
 
 /// Reads the summary from the share coordinator. If that fails, the state is shown as unknown.
@@ -166,4 +172,4 @@ async fn summary(broker: &Arc<Broker>, key: Key) -> Summary {
     }
 }
 
-impl_response!(DescribeShareGroupOffsetsResponse, quota: throttled, errors: success, own_schema);
+impl_response!(DescribeShareGroupOffsetsResponse, quota: throttled, errors: success);

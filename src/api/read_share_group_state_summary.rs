@@ -6,11 +6,11 @@
 
 use coordinator::share::request::{Request, Response};
 use host::request::Context;
-use kafka_protocol::messages::ReadShareGroupStateSummaryRequest;
-use protocol::{
-    error::ErrorCode,
-    share::{ReadShareGroupStateSummaryResponse, SummaryOfPartition, SummaryOfTopic},
+use kafka_protocol::messages::{
+    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse,
+    read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult},
 };
+use protocol::error::ErrorCode;
 
 use super::common::share_state::ShareStates;
 use crate::broker::Broker;
@@ -27,28 +27,24 @@ pub(crate) async fn handle(
         for partition in topic.partitions {
             let key = states.key(topic.topic_id, partition.partition);
             let outcome = states.call(Request::Summarize(key)).await;
-            let result = SummaryOfPartition {
-                partition: partition.partition,
-                ..SummaryOfPartition::default()
-            };
+            let result = PartitionResult::default().with_partition(partition.partition);
             partitions.push(match outcome {
-                Ok(Response::Summary(summary)) => SummaryOfPartition {
-                    state_epoch: summary.state_epoch,
-                    leader_epoch: summary.leader_epoch,
-                    start_offset: summary.start_offset,
-                    delivery_complete_count: summary.delivery_complete_count,
-                    ..result
-                },
-                Ok(_) => SummaryOfPartition {
-                    error_code: ErrorCode::UnknownServerError.code(),
-                    ..result
-                },
-                Err(code) => SummaryOfPartition { error_code: code.code(), ..result },
+                Ok(Response::Summary(summary)) => result
+                    .with_state_epoch(summary.state_epoch)
+                    .with_leader_epoch(summary.leader_epoch)
+                    .with_start_offset(summary.start_offset)
+                    .with_delivery_complete_count(summary.delivery_complete_count),
+                Ok(_) => result.with_error_code(ErrorCode::UnknownServerError.code()),
+                Err(code) => result.with_error_code(code.code()),
             });
         }
-        results.push(SummaryOfTopic { topic_id: topic.topic_id, partitions });
+        results.push(
+            ReadStateSummaryResult::default()
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions),
+        );
     }
-    ReadShareGroupStateSummaryResponse { results }
+    ReadShareGroupStateSummaryResponse::default().with_results(results)
 }
 
-impl_response!(ReadShareGroupStateSummaryResponse, quota: exempt, errors: success, own_schema);
+impl_response!(ReadShareGroupStateSummaryResponse, quota: exempt, errors: success);

@@ -31,15 +31,16 @@ use host::request::{
     Context, Error,
     quotas::{QuotaUsage, Throttling, throttle_time},
 };
+use kafka_protocol::messages::{ShareFetchRequest, share_fetch_request::FetchTopic};
 use protocol::{
     error::ErrorCode,
     fetch::Records,
     request::RequestHeader,
     response::EncodedResponse,
     schema::EncodeError,
-    share::{
-        AcquiredRecords, FetchTopic, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-        ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
+    share_fetch::{
+        AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse,
+        ShareFetchableTopicResponse,
     },
 };
 use replication::{
@@ -83,7 +84,7 @@ pub(crate) async fn handle(
         refused.response.error_code = code.code();
         refused
     };
-    let group_id = req.group_id.as_deref();
+    let group_id = req.group_id.as_ref().map(|id| id.as_str());
     let member_id = req.member_id.as_deref();
     let member = match member(broker, ctx, group_id, member_id) {
         Ok(member) => member,
@@ -456,7 +457,7 @@ impl Response for AcquiredResponse {
     }
 }
 
-pub(super) fn endpoint(broker: &cluster::Broker, endpoint: &cluster::Endpoint) -> NodeEndpoint {
+fn endpoint(broker: &cluster::Broker, endpoint: &cluster::Endpoint) -> NodeEndpoint {
     NodeEndpoint {
         node_id: broker.id,
         host: endpoint.host.clone().into(),

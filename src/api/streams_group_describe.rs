@@ -7,10 +7,11 @@
 
 use coordinator::group::request::DescribeStreamsGroups;
 use host::request::Context;
-use protocol::{
-    error::ErrorCode,
-    streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
+use kafka_protocol::messages::{
+    GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    streams_group_describe_response::DescribedGroup,
 };
+use protocol::error::ErrorCode;
 
 use super::{
     common::{
@@ -32,7 +33,7 @@ pub(crate) async fn handle(
 ) -> StreamsGroupDescribeResponse {
     let is_served = is_served(broker);
     let check = |group_id: &str| check_group(ctx, is_served, group_id);
-    let once = merged(req.group_ids.iter().map(|id| &**id), |id| *id, |_, _| ());
+    let once = merged(req.group_ids.iter().map(|id| id.as_str()), |id| *id, |_, _| ());
     let (mut groups, by_partition) = sort(broker, &once, check, refused);
     for (partition, group_ids) in by_partition {
         let request = DescribeStreamsGroups;
@@ -40,10 +41,8 @@ pub(crate) async fn handle(
     }
     for group in groups.iter_mut().filter(|group| group.error_code == 0) {
         if !sees_topics(ctx, group) {
-            *group = DescribedGroup {
-                error_message: Some(FORBIDDEN_TOPICS.into()),
-                ..refused(&group.group_id, ErrorCode::TopicAuthorizationFailed)
-            };
+            *group = refused(&group.group_id, ErrorCode::TopicAuthorizationFailed)
+                .with_error_message(Some(FORBIDDEN_TOPICS.into()));
             continue;
         }
         if req.include_authorized_operations {
@@ -53,7 +52,7 @@ pub(crate) async fn handle(
             group.topology_description_status = NOT_STORED;
         }
     }
-    StreamsGroupDescribeResponse { throttle_time_ms: 0, groups }
+    StreamsGroupDescribeResponse::default().with_groups(groups)
 }
 
 /// Whether the client may describe all topics that the application uses.
@@ -69,14 +68,12 @@ fn sees_topics(ctx: &Context, group: &DescribedGroup) -> bool {
 }
 
 fn refused(group_id: &str, code: ErrorCode) -> DescribedGroup {
-    DescribedGroup {
-        group_id: group_id.to_owned().into(),
-        error_code: code.code(),
-        ..DescribedGroup::default()
-    }
+    DescribedGroup::default()
+        .with_group_id(GroupId(group_id.to_owned().into()))
+        .with_error_code(code.code())
 }
 
-impl_response!(StreamsGroupDescribeResponse, quota: throttled, errors: first_error_code, own_schema);
+impl_response!(StreamsGroupDescribeResponse, quota: throttled, errors: first_error_code);
 
 fn first_error_code(response: &StreamsGroupDescribeResponse, each: &mut dyn FnMut(i16)) {
     let failed = response.groups.iter().find(|group| group.error_code != 0);

@@ -9,14 +9,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use controller::{decisions::topics::NewTopic, error::Reason};
-use coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics};
-use host::request::{Context, audit};
-use protocol::{
-    error::ErrorCode,
-    records::group::StreamsGroupTopologyValue,
-    streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse},
-    topic_name,
+use coordinator::group::streams::{
+    Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics, topology_record,
 };
+use host::request::{Context, audit};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use protocol::{error::ErrorCode, records::group::StreamsGroupTopologyValue, topic_name};
 use security::acl::Operation;
 
 use super::common::leave_delivery;
@@ -36,7 +34,7 @@ pub(crate) async fn handle(
     if let Err(forbidden) = ctx.access.group(Operation::READ, &req.group_id) {
         return refused(forbidden.into(), None);
     }
-    if let Some(topology) = &req.topology {
+    if let Some(topology) = &req.topology.as_ref().map(topology_record) {
         if let Err(why) = check_names(topology) {
             return refused(ErrorCode::StreamsInvalidTopology, Some(why));
         }
@@ -82,12 +80,10 @@ pub(super) fn is_served(broker: &Broker) -> bool {
 }
 
 fn refused(code: ErrorCode, why: Option<String>) -> StreamsGroupHeartbeatResponse {
-    StreamsGroupHeartbeatResponse {
-        error_code: code.code(),
-        error_message: why.map(Into::into),
-        status: Some(Vec::new()),
-        ..StreamsGroupHeartbeatResponse::default()
-    }
+    StreamsGroupHeartbeatResponse::default()
+        .with_error_code(code.code())
+        .with_error_message(why.map(Into::into))
+        .with_status(Some(Vec::new()))
 }
 
 fn check_names(topology: &StreamsGroupTopologyValue) -> Result<(), String> {
@@ -141,4 +137,4 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
     failures
 }
 
-impl_response!(StreamsGroupHeartbeatResponse, quota: throttled, errors: [error_code], own_schema);
+impl_response!(StreamsGroupHeartbeatResponse, quota: throttled, errors: [error_code]);

@@ -4,15 +4,14 @@
 //! none. There are no plugins here. A client without READ on the group gets the same refusal, where Apache Kafka responds
 //! GROUP_AUTHORIZATION_FAILED.
 
-use protocol::{error::ErrorCode, streams::StreamsGroupTopologyDescriptionUpdateResponse};
+use kafka_protocol::messages::StreamsGroupTopologyDescriptionUpdateResponse;
+use protocol::error::ErrorCode;
 
 pub(crate) fn handle() -> StreamsGroupTopologyDescriptionUpdateResponse {
     let why = "The broker has no streams group topology description plugin configured.";
-    StreamsGroupTopologyDescriptionUpdateResponse {
-        error_code: ErrorCode::UnsupportedVersion.code(),
-        error_message: Some(why.into()),
-        ..StreamsGroupTopologyDescriptionUpdateResponse::default()
-    }
+    StreamsGroupTopologyDescriptionUpdateResponse::default()
+        .with_error_code(ErrorCode::UnsupportedVersion.code())
+        .with_error_message(Some(why.into()))
 }
 
-impl_response!(StreamsGroupTopologyDescriptionUpdateResponse, quota: exempt, errors: [error_code], own_schema);
+impl_response!(StreamsGroupTopologyDescriptionUpdateResponse, quota: exempt, errors: [error_code]);

@@ -18,11 +18,11 @@ use coordinators::{
     verification::{Client, Verification},
 };
 use host::request::{Context, Error};
-use protocol::{
-    error::ErrorCode,
-    messages::{TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse},
-    topic_name,
+use kafka_protocol::messages::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    txn_offset_commit_request::TxnOffsetCommitRequestTopic,
 };
+use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 use storage::producers::VerificationGuard;
 
@@ -54,10 +54,8 @@ pub(crate) async fn handle(
     let allowed = may_write.and_then(|()| ctx.access.group(Operation::READ, &req.group_id));
     if let Err(forbidden) = allowed {
         let named = requested.iter().map(RequestedTopic::new).collect();
-        return TxnOffsetCommitResponse {
-            topics: refuse::<TxnOffsetCommitRequestTopic>(named, forbidden.into()),
-            ..TxnOffsetCommitResponse::default()
-        };
+        return TxnOffsetCommitResponse::default()
+            .with_topics(refuse::<TxnOffsetCommitRequestTopic>(named, forbidden.into()));
     }
     let (known, refused) = split_refused(&broker.image(), ctx, by, requested);
     let mut committed = Vec::new();
@@ -69,10 +67,8 @@ pub(crate) async fn handle(
             Err(code) => refuse::<TxnOffsetCommitRequestTopic>(named, code),
         };
     }
-    TxnOffsetCommitResponse {
-        topics: merge_responses::<TxnOffsetCommitRequestTopic>(refused, committed),
-        ..TxnOffsetCommitResponse::default()
-    }
+    TxnOffsetCommitResponse::default()
+        .with_topics(merge_responses::<TxnOffsetCommitRequestTopic>(refused, committed))
 }
 
 async fn commit(
@@ -104,7 +100,7 @@ async fn verified(
     index: i32,
     req: &TxnOffsetCommitRequest,
 ) -> Result<VerificationGuard, ErrorCode> {
-    let producer = Producer::new(req.producer_id, req.producer_epoch);
+    let producer = Producer::new(req.producer_id.0, req.producer_epoch);
     let partition = broker.partition(topic_name::OFFSETS, index);
     let partition = partition.map_err(|_| ErrorCode::NotCoordinator)?;
     let look = || {
@@ -121,7 +117,7 @@ async fn verified(
     }
     let verification = Verification {
         client,
-        transactional_id: Arc::from(&*req.transactional_id),
+        transactional_id: Arc::from(req.transactional_id.as_str()),
         producer,
         partitions: BTreeMap::from([(Arc::from(topic_name::OFFSETS), BTreeSet::from([index]))]),
     };
@@ -142,7 +138,7 @@ fn unverified(code: ErrorCode) -> ErrorCode {
     }
 }
 
-impl_response!(TxnOffsetCommitResponse, quota: throttled, errors: [topics.partitions.error_code], own_schema);
+impl_response!(TxnOffsetCommitResponse, quota: throttled, errors: [topics.partitions.error_code]);
 
 #[cfg(test)]
 mod tests {

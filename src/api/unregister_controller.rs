@@ -3,7 +3,7 @@
 //! The request does not change the voters. RemoveRaftVoter does that.
 
 use host::request::{Context, Error};
-use protocol::kraft::{UnregisterControllerRequest, UnregisterControllerResponse};
+use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use security::acl::Operation;
 
 use crate::broker::Broker;
@@ -14,11 +14,9 @@ pub(crate) async fn handle(
     req: UnregisterControllerRequest,
 ) -> UnregisterControllerResponse {
     let err = unregister(broker, ctx, req.controller_id).await.err();
-    UnregisterControllerResponse {
-        throttle_time_ms: 0,
-        error_code: err.as_ref().map_or(0, |err| err.code().code()),
-        error_message: err.and_then(|err| err.message_or_default()).map(Into::into),
-    }
+    UnregisterControllerResponse::default()
+        .with_error_code(err.as_ref().map_or(0, |err| err.code().code()))
+        .with_error_message(err.and_then(|err| err.message_or_default()).map(Into::into))
 }
 
 async fn unregister(broker: &Broker, ctx: &Context, id: i32) -> Result<(), Error> {
@@ -26,4 +24,4 @@ async fn unregister(broker: &Broker, ctx: &Context, id: i32) -> Result<(), Error
     Ok(broker.controller()?.unregister_controller(id).await??)
 }
 
-impl_response!(UnregisterControllerResponse, quota: throttled, errors: [error_code], own_schema);
+impl_response!(UnregisterControllerResponse, quota: throttled, errors: [error_code]);

@@ -5,10 +5,10 @@
 use coordinator::share::request::{Request, Write};
 use host::request::Context;
 use kafka_protocol::messages::{
-    WriteShareGroupStateResponse,
+    WriteShareGroupStateRequest, WriteShareGroupStateResponse,
     write_share_group_state_response::{PartitionResult, WriteStateResult},
 };
-use protocol::share::WriteShareGroupStateRequest;
+use protocol::records::share::StateBatch;
 
 use super::common::share_state::ShareStates;
 use crate::broker::Broker;
@@ -23,12 +23,18 @@ pub(crate) async fn handle(
     for topic in req.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
+            let batches = partition.state_batches.iter().map(|batch| StateBatch {
+                first_offset: batch.first_offset,
+                last_offset: batch.last_offset,
+                delivery_state: batch.delivery_state,
+                delivery_count: batch.delivery_count,
+            });
             let write = Write {
                 state_epoch: partition.state_epoch,
                 leader_epoch: partition.leader_epoch,
                 start_offset: partition.start_offset,
                 delivery_complete_count: partition.delivery_complete_count,
-                batches: partition.state_batches,
+                batches: batches.collect(),
             };
             let key = states.key(topic.topic_id, partition.partition);
             let code = states.change(Request::Write(key, write)).await;

@@ -10,13 +10,13 @@ use std::{mem, sync::Arc, time::Instant};
 use coordinators::markers;
 use host::request::{Context, Error};
 use kafka_protocol::messages::{
-    ProducerId, TopicName, WriteTxnMarkersResponse,
+    ProducerId, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     write_txn_markers_response::{
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     },
 };
 use network::run_queue::yield_if_due;
-use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
+use protocol::error::ErrorCode;
 use replication::partition::{
     AppendedBatch, Partition, group_commit::GroupCommit, marker::TxnMarker,
 };
@@ -49,7 +49,7 @@ pub(crate) async fn handle(
     let mut writes = Vec::new();
     for marker in &req.markers {
         let written = TxnMarker {
-            producer_id: marker.producer_id,
+            producer_id: marker.producer_id.0,
             producer_epoch: marker.producer_epoch,
             commit: marker.transaction_result,
             coordinator_epoch: marker.coordinator_epoch,
@@ -70,8 +70,8 @@ pub(crate) async fn handle(
                 yield_if_due().await;
             }
             writes.push(MarkerWrite {
-                producer_id: ProducerId(marker.producer_id),
-                topic: TopicName(topic.name.clone()),
+                producer_id: marker.producer_id,
+                topic: topic.name.clone(),
                 outcomes,
             });
         }
@@ -157,8 +157,10 @@ mod tests {
     };
 
     use config::Config;
+    use kafka_protocol::messages::write_txn_markers_request::{
+        WritableTxnMarker, WritableTxnMarkerTopic,
+    };
     use network::clock;
-    use protocol::messages::{WritableTxnMarker, WritableTxnMarkerTopic};
     use security::principal::Principal;
 
     use super::*;
@@ -202,10 +204,11 @@ mod tests {
             role: host::request::Role::Broker,
             is_relayed: false,
         };
-        let topic =
-            WritableTxnMarkerTopic { name: "nope".into(), partition_indexes: (0..COUNT).collect() };
-        let marker = WritableTxnMarker { topics: vec![topic], ..WritableTxnMarker::default() };
-        let request = WriteTxnMarkersRequest { markers: vec![marker] };
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(TopicName("nope".into()))
+            .with_partition_indexes((0..COUNT).collect());
+        let marker = WritableTxnMarker::default().with_topics(vec![topic]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         let before = turns.load(Relaxed);
         let response = handle(running.broker(), &ctx, request).await;
         let turns = turns.load(Relaxed) - before;

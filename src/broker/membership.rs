@@ -40,7 +40,7 @@ use kafka_protocol::messages::{
     broker_registration_request::{Feature, Listener},
 };
 use network::{clock, run_queue::may_block, stream::ConnectionSecurity, task};
-use protocol::{error::ErrorCode, extensions::tag, messages::cordon_log_dirs};
+use protocol::{error::ErrorCode, extensions::tag};
 use replication::lease::{Lease, LeaseGrant};
 use storage::directory::Directory;
 use tokio::sync::Semaphore;
@@ -471,10 +471,8 @@ impl Broker {
             .with_current_metadata_offset(applied)
             .with_want_fence(stays_fenced)
             .with_want_shut_down(wants_shutdown)
-            .with_offline_log_dirs(offline.map(|one| one.id()).collect());
-        if let Some(cordoned) = self.newly_cordoned() {
-            cordon_log_dirs(&mut request, &cordoned);
-        }
+            .with_offline_log_dirs(offline.map(|one| one.id()).collect())
+            .with_cordoned_log_dirs(self.newly_cordoned());
         let fields = &mut request.unknown_tagged_fields;
         fields.insert(tag::LEASE, Bytes::new());
         if redirects_clients {

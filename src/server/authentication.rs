@@ -25,8 +25,8 @@ pub(super) use exchange::{AuthenticatedUser, ExchangeOutcome, SaslExchange};
 use host::request::Software;
 use kafka_protocol::{
     messages::{
-        ApiVersionsResponse, RequestKind, ResponseKind, SaslAuthenticateResponse,
-        SaslHandshakeResponse,
+        ApiVersionsRequest, ApiVersionsResponse, RequestKind, ResponseKind,
+        SaslAuthenticateResponse, SaslHandshakeResponse,
     },
     protocol::StrBytes,
 };
@@ -34,7 +34,6 @@ use network::stream::Stream;
 use protocol::{
     api::ApiKey,
     error::ErrorCode,
-    messages::ApiVersionsRequest,
     request::{self, DecodedRequest, RequestBody, RequestHeader},
     response,
 };
@@ -110,7 +109,7 @@ async fn run_exchange(
     loop {
         let DecodedRequest { header, body } = next_request(stream, authenticator).await?;
         match body {
-            RequestBody::ApiVersions(req)
+            RequestBody::Codec(RequestKind::ApiVersions(req))
                 if exchange.mechanism().is_none() && !has_negotiated_versions =>
             {
                 software = Software::of(&req);
@@ -172,7 +171,7 @@ async fn run_exchange(
             other => {
                 let response = match &other {
                     _ if exchange.mechanism().is_none() => None,
-                    RequestBody::ApiVersions(_) => Some(
+                    RequestBody::Codec(RequestKind::ApiVersions(_)) => Some(
                         ApiVersionsResponse::default()
                             .with_error_code(ErrorCode::IllegalSaslState.code())
                             .into(),

@@ -40,13 +40,15 @@ use host::{
     metrics::SoftwareToken,
     request::{Context, NodeClient, Role, Software},
 };
-use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
+use kafka_protocol::{
+    messages::{ApiVersionsRequest, RequestKind},
+    protocol::StrBytes,
+};
 use network::{clock, run_queue::yield_if_due, stream::Stream};
 use protocol::{
     api::ApiKey,
     error::DecodeError,
     frame::FrameBuffer,
-    messages::ApiVersionsRequest,
     request::{self, DecodedRequest, RequestBody, RequestHeader},
     response,
 };
@@ -528,7 +530,7 @@ impl Connection {
             return Box::pin(self.reauthenticate(&header, step)).await;
         }
         self.update_client_id(&mut request.header);
-        if let RequestBody::ApiVersions(body) = &request.body {
+        if let RequestBody::Codec(RequestKind::ApiVersions(body)) = &request.body {
             self.software = Software::of(body);
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }

@@ -21,10 +21,11 @@ use host::{
         quotas::{QuotaUsage, throttle_time},
     },
 };
-use kafka_protocol::messages::{FetchRequest, ProduceRequest, RequestKind as Req};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, FetchRequest, ProduceRequest, RequestKind as Req,
+};
 use protocol::{
     api::ApiKey,
-    messages::ApiVersionsRequest,
     request::{
         DecodedRequest,
         RequestBody::{self, Codec},
@@ -114,9 +115,9 @@ table! {
     |broker, ctx, activity|
     // These handlers run at once, without a future.
     ready {
-        RequestBody::ApiVersions(req) => api_versions::handle(broker, ctx, req),
+        Codec(Req::ApiVersions(req)) => api_versions::handle(broker, ctx, req),
         Codec(Req::DescribeLogDirs(req)) => describe_log_dirs::handle(broker, ctx, req),
-        RequestBody::StreamsGroupTopologyDescriptionUpdate(_) => streams_group_topology_description_update::handle(),
+        Codec(Req::StreamsGroupTopologyDescriptionUpdate(_)) => streams_group_topology_description_update::handle(),
     }
     // The connection serves no other request until the handler has returned.
     in_order {
@@ -140,8 +141,8 @@ table! {
         Codec(Req::AddPartitionsToTxn(req)) => add_partitions_to_txn::handle(broker, ctx, req).await,
         Codec(Req::AddOffsetsToTxn(req)) => add_offsets_to_txn::handle(broker, ctx, req).await,
         Codec(Req::EndTxn(req)) => end_txn::handle(broker, ctx, req).await,
-        RequestBody::WriteTxnMarkers(req) => write_txn_markers::handle(broker, ctx, req).await,
-        RequestBody::TxnOffsetCommit(req) => txn_offset_commit::handle(broker, ctx, req).await,
+        Codec(Req::WriteTxnMarkers(req)) => write_txn_markers::handle(broker, ctx, req).await,
+        Codec(Req::TxnOffsetCommit(req)) => txn_offset_commit::handle(broker, ctx, req).await,
         Codec(Req::DescribeAcls(req)) => describe_acls::handle(broker, ctx, req),
         Codec(Req::CreateAcls(req)) => create_acls::handle(broker, ctx, req).await,
         Codec(Req::DeleteAcls(req)) => delete_acls::handle(broker, ctx, req).await,
@@ -179,21 +180,21 @@ table! {
         Codec(Req::DescribeTopicPartitions(req)) => describe_topic_partitions::handle(broker, ctx, req).await,
         Codec(Req::ShareGroupHeartbeat(req)) => share_group_heartbeat::handle(broker, ctx, req).await,
         Codec(Req::ShareGroupDescribe(req)) => share_group_describe::handle(broker, ctx, req).await,
-        RequestBody::ShareFetch(req) => share_fetch::handle(broker, ctx, req).await,
-        RequestBody::ShareAcknowledge(req) => share_acknowledge::handle(broker, ctx, req).await,
+        Codec(Req::ShareFetch(req)) => share_fetch::handle(broker, ctx, req).await,
+        Codec(Req::ShareAcknowledge(req)) => share_acknowledge::handle(broker, ctx, req).await,
         Codec(Req::AddRaftVoter(req)) => add_raft_voter::serve(broker, ctx, req).await,
         Codec(Req::RemoveRaftVoter(req)) => remove_raft_voter::serve(broker, ctx, req).await,
         Codec(Req::InitializeShareGroupState(req)) => initialize_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::ReadShareGroupState(req)) => read_share_group_state::handle(broker, ctx, req).await,
-        RequestBody::WriteShareGroupState(req) => write_share_group_state::handle(broker, ctx, req).await,
+        Codec(Req::WriteShareGroupState(req)) => write_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::DeleteShareGroupState(req)) => delete_share_group_state::handle(broker, ctx, req).await,
         Codec(Req::ReadShareGroupStateSummary(req)) => read_share_group_state_summary::handle(broker, ctx, req).await,
-        RequestBody::StreamsGroupHeartbeat(req) => streams_group_heartbeat::handle(broker, ctx, req).await,
-        RequestBody::StreamsGroupDescribe(req) => streams_group_describe::handle(broker, ctx, req).await,
+        Codec(Req::StreamsGroupHeartbeat(req)) => streams_group_heartbeat::handle(broker, ctx, req).await,
+        Codec(Req::StreamsGroupDescribe(req)) => streams_group_describe::handle(broker, ctx, req).await,
         Codec(Req::DescribeShareGroupOffsets(req)) => describe_share_group_offsets::handle(broker, ctx, req).await,
         Codec(Req::AlterShareGroupOffsets(req)) => alter_share_group_offsets::handle(broker, ctx, req).await,
         Codec(Req::DeleteShareGroupOffsets(req)) => delete_share_group_offsets::handle(broker, ctx, req).await,
-        RequestBody::UnregisterController(req) => unregister_controller::handle(broker, ctx, req).await,
+        Codec(Req::UnregisterController(req)) => unregister_controller::handle(broker, ctx, req).await,
         RequestBody::SchemaRegistry(req) => schema_registry::handle(broker, ctx, req).await,
         RequestBody::Console(req) => relay::serve_from_other_broker(broker, ctx, req).await,
     }
@@ -225,11 +226,7 @@ pub(super) fn api_versions_before_authentication(
 ) -> Option<Bytes> {
     let ctx =
         Context { version: header.version, client_id: header.client_id.clone(), ..ctx.clone() };
-    let req = ApiVersionsRequest {
-        cluster_id: None,
-        node_id: ApiVersionsRequest::default().node_id,
-        ..req
-    };
+    let req = req.with_cluster_id(None).with_node_id(ApiVersionsRequest::default().node_id);
     let response = api_versions::handle(broker, &ctx, req);
     Reply::new(broker, (header, &Inputs::default()), Some(activity), None, response).into_bytes()
 }

@@ -22,9 +22,9 @@ use std::{
 use faulty::{Fault, FaultyDisk};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, CreateTopicsResponse, DeleteRecordsRequest, DeleteTopicsRequest,
-    DescribeLogDirsRequest, DescribeProducersRequest, DescribeTopicPartitionsRequest,
-    ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest,
-    MetadataResponse, OffsetForLeaderEpochRequest,
+    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeProducersRequest,
+    DescribeTopicPartitionsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest, MetadataRequest, MetadataResponse, OffsetForLeaderEpochRequest,
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
     describe_producers_request::TopicRequest,
@@ -36,7 +36,7 @@ use kafka_protocol::messages::{
     metadata_response::MetadataResponsePartition,
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
 };
-use protocol::{error::ErrorCode, messages};
+use protocol::{codec, error::ErrorCode};
 use sordini::Failure;
 use storage::disk::{self, DirEntry, DirectoryLock, Disk, DiskSpace, File, OpenMode};
 
@@ -321,7 +321,7 @@ fn a_cordoned_directory_takes_nothing_new_and_keeps_what_it_has() {
 fn cordoned(client: &mut Client) -> Vec<bool> {
     client.send_frame(b"\0\x23\0\x05\0\0\0\x07\xff\xff\0\0\0");
     let answer = client.receive_frame().expect("an answer");
-    let answer = messages::DescribeLogDirsResponse::decode(answer.slice(5..), 5);
+    let answer = codec::decode::<DescribeLogDirsResponse>(answer.slice(5..), 5);
     let dirs = answer.expect("an answer").results;
     dirs.iter().map(|dir| dir.is_cordoned).collect()
 }

@@ -5,14 +5,10 @@ mod voters;
 
 use kafka_protocol::messages::{
     BeginQuorumEpochRequest, BrokerId, ControllerRegistrationRequest, DescribeClusterRequest,
-    EndQuorumEpochRequest, VoteRequest, begin_quorum_epoch_request,
+    EndQuorumEpochRequest, UnregisterControllerRequest, VoteRequest, begin_quorum_epoch_request,
     controller_registration_request, end_quorum_epoch_request, vote_request,
 };
-use protocol::{
-    api::ApiKey,
-    error::ErrorCode,
-    kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
-};
+use protocol::error::ErrorCode;
 use uuid::Uuid;
 
 use crate::common::{
@@ -96,10 +92,8 @@ fn registration(
 }
 
 fn unregister(client: &mut Client, controller_id: i32) -> (i16, String) {
-    let request = UnregisterControllerRequest { controller_id }.encode(0);
-    let response = client.call_own(ApiKey::UnregisterController, 0, &request.expect("a request"));
-    let response = UnregisterControllerResponse::decode(response.expect("a response"), 0);
-    let response = response.expect("it decodes");
+    let request = UnregisterControllerRequest::default().with_controller_id(controller_id);
+    let response = client.call(0, &request);
     (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 

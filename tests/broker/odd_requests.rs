@@ -2,9 +2,9 @@
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::{
-    BrokerId, DeleteTopicsRequest, DescribeTransactionsRequest, FetchRequest, FetchResponse,
-    FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest,
-    ProduceResponse, TransactionalId,
+    BrokerId, DeleteTopicsRequest, DescribeLogDirsResponse, DescribeTransactionsRequest,
+    FetchRequest, FetchResponse, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest,
+    MetadataResponse, ProduceRequest, ProduceResponse, TransactionalId,
     delete_topics_request::DeleteTopicState,
     fetch_request::ReplicaState,
     fetch_response::PartitionData,
@@ -16,8 +16,8 @@ use kafka_protocol::messages::{
 use protocol::{
     api::ApiKey,
     batch::{Batch, BatchBuilder},
+    codec,
     error::ErrorCode,
-    messages::DescribeLogDirsResponse,
 };
 use uuid::Uuid;
 
@@ -454,7 +454,7 @@ fn where_no_record_has_a_timestamp_the_first_has_the_largest() {
     assert_eq!(offset_of(&mut client, 10, "t", -3), (0, 5, 2));
 }
 
-/// ListOffsets v11 is v10 and one more special timestamp (KIP-1023); the codec has no v11.
+/// ListOffsets v11 is v10 and one more special timestamp (KIP-1023).
 #[test]
 fn the_newest_list_offsets_knows_what_is_not_uploaded_yet() {
     let broker = TestBroker::start();
@@ -521,7 +521,7 @@ fn the_newest_describe_log_dirs_says_what_is_cordoned() {
     let mut client = broker.client();
     client.send_frame(b"\0\x23\0\x05\0\0\0\x07\xff\xff\0\0\0");
     let answer = client.receive_frame().expect("an answer");
-    let response = DescribeLogDirsResponse::decode(answer.slice(5..), 5).expect("an answer");
+    let response: DescribeLogDirsResponse = codec::decode(answer.slice(5..), 5).expect("an answer");
     assert_eq!((response.error_code, response.results.len()), (0, 1));
     assert!(!response.results[0].is_cordoned);
     assert!(response.results[0].total_bytes > 0);

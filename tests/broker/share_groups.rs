@@ -6,31 +6,25 @@ mod reports;
 use std::{
     io::{BufRead, BufReader},
     process::{Command, Stdio},
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Instant, UNIX_EPOCH},
 };
 
-use kafka_protocol::{
-    messages::{
-        AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
-        DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-        EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ListGroupsRequest,
-        ReadShareGroupStateRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-        ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, TransactionalId,
-        WriteShareGroupStateRequest, alter_client_quotas_request,
-        alter_share_group_offsets_request, delete_records_request,
-        delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
-        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
-        read_share_group_state_request, share_acknowledge_request as acknowledge,
-        write_share_group_state_request,
-    },
-    protocol::Encodable,
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse, EndTxnRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, ListGroupsRequest, ReadShareGroupStateRequest, ShareAcknowledgeRequest,
+    ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, TransactionalId,
+    WriteShareGroupStateRequest, alter_client_quotas_request, alter_share_group_offsets_request,
+    delete_records_request,
+    delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+    describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
+    read_share_group_state_request, share_acknowledge_request as acknowledge,
+    share_fetch_response::PartitionData, write_share_group_state_request,
 };
 use protocol::{
-    api::ApiKey,
     batch::{Batch, BatchBuilder},
     error::ErrorCode,
-    fetch::Records,
-    share as v2,
 };
 
 use crate::common::{
@@ -83,7 +77,7 @@ impl Member {
 }
 
 /// The acquired records of an answer: partition, first and last offset, and delivery count.
-fn given(partitions: &[v2::PartitionData]) -> Vec<(i32, i64, i64, i16)> {
+fn given(partitions: &[PartitionData]) -> Vec<(i32, i64, i64, i16)> {
     let all = partitions.iter().flat_map(|data| {
         let (index, acquired) = (data.partition_index, data.acquired_records.iter());
         acquired.map(move |it| (index, it.first_offset, it.last_offset, it.delivery_count))
@@ -92,7 +86,7 @@ fn given(partitions: &[v2::PartitionData]) -> Vec<(i32, i64, i64, i16)> {
 }
 
 /// Asks for no record more than `count`.
-fn exactly(count: i32) -> impl FnOnce(&mut v2::ShareFetchRequest) {
+fn exactly(count: i32) -> impl FnOnce(&mut ShareFetchRequest) {
     move |request| (request.share_acquire_mode, request.max_records) = (1, count)
 }
 
@@ -689,7 +683,7 @@ fn an_answer_has_the_batches_of_its_records_whether_they_are_copied_or_not() {
         let mut read = Vec::new();
         while read.len() < written.len() {
             let answer = a.fetch_with(&[0], exactly(2));
-            let Records::Bytes(records) = &answer[0].records else {
+            let Some(records) = answer[0].records.as_ref().filter(|it| !it.is_empty()) else {
                 panic!("{answer:?}");
             };
             read.extend(common::values(records.clone()));
@@ -726,7 +720,7 @@ fn the_end_of_a_connection_ends_all_of_its_sessions() {
 fn a_group_that_does_not_exist_has_no_metrics() {
     let broker = queue(1, &[]);
     let mut a = Member::open(&broker, "a");
-    let answer = a.fetch_with(&[0], |it| it.group_id = Some("nosuch".into()));
+    let answer = a.fetch_with(&[0], |it| it.group_id = Some(GroupId("nosuch".into())));
     assert_ne!(answer[0].error_code, 0);
     let running = broker.running.as_ref().expect("it runs");
     assert!(!running.metrics().contains("nosuch"));
@@ -772,17 +766,14 @@ fn the_last_delivery_of_a_record_has_no_records_of_other_partitions() {
 }
 
 /// Asks for all offsets of the group, which the request names so many times.
-fn offsets(broker: &TestBroker, times: usize) -> v2::DescribeShareGroupOffsetsResponse {
+fn offsets(broker: &TestBroker, times: usize) -> DescribeShareGroupOffsetsResponse {
     let group =
         DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group()).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group; times]);
-    let mut body = Vec::new();
-    request.encode(&mut body, 0).expect("a request");
     let mut client = broker.client();
     // A full response takes tens of thousands of calls of the share coordinator, which are slow in a debug build.
     client.set_timeout(WAIT_TIMEOUT);
-    let answer = client.call_own(ApiKey::DescribeShareGroupOffsets, 1, &body);
-    v2::DescribeShareGroupOffsetsResponse::decode(answer.expect("an answer"), 1).expect("offsets")
+    client.call(1, &request)
 }
 
 #[test]

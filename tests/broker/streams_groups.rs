@@ -1,29 +1,23 @@
 //! Streams groups (KIP-1071) at a broker in this process, in Kafka's own messages.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{process::Command, time::Instant};
 
 use kafka_protocol::{
     messages::{
-        FindCoordinatorRequest, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
+        FindCoordinatorRequest, GroupId, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
+        StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+        TopicName,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
+        streams_group_describe_response::DescribedGroup,
+        streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology},
+        streams_group_heartbeat_response::TaskIds,
     },
     protocol::StrBytes,
 };
-use protocol::{
-    api::ApiKey,
-    error::ErrorCode,
-    records::group::{KeyValue, StreamsGroupTopologyValue, Subtopology, TopicInfo},
-    streams::{
-        DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
-        StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
-    },
-};
+use protocol::error::ErrorCode;
 
 use crate::common::{
-    self, Client, TestBroker,
+    self, Client, TestBroker, topic_name,
     wait::{WAIT_TIMEOUT, poll, until_within},
 };
 
@@ -41,37 +35,28 @@ fn heartbeat(
     client: &mut Client,
     request: &StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let body = request.encode(1).expect("a request");
-    let answer = client.call_own(ApiKey::StreamsGroupHeartbeat, 1, &body);
-    StreamsGroupHeartbeatResponse::decode(answer.expect("an answer"), 1).expect("a heartbeat")
+    client.call(1, request)
 }
 
 fn member() -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        group_id: "words".into(),
-        member_id: "me".into(),
-        ..StreamsGroupHeartbeatRequest::default()
-    }
+    StreamsGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("words".into()))
+        .with_member_id("me".into())
 }
 
-pub(crate) fn join(
-    client: &mut Client,
-    topology: StreamsGroupTopologyValue,
-) -> StreamsGroupHeartbeatResponse {
+pub(crate) fn join(client: &mut Client, topology: Topology) -> StreamsGroupHeartbeatResponse {
     let begin = Instant::now();
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["words".into()]);
     until_within(WAIT_TIMEOUT, "the group has a coordinator", || {
         client.call(4, &find).coordinators[0].error_code == 0
     });
-    let join = StreamsGroupHeartbeatRequest {
-        rebalance_timeout_ms: 60_000,
-        topology: Some(topology),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        process_id: Some("process".into()),
-        ..member()
-    };
+    let join = member()
+        .with_rebalance_timeout_ms(60_000)
+        .with_topology(Some(topology))
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()))
+        .with_process_id(Some("process".into()));
     let joined = poll(WAIT_TIMEOUT.saturating_sub(begin.elapsed()), || {
         let joined = heartbeat(client, &join);
         // The coordinator has just been found, and may still be loading.
@@ -91,45 +76,34 @@ fn status(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
 }
 
 fn describe(client: &mut Client, group_id: &'static str) -> DescribedGroup {
-    let request = StreamsGroupDescribeRequest {
-        group_ids: vec![StrBytes::from_static_str(group_id)],
-        ..StreamsGroupDescribeRequest::default()
-    };
-    let body = request.encode(1).expect("a request");
-    let answer = client.call_own(ApiKey::StreamsGroupDescribe, 1, &body);
-    let answer = StreamsGroupDescribeResponse::decode(answer.expect("an answer"), 1);
-    answer.expect("groups").groups.remove(0)
+    let request =
+        StreamsGroupDescribeRequest::default().with_group_ids(vec![GroupId(group_id.into())]);
+    client.call(1, &request).groups.remove(0)
 }
 
 /// Counts words: `lines` goes by way of a topic of its own into a store.
-pub(crate) fn words() -> StreamsGroupTopologyValue {
-    let config =
-        |value: &str| vec![KeyValue { key: "cleanup.policy".to_owned(), value: value.to_owned() }];
-    let internal = |name: &str, policy| TopicInfo {
-        name: name.to_owned(),
-        topic_configs: config(policy),
-        ..TopicInfo::default()
+pub(crate) fn words() -> Topology {
+    let config = |value: &'static str| {
+        vec![KeyValue::default().with_key("cleanup.policy".into()).with_value(value.into())]
     };
-    let split = Subtopology {
-        subtopology_id: "0".to_owned(),
-        source_topics: vec!["lines".to_owned()],
-        repartition_sink_topics: vec!["words-by-word-repartition".to_owned()],
-        ..Subtopology::default()
+    let internal = |name: &str, policy| {
+        TopicInfo::default().with_name(topic_name(name)).with_topic_configs(config(policy))
     };
-    let count = Subtopology {
-        subtopology_id: "1".to_owned(),
-        repartition_source_topics: vec![internal("words-by-word-repartition", "delete")],
-        state_changelog_topics: vec![internal("words-counts-changelog", "compact")],
-        ..Subtopology::default()
-    };
-    StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![split, count] }
+    let split = Subtopology::default()
+        .with_subtopology_id("0".into())
+        .with_source_topics(vec![topic_name("lines")])
+        .with_repartition_sink_topics(vec![topic_name("words-by-word-repartition")]);
+    let count = Subtopology::default()
+        .with_subtopology_id("1".into())
+        .with_repartition_source_topics(vec![internal("words-by-word-repartition", "delete")])
+        .with_state_changelog_topics(vec![internal("words-counts-changelog", "compact")]);
+    Topology::default().with_subtopologies(vec![split, count])
 }
 
-fn tasks(subtopology_id: &'static str, partitions: &[i32]) -> TaskIds {
-    TaskIds {
-        subtopology_id: StrBytes::from_static_str(subtopology_id),
-        partitions: partitions.to_vec(),
-    }
+fn tasks(subtopology_id: &str, partitions: &[i32]) -> TaskIds {
+    TaskIds::default()
+        .with_subtopology_id(subtopology_id.to_owned().into())
+        .with_partitions(partitions.to_vec())
 }
 
 #[test]
@@ -158,7 +132,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
 
     let mut epoch = joined.member_epoch;
     let active = poll(time_left(), || {
-        let next = StreamsGroupHeartbeatRequest { member_epoch: epoch, ..member.clone() };
+        let next = member.clone().with_member_epoch(epoch);
         let next = heartbeat(&mut client, &next);
         assert_eq!(next.error_code, 0, "{:?}", next.error_message);
         epoch = next.member_epoch;
@@ -169,7 +143,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
 
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(5);
     let topic = OffsetCommitRequestTopic::default()
-        .with_name(common::topic_name("lines"))
+        .with_name(topic_name("lines"))
         .with_partitions(vec![partition]);
     let commit = OffsetCommitRequest::default()
         .with_group_id(StrBytes::from_static_str("words").into())
@@ -199,14 +173,16 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     });
     let described = described.expect("the group is not loaded");
     assert_eq!(&*described.group_state, "Stable");
-    assert_eq!(described.members[0].assignment.active_tasks, active);
+    let described = described.members[0].assignment.active_tasks.iter();
+    let described: Vec<_> = described.map(|it| tasks(&it.subtopology_id, &it.partitions)).collect();
+    assert_eq!(described, active);
 
     // The application is stopped, and is to begin anew.
     let reset =
         "--reset-offsets --all-input-topics --to-earliest --delete-all-internal-topics --execute";
     let refused = tool(&broker, reset);
     assert!(refused.contains("the current state is Stable"), "{refused}");
-    let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, ..member };
+    let leave = member.with_member_epoch(-1);
     assert_eq!(heartbeat(&mut client, &leave).error_code, 0);
     let row = ["words", "lines", "0", "0"];
     let moved = tool(&broker, reset);
@@ -242,13 +218,11 @@ fn topologies_may_not_use_the_brokers_topics() {
     let broker = start();
     let mut client = broker.client();
     let mut topology = words();
-    topology.subtopologies[0].source_topics = vec!["__consumer_offsets".to_owned()];
-    let join = StreamsGroupHeartbeatRequest {
-        group_id: "words".into(),
-        member_id: "me".into(),
-        topology: Some(topology),
-        ..StreamsGroupHeartbeatRequest::default()
-    };
+    topology.subtopologies[0].source_topics = vec![topic_name("__consumer_offsets")];
+    let join = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("words".into()))
+        .with_member_id("me".into())
+        .with_topology(Some(topology));
     let refused = heartbeat(&mut client, &join);
     assert_eq!((refused.error_code, refused.status), (130, Some(Vec::new())));
 }
@@ -258,29 +232,27 @@ fn topologies_may_not_use_the_brokers_topics() {
 fn a_refused_heartbeat_has_an_empty_status() {
     let broker = start();
     let mut client = broker.client();
-    join(&mut client, reading(vec!["lines".to_owned()]));
+    join(&mut client, reading(vec![topic_name("lines")]));
     for (group_id, member_epoch, code, message) in [
         ("", 1, ErrorCode::InvalidRequest, "GroupId can't be empty."),
         ("other", 1, ErrorCode::GroupIdNotFound, "Streams group other not found."),
         ("other", -1, ErrorCode::GroupIdNotFound, "Group other not found."),
     ] {
         let request =
-            StreamsGroupHeartbeatRequest { group_id: group_id.into(), member_epoch, ..member() };
-        let refused = StreamsGroupHeartbeatResponse {
-            error_code: code.code(),
-            error_message: Some(message.into()),
-            status: Some(Vec::new()),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+            member().with_group_id(GroupId(group_id.into())).with_member_epoch(member_epoch);
+        let refused = StreamsGroupHeartbeatResponse::default()
+            .with_error_code(code.code())
+            .with_error_message(Some(message.into()))
+            .with_status(Some(Vec::new()));
         assert_eq!(heartbeat(&mut client, &request), refused);
     }
 }
 
 /// Reads these topics, and has no state.
-fn reading(source_topics: Vec<String>) -> StreamsGroupTopologyValue {
+fn reading(source_topics: Vec<TopicName>) -> Topology {
     let subtopology =
-        Subtopology { subtopology_id: "0".to_owned(), source_topics, ..Subtopology::default() };
-    StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![subtopology] }
+        Subtopology::default().with_subtopology_id("0".into()).with_source_topics(source_topics);
+    Topology::default().with_subtopologies(vec![subtopology])
 }
 
 #[test]
@@ -289,7 +261,7 @@ fn an_upgrade_turns_streams_groups_on_without_a_restart() {
     let mut client = broker.client();
     client.create_topic("lines", 1);
     client.set_feature("streams.version", 0);
-    let topology = reading(vec!["lines".to_owned()]);
+    let topology = reading(vec![topic_name("lines")]);
     let refused = join(&mut client, topology.clone());
     assert_eq!(refused.error_code, ErrorCode::UnsupportedVersion.code());
     client.set_feature("streams.version", 1);
@@ -303,7 +275,7 @@ fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
     let mut client = broker.client();
     client.create_topic("lines", 2);
     client.produce("lines", 1, common::batch(&["a", "b", "c"]));
-    join(&mut client, reading(vec!["lines".to_owned()]));
+    join(&mut client, reading(vec![topic_name("lines")]));
     let table = |options| -> Vec<String> {
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         tool(&broker, options).trim().lines().map(words).collect()
@@ -319,7 +291,7 @@ fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
 #[test]
 fn a_member_is_told_a_few_of_ten_thousand_missing_topics() {
     let broker = start();
-    let names = (0..10_000).map(|at| format!("t{at}")).collect();
+    let names = (0..10_000).map(|at| topic_name(&format!("t{at}"))).collect();
     let joined = join(&mut broker.client(), reading(names));
     let detail = &joined.status.expect("a status")[0].status_detail;
     assert!(detail.ends_with("additional topics are missing."));
@@ -332,8 +304,8 @@ fn a_topology_with_very_many_sources_and_sinks_is_answered() {
     let broker = start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    let mut topology = reading(vec!["t".to_owned(); 100_000]);
-    let sinks = (0..50_000).map(|at| format!("r{at}"));
+    let mut topology = reading(vec![topic_name("t"); 100_000]);
+    let sinks = (0..50_000).map(|at| topic_name(&format!("r{at}")));
     topology.subtopologies[0].repartition_sink_topics = sinks.collect();
     let joined = join(&mut client, topology);
     assert_eq!(joined.active_tasks, Some(vec![tasks("0", &[0])]));

@@ -8,14 +8,15 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiVersionsRequest, DeleteTopicsRequest,
     DescribeProducersRequest, DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest,
     GroupId, InitProducerIdRequest, ListTransactionsRequest, MetadataRequest, OffsetFetchRequest,
-    ProducerId, TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+    ProducerId, TransactionalId, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    WriteTxnMarkersRequest,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
     describe_producers_request::TopicRequest,
     offset_fetch_request::OffsetFetchRequestTopic,
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
     write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
-use protocol::{batch::BatchBuilder, error::ErrorCode, messages::TxnOffsetCommitResponse};
+use protocol::{batch::BatchBuilder, codec, error::ErrorCode};
 use uuid::Uuid;
 
 use crate::{
@@ -778,7 +779,7 @@ fn offsets_are_committed_by_topic_id() {
         frame.push(0);
         client.send_frame(&frame);
         let answer = client.receive_frame().expect("an answer").slice(5..);
-        let answer = TxnOffsetCommitResponse::decode(answer, 6).expect("it decodes");
+        let answer: TxnOffsetCommitResponse = codec::decode(answer, 6).expect("it decodes");
         let topics = answer.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter();
             let codes = partitions.map(|it| (it.partition_index, it.error_code));

@@ -4,13 +4,13 @@ use std::time::Instant;
 
 use kafka_protocol::{
     messages::{
-        FindCoordinatorRequest, GroupId, MetadataRequest, ShareFetchRequest, ShareFetchResponse,
-        ShareGroupHeartbeatRequest, share_fetch_request as fetch,
-        share_fetch_response::PartitionData,
+        FindCoordinatorRequest, GroupId, MetadataRequest, ShareAcknowledgeRequest,
+        ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
+        ShareGroupHeartbeatRequest, share_acknowledge_request as acknowledge,
+        share_fetch_request as fetch, share_fetch_response::PartitionData,
     },
     protocol::StrBytes,
 };
-use protocol::{api::ApiKey, share as v2};
 use uuid::Uuid;
 
 use super::{
@@ -126,34 +126,30 @@ impl Member {
         acquired(&data)
     }
 
-    /// Fetches from these partitions in version 2, which the codec lacks. Returns the partitions of the answer.
+    /// Fetches from these partitions in version 2. Returns the partitions of the answer.
     pub(crate) fn fetch_with(
         &mut self,
         indexes: &[i32],
-        change: impl FnOnce(&mut v2::ShareFetchRequest),
-    ) -> Vec<v2::PartitionData> {
-        let partitions = indexes.iter().map(|index| v2::FetchPartition {
-            partition_index: *index,
-            acknowledgement_batches: Vec::new(),
-        });
-        let topic = v2::FetchTopic { topic_id: self.topic_id, partitions: partitions.collect() };
-        let mut request = v2::ShareFetchRequest {
-            group_id: Some(group().0),
-            member_id: Some(self.id.clone()),
-            share_session_epoch: self.epoch,
-            max_wait_ms: 20_000,
-            min_bytes: 1,
-            max_records: 500,
-            batch_size: 500,
-            topics: vec![topic],
-            ..v2::ShareFetchRequest::default()
-        };
+        change: impl FnOnce(&mut ShareFetchRequest),
+    ) -> Vec<PartitionData> {
+        let partitions = indexes
+            .iter()
+            .map(|index| fetch::FetchPartition::default().with_partition_index(*index));
+        let topic = fetch::FetchTopic::default()
+            .with_topic_id(self.topic_id)
+            .with_partitions(partitions.collect());
+        let mut request = ShareFetchRequest::default()
+            .with_group_id(Some(group()))
+            .with_member_id(Some(self.id.clone()))
+            .with_share_session_epoch(self.epoch)
+            .with_max_wait_ms(20_000)
+            .with_min_bytes(1)
+            .with_max_records(500)
+            .with_batch_size(500)
+            .with_topics(vec![topic]);
         change(&mut request);
         self.epoch += 1;
-        let body = request.encode(2).expect("a request");
-        let answer = self.client.call_own(ApiKey::ShareFetch, 2, &body);
-        let answer = v2::ShareFetchResponse::decode(answer.expect("an answer"), 2);
-        let answer = answer.expect("records");
+        let answer = self.client.call(2, &request);
         assert_eq!(answer.error_code, 0);
         let topics = answer.responses.into_iter();
         topics.flat_map(|topic| topic.partitions).collect()
@@ -168,28 +164,27 @@ impl Member {
         &mut self,
         index: i32,
         answers: &[(i64, i64, i8)],
-    ) -> v2::ShareAcknowledgeResponse {
-        let batch = |&(first_offset, last_offset, kind)| v2::AcknowledgementBatch {
-            first_offset,
-            last_offset,
-            acknowledge_types: vec![kind],
+    ) -> ShareAcknowledgeResponse {
+        let batch = |&(first_offset, last_offset, kind)| {
+            acknowledge::AcknowledgementBatch::default()
+                .with_first_offset(first_offset)
+                .with_last_offset(last_offset)
+                .with_acknowledge_types(vec![kind])
         };
-        let partition = v2::FetchPartition {
-            partition_index: index,
-            acknowledgement_batches: answers.iter().map(batch).collect(),
-        };
-        let topic = v2::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
-        let request = v2::ShareAcknowledgeRequest {
-            group_id: Some(group().0),
-            member_id: Some(self.id.clone()),
-            share_session_epoch: self.epoch,
-            is_renew_ack: answers.iter().any(|(.., kind)| *kind == RENEW),
-            topics: vec![topic],
-        };
+        let partition = acknowledge::AcknowledgePartition::default()
+            .with_partition_index(index)
+            .with_acknowledgement_batches(answers.iter().map(batch).collect());
+        let topic = acknowledge::AcknowledgeTopic::default()
+            .with_topic_id(self.topic_id)
+            .with_partitions(vec![partition]);
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(group()))
+            .with_member_id(Some(self.id.clone()))
+            .with_share_session_epoch(self.epoch)
+            .with_is_renew_ack(answers.iter().any(|(.., kind)| *kind == RENEW))
+            .with_topics(vec![topic]);
         self.epoch += 1;
-        let body = request.encode(2).expect("a request");
-        let answer = self.client.call_own(ApiKey::ShareAcknowledge, 2, &body);
-        v2::ShareAcknowledgeResponse::decode(answer.expect("an answer"), 2).expect("outcomes")
+        self.client.call(2, &request)
     }
 }
 

@@ -3,8 +3,10 @@
 //! A controller forwards nothing, so the client connects to the active one. If it cannot, it stays with the controller that
 //! responded. That controller still describes the cluster, and refuses changes.
 
-use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{address::host_and_port, error::ErrorCode, kraft::UnregisterControllerRequest};
+use kafka_protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, UnregisterControllerRequest,
+};
+use protocol::{address::host_and_port, error::ErrorCode};
 
 use crate::{Client, Error, Refusal, refused};
 
@@ -46,7 +48,7 @@ impl Client {
     /// Removes the registration of a controller (KIP-1312). The voters stay as they are.
     pub async fn unregister_controller(&mut self, id: i32) -> Result<(), Error> {
         let timeout = self.request_timeout();
-        let request = UnregisterControllerRequest { controller_id: id };
+        let request = UnregisterControllerRequest::default().with_controller_id(id);
         loop {
             let peer = self.first().await?;
             let version = peer.version::<UnregisterControllerRequest>(i16::MAX)?;

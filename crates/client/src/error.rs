@@ -200,7 +200,6 @@ fn exception(code: ErrorCode) -> String {
         ErrorCode::UnsupportedVersion => "UnsupportedVersionException".to_owned(),
         ErrorCode::ResourceNotFound => "ResourceNotFoundException".to_owned(),
         ErrorCode::KafkaStorageError => "KafkaStorageException".to_owned(),
-        error::CONTROLLER_ID_NOT_REGISTERED => "ControllerIdNotRegisteredException".to_owned(),
         ErrorCode::Unknown(code) => format!("UnknownServerException (code {code})"),
         ErrorCode::UnknownServerError => "UnknownServerException".to_owned(),
         ErrorCode::DelegationTokenAuthDisabled => "DelegationTokenDisabledException".to_owned(),

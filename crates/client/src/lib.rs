@@ -38,7 +38,6 @@ mod transactions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -270,17 +269,6 @@ impl Client {
         timeout: Duration,
     ) -> Result<R::Response, Error> {
         let versions = R::VERSIONS.min..=newest.min(R::VERSIONS.max);
-        self.at_within(node, versions, request, timeout).await
-    }
-
-    /// Like [`Self::at_for`], for versions that may be newer than the codec's (`protocol::api::versions::in_codec`).
-    async fn at_within<R: Request>(
-        &mut self,
-        node: i32,
-        versions: RangeInclusive<i16>,
-        request: &R,
-        timeout: Duration,
-    ) -> Result<R::Response, Error> {
         let peer = self.peer(node).await?;
         let version = peer.common_version(R::key(), versions)?;
         let response = peer.call(version, request, timeout).await;

@@ -12,7 +12,6 @@ use kafka_protocol::messages::{
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
     share_group_describe_response::DescribedGroup,
 };
-use protocol::message::Newest;
 
 use crate::{
     Client, Error, Partition, Refusal, by_topic, groups::no_response, refused, topic_name,
@@ -49,11 +48,11 @@ impl Client {
         let group = DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group_id(id))
             .with_topics(None);
-        let request = Newest(DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]));
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
         let group = loop {
             let coordinator = self.coordinator(id).await?;
             let peer = self.peer(coordinator).await?;
-            let version = peer.version::<Newest<DescribeShareGroupOffsetsRequest>>(i16::MAX)?;
+            let version = peer.version::<DescribeShareGroupOffsetsRequest>(i16::MAX)?;
             let response = peer.call(version, &request, timeout).await?;
             let group = response.groups.into_iter().next().ok_or(no_response())?;
             if !self.waits_for_coordinator(group.error_code).await {

@@ -1,16 +1,16 @@
 //! Requests about streams groups, to their coordinators.
 
-use protocol::streams::{DescribedGroup, StreamsGroupDescribeRequest};
+use kafka_protocol::messages::{
+    GroupId, StreamsGroupDescribeRequest, streams_group_describe_response::DescribedGroup,
+};
 
 use crate::{Client, Error, groups::no_response, refused};
 
 impl Client {
     pub async fn describe_streams_group(&mut self, id: &str) -> Result<DescribedGroup, Error> {
         let timeout = self.request_timeout();
-        let request = StreamsGroupDescribeRequest {
-            group_ids: vec![id.to_owned().into()],
-            ..StreamsGroupDescribeRequest::default()
-        };
+        let request = StreamsGroupDescribeRequest::default()
+            .with_group_ids(vec![GroupId(id.to_owned().into())]);
         let group = loop {
             let coordinator = self.coordinator(id).await?;
             let peer = self.peer(coordinator).await?;

@@ -10,7 +10,7 @@ use protocol::error::ErrorCode;
 
 use crate::{Client, Error, Refusal, refused, topic_name};
 
-/// The newest ListOffsets that is filled in here. It is newer than the codec's, and differs only by the timestamp -6.
+/// The newest ListOffsets that is filled in here. It adds the timestamp -6.
 const LIST_OFFSETS: i16 = 11;
 
 /// The timestamps that mean the end and the start of a log.
@@ -123,7 +123,7 @@ impl Client {
             .with_topics(topics)
             .with_timeout_ms(self.timeout_ms());
         let timeout = self.settings.request_timeout;
-        let response = self.at_within(leader, 1..=LIST_OFFSETS, &request, timeout).await?;
+        let response = self.at_for(leader, LIST_OFFSETS, &request, timeout).await?;
         let mut responses = Vec::new();
         for topic in response.topics {
             for outcome in topic.partitions {

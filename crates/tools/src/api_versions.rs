@@ -116,7 +116,7 @@ mod tests {
             lines(&versions),
             [
                 "\tProduce(0): 0 to 13 [usable: 13],",
-                "\tApiVersions(18): 0 to 99 [usable: 4],",
+                "\tApiVersions(18): 0 to 99 [usable: 5],",
                 "\tUNKNOWN(999): 0",
             ]
         );

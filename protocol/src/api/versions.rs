@@ -1,11 +1,10 @@
 //! The table of the APIs that are served, and of their versions.
 //!
-//! The ranges are those of Apache Kafka 4.4.0. The codec (`kafka-protocol` 0.18) is generated from 4.1: [`in_codec`] says where it is
-//! behind, and [`crate::messages`] has the messages that it lacks. An API that is not in the table is not advertised, and a client that
-//! sends it anyway has its connection closed, as in Apache Kafka.
+//! The ranges are those of Apache Kafka 4.4.0, from which the codec (the `kafka-protocol` crate) is generated. An API that is not in the
+//! table is not advertised, and a client that sends it anyway has its connection closed, as in Apache Kafka.
 //!
-//! [`crate::kraft`], `by_topic_id` and [`crate::streams`] have further messages that the codec lacks. [`OF_CONTROLLERS`] lists the APIs of
-//! a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the two.
+//! [`OF_CONTROLLERS`] lists the APIs of a controller's listener. `docs/compatibility.md` has this table for users, and a test compares the
+//! two.
 
 use crate::{api::ApiKey, between_brokers};
 
@@ -214,33 +213,6 @@ pub fn served(key: ApiKey) -> Option<VersionRange> {
     })
 }
 
-/// Returns the version in which the codec encodes and decodes the messages of `version` that it can handle.
-pub fn in_codec(key: ApiKey, version: i16) -> i16 {
-    match (key, version) {
-        // Version 11 only adds a timestamp with a special meaning (KIP-1023).
-        (ApiKey::ListOffsets, 11) => 10,
-        // The response is unchanged, and the request has a table of its own.
-        (ApiKey::ApiVersions, 5) => 4,
-        // The request is unchanged, and the response has a table of its own.
-        (ApiKey::DescribeLogDirs, 5) => 4,
-        // The response is unchanged, and the request has a table of its own.
-        (ApiKey::WriteTxnMarkers, 2) => 1,
-        // The request and the response have tables of their own.
-        (ApiKey::TxnOffsetCommit, 6) => 5,
-        // Version 2 only adds a tagged field, which `cordoned_log_dirs` reads.
-        (ApiKey::BrokerHeartbeat, 2) => 1,
-        // The request is unchanged, and the response has a table of its own.
-        (ApiKey::DeleteGroups, 3) => 2,
-        (ApiKey::ReadShareGroupStateSummary | ApiKey::DescribeShareGroupOffsets, 1) => 0,
-        // The request and the response have tables of their own.
-        (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, 2) => 1,
-        (ApiKey::WriteShareGroupState, 1) => 0,
-        // The response is unchanged, and the request has a table of its own.
-        (ApiKey::AddRaftVoter, 1) => 0,
-        _ => version,
-    }
-}
-
 /// Returns the versions that an ApiVersions response lists: those of [`SERVED`], but Produce from version 0.
 ///
 /// librdkafka up to 2.x takes a broker that does not list Produce v0 for one too old to compress
@@ -264,13 +236,8 @@ mod tests {
     fn the_table_is_in_order_and_within_the_codec() {
         assert!(SERVED.is_sorted_by_key(|(key, _)| *key as i16));
         for (key, range) in SERVED {
-            let Some(codec) = key.in_codec().map(|key| key.valid_versions()) else {
-                continue;
-            };
-            // The codec has only the responses of these two in their newest version. `by_topic_id` has the requests.
-            let ours = matches!(key, ApiKey::OffsetCommit | ApiKey::OffsetFetch);
-            let newest = in_codec(*key, range.max) - i16::from(ours);
-            assert!(codec.min == range.min && newest <= codec.max, "{key:?}");
+            let codec = key.in_codec().expect("it is Kafka's").valid_versions();
+            assert!(codec.min == range.min && range.max <= codec.max, "{key:?}");
         }
     }
 

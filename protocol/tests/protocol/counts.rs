@@ -33,7 +33,7 @@ const RESERVATION_MAX: usize = 32 << 20;
 fn no_count_in_a_response_reserves_much() {
     for version in FetchResponse::VERSIONS.min..=FetchResponse::VERSIONS.max {
         check(&encoded(&fetch_response(version), version), |bytes| {
-            codec::decode_response::<FetchResponse>(bytes, version).is_ok()
+            codec::decode::<FetchResponse>(bytes, version).is_ok()
         });
     }
 }
@@ -67,7 +67,7 @@ fn large_values_sizes_and_true_counts_are_decoded_unchanged() {
         let partitions = &mut response.responses[0].partitions;
         partitions.resize(70_000, PartitionData::default());
         partitions[69_999].records = Some(vec![0xff; 1 << 20].into());
-        let decoded = codec::decode_response::<FetchResponse>(encoded(&response, version), version);
+        let decoded = codec::decode::<FetchResponse>(encoded(&response, version), version);
         assert!(decoded.is_ok_and(|it| it == response), "v{version}");
     }
 }

@@ -3,3 +3,4 @@
 mod counts;
 mod fuzz;
 mod kafka;
+mod messages;

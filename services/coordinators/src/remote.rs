@@ -11,13 +11,11 @@ use host::{
     router::{Route, check},
 };
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId,
+    AddPartitionsToTxnRequest, ProducerId, TopicName, TransactionalId, WriteTxnMarkersRequest,
     add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction},
+    write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
 };
-use protocol::{
-    error::ErrorCode,
-    messages::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
-};
+use protocol::error::ErrorCode;
 use replication::partition::marker::TxnMarker;
 
 use super::verification::Verification;
@@ -49,24 +47,23 @@ pub(super) async fn write_marker(
 fn marker_request(marker: &TxnMarker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
     for (topic, index) in partitions {
-        match topics.last_mut().filter(|last| *last.name == **topic) {
+        match topics.last_mut().filter(|last| **last.name == **topic) {
             Some(last) => last.partition_indexes.push(*index),
-            None => topics.push(WritableTxnMarkerTopic {
-                name: topic.to_string().into(),
-                partition_indexes: vec![*index],
-            }),
+            None => topics.push(
+                WritableTxnMarkerTopic::default()
+                    .with_name(TopicName(topic.to_string().into()))
+                    .with_partition_indexes(vec![*index]),
+            ),
         }
     }
-    WriteTxnMarkersRequest {
-        markers: vec![WritableTxnMarker {
-            producer_id: marker.producer_id,
-            producer_epoch: marker.producer_epoch,
-            transaction_result: marker.commit,
-            topics,
-            coordinator_epoch: marker.coordinator_epoch,
-            transaction_version: i8::try_from(marker.transaction_version).unwrap_or(0),
-        }],
-    }
+    let marker = WritableTxnMarker::default()
+        .with_producer_id(ProducerId(marker.producer_id))
+        .with_producer_epoch(marker.producer_epoch)
+        .with_transaction_result(marker.commit)
+        .with_topics(topics)
+        .with_coordinator_epoch(marker.coordinator_epoch)
+        .with_transaction_version(i8::try_from(marker.transaction_version).unwrap_or(0));
+    WriteTxnMarkersRequest::default().with_markers(vec![marker])
 }
 
 /// Calls the remote coordinator of a transactional id to add partitions to its transaction, or only to verify that they are part of

@@ -7,15 +7,14 @@ use kafka_protocol::{
     messages::{
         offset_commit_request::OffsetCommitRequestTopic,
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
+        txn_offset_commit_request::TxnOffsetCommitRequestTopic,
+        txn_offset_commit_response::{
+            TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+        },
     },
     protocol::StrBytes,
 };
-use protocol::{
-    error::ErrorCode,
-    messages::{
-        TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-    },
-};
+use protocol::error::ErrorCode;
 use security::acl::Operation;
 use uuid::Uuid;
 

@@ -111,13 +111,10 @@ pub(super) fn of(
         {
             return None;
         }
-        RequestBody::Codec(req) if only_validates(req) => return None,
-        RequestBody::Codec(req) => of_codec(broker, ctx, req)?,
-        RequestBody::UnregisterController(req) => vec![node("controller", req.controller_id)],
-        RequestBody::WriteTxnMarkers(req) if !is_from_coordinator(ctx) => {
+        RequestBody::Codec(Req::WriteTxnMarkers(req)) if !is_from_coordinator(ctx) => {
             let topics = req.markers.iter().flat_map(|marker| {
                 let result = if marker.transaction_result { "commit" } else { "abort" };
-                let value = format!("{result} producer {}", marker.producer_id);
+                let value = format!("{result} producer {}", marker.producer_id.0);
                 let topics = marker.topics.iter();
                 topics.map(move |it| {
                     topic(&it.name)
@@ -126,6 +123,8 @@ pub(super) fn of(
             });
             topics.collect()
         }
+        RequestBody::Codec(req) if only_validates(req) => return None,
+        RequestBody::Codec(req) => of_codec(broker, ctx, req)?,
         _ => return None,
     };
     Some((format!("{api_key:?}"), changes))
@@ -313,6 +312,7 @@ fn of_codec(broker: &Broker, ctx: &Context, req: &Req) -> Option<Vec<RequestedCh
             vec![voter(req.voter_id, req.voter_directory_id).values(listeners)]
         }
         Req::RemoveRaftVoter(req) => vec![voter(req.voter_id, req.voter_directory_id)],
+        Req::UnregisterController(req) => vec![node("controller", req.controller_id)],
         _ => return None,
     })
 }

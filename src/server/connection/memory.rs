@@ -23,6 +23,7 @@ use std::{
 };
 
 use host::request::{NodeClient, Role};
+use kafka_protocol::messages::RequestKind;
 use protocol::{
     api::{ApiKey, versions},
     frame::FrameBuffer,
@@ -140,7 +141,7 @@ impl ConnectionMemory {
     /// Shortens the wait of a ShareFetch if the connection holds memory. Unlike a Fetch, it does not end early when that memory is
     /// contended.
     pub(super) fn limit_share_fetch_wait(&self, request: &mut DecodedRequest) {
-        if let RequestBody::ShareFetch(fetch) = &mut request.body
+        if let RequestBody::Codec(RequestKind::ShareFetch(fetch)) = &mut request.body
             && !self.is_idle()
         {
             fetch.max_wait_ms = fetch.max_wait_ms.min(SHARE_FETCH_WAIT_MAX_MS);

@@ -1,17 +1,11 @@
 //! AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter, and what DescribeQuorum and ApiVersions show of the voters.
 
-use kafka_protocol::{
-    messages::{
-        AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsRequest, ApiVersionsResponse,
-        RemoveRaftVoterRequest, UpdateRaftVoterRequest, add_raft_voter_request,
-        update_raft_voter_request,
-    },
-    protocol::Decodable,
+use kafka_protocol::messages::{
+    AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, RemoveRaftVoterRequest,
+    UpdateRaftVoterRequest, add_raft_voter_request, update_raft_voter_request,
 };
 use protocol::{
-    api::ApiKey,
     error::ErrorCode,
-    kraft,
     program::{self, Part, Program},
 };
 use uuid::Uuid;
@@ -125,22 +119,18 @@ fn an_invalid_change_of_the_voters_is_refused() {
         }
 
         for ack_when_committed in [false, true] {
-            let request = kraft::AddRaftVoterRequest {
-                cluster_id: None,
-                timeout_ms: 60_000,
-                voter_id: 1,
-                voter_directory_id: DIRECTORY,
-                listeners: vec![kraft::Listener {
-                    name: "CONTROLLER".into(),
-                    host: "127.0.0.1".into(),
-                    port: 1,
-                }],
-                ack_when_committed,
-            };
-            let response =
-                client.call_own(ApiKey::AddRaftVoter, 1, &request.encode(1).expect("a request"));
-            let response = AddRaftVoterResponse::decode(&mut response.expect("a response"), 0);
-            assert_eq!(response.expect("it decodes").error_code, ErrorCode::DuplicateVoter.code());
+            let listener = add_raft_voter_request::Listener::default()
+                .with_name("CONTROLLER".into())
+                .with_host("127.0.0.1".into())
+                .with_port(1);
+            let request = AddRaftVoterRequest::default()
+                .with_cluster_id(None)
+                .with_timeout_ms(60_000)
+                .with_voter_id(1)
+                .with_voter_directory_id(DIRECTORY)
+                .with_listeners(vec![listener])
+                .with_ack_when_committed(ack_when_committed);
+            assert_eq!(client.call(1, &request).error_code, ErrorCode::DuplicateVoter.code());
         }
     }
     assert_eq!(voters(&mut first.client()), before);

@@ -17,17 +17,7 @@ use kafka_protocol::{
     },
     protocol::{Request, StrBytes},
 };
-use protocol::{
-    api::ApiKey,
-    batch::BatchBuilder,
-    error::DecodeError,
-    kraft::{UnregisterControllerRequest, UnregisterControllerResponse},
-    streams::{
-        StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
-        StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
-        StreamsGroupTopologyDescriptionUpdateResponse,
-    },
-};
+use protocol::{api::ApiKey, batch::BatchBuilder};
 use uuid::Uuid;
 
 use crate::common::{Client, batch, fetch_request, produce_request, topic_name};
@@ -444,32 +434,14 @@ pub(crate) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     // The session of the fetch ends with its connection, sooner or later.
     rows.0.iter_mut().rev().take(1).for_each(|row| row.depends = true);
 
-    let heartbeat = StreamsGroupHeartbeatRequest {
-        group_id: text(GROUP),
-        member_id: member(),
-        member_epoch: 5,
-        ..StreamsGroupHeartbeatRequest::default()
-    };
-    rows.add_own(
-        ApiKey::StreamsGroupHeartbeat,
-        1,
-        heartbeat.encode(1).expect("a request"),
-        |body| StreamsGroupHeartbeatResponse::decode(body, 1),
-    );
-    let describe = StreamsGroupDescribeRequest {
-        group_ids: vec![text(GROUP)],
-        ..StreamsGroupDescribeRequest::default()
-    };
-    rows.add_own(ApiKey::StreamsGroupDescribe, 1, describe.encode(1).expect("a request"), |body| {
-        StreamsGroupDescribeResponse::decode(body, 1)
-    });
-    let description = StreamsGroupTopologyDescriptionUpdateRequest::default();
-    rows.add_own(
-        ApiKey::StreamsGroupTopologyDescriptionUpdate,
-        0,
-        description.encode(0).expect("a request"),
-        |body| StreamsGroupTopologyDescriptionUpdateResponse::decode(body, 0),
-    );
+    let heartbeat = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(group())
+        .with_member_id(member())
+        .with_member_epoch(5);
+    rows.add("", 1, heartbeat);
+    let describe = StreamsGroupDescribeRequest::default().with_group_ids(vec![group()]);
+    rows.add("", 1, describe);
+    rows.add("", 0, StreamsGroupTopologyDescriptionUpdateRequest::default());
     let offsets = || {
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group())
@@ -496,13 +468,8 @@ pub(crate) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add("", 0, delete.with_topics(vec![deleted]));
     rows.add("", 0, AddRaftVoterRequest::default().with_cluster_id(None));
     rows.add("", 0, RemoveRaftVoterRequest::default().with_cluster_id(None));
-    let unregister = UnregisterControllerRequest { controller_id: 99 };
-    rows.add_own(
-        ApiKey::UnregisterController,
-        0,
-        unregister.encode(0).expect("a request"),
-        |body| UnregisterControllerResponse::decode(body, 0),
-    );
+    let unregister = UnregisterControllerRequest::default().with_controller_id(99);
+    rows.add("", 0, unregister);
     rows.0
 }
 
@@ -584,27 +551,6 @@ impl Rows {
             ask: Box::new(move |client| {
                 let answer = client.try_call(version, &request).ok()?;
                 Some(format!("{answer:?}"))
-            }),
-        });
-    }
-}
-
-impl Rows {
-    /// The same for an API that the codec lacks, in version 1.
-    fn add_own<R: std::fmt::Debug + 'static>(
-        &mut self,
-        key: ApiKey,
-        version: i16,
-        body: Vec<u8>,
-        decode: fn(Bytes) -> Result<R, DecodeError>,
-    ) {
-        self.0.push(Row {
-            key,
-            title: format!("{key:?}"),
-            depends: false,
-            ask: Box::new(move |client| {
-                let answer = client.call_own(key, version, &body).ok()?;
-                Some(format!("{:?}", decode(answer).expect("an answer")))
             }),
         });
     }

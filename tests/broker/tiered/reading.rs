@@ -1,16 +1,11 @@
 //! Each kind of client reads a tiered topic as it reads any other.
 
-use bytes::BytesMut;
 use hyper::Method;
-use kafka_protocol::{
-    messages::{
-        FetchRequest, GroupId, ListOffsetsRequest, ListOffsetsResponse, ShareFetchRequest,
-        ShareGroupHeartbeatRequest,
-        share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
-    },
-    protocol::{Decodable, Encodable},
+use kafka_protocol::messages::{
+    FetchRequest, GroupId, ListOffsetsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
 };
-use protocol::{api::ApiKey, error::ErrorCode};
+use protocol::error::ErrorCode;
 
 use super::{
     cluster::{Cluster, GROUP, LOCAL_LIMIT, NO_LOCAL_LIMIT, NOT_TIERED, TIERED},
@@ -72,12 +67,7 @@ fn list_offsets_tells_both_starts_and_the_end_of_the_copies() {
             LATEST,
         ];
         timestamps.map(|timestamp| {
-            // The codec lacks version 11, which has the fields of version 10.
-            let mut body = BytesMut::new();
-            let request = t.list_offsets_request(timestamp);
-            request.encode(&mut body, 10).unwrap();
-            let response = cluster.client().call_own(ApiKey::ListOffsets, 11, &body);
-            let response = ListOffsetsResponse::decode(&mut response.unwrap(), 10).unwrap();
+            let response = cluster.client().call(11, &t.list_offsets_request(timestamp));
             assert_eq!(response.topics[0].partitions[0].error_code, 0);
             response.topics[0].partitions[0].offset
         })

@@ -23,7 +23,7 @@ use network::{
     stream::{Caller, ConnectionSecurity},
     task,
 };
-use protocol::{api::versions, error::ErrorCode, message::Message, program::Program};
+use protocol::{error::ErrorCode, program::Program};
 use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
@@ -533,10 +533,9 @@ async fn call<R: Request>(
     timeout: Duration,
     monitor: &Monitor,
 ) -> Result<R::Response, peer::Error> {
-    let in_codec = versions::in_codec(R::key(), version);
-    monitor.sent_request(request.compute_size(in_codec).unwrap_or(0));
+    monitor.sent_request(request.compute_size(version).unwrap_or(0));
     let response = peer.call(version, request, timeout).await?;
-    monitor.received_response(response.compute_size(in_codec).unwrap_or(0));
+    monitor.received_response(response.compute_size(version).unwrap_or(0));
     Ok(response)
 }
 

@@ -9,15 +9,12 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
     HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
+    SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
     consumer_group_describe_response, delete_groups_response::DeletableGroupResult,
     describe_groups_response, list_groups_response::ListedGroup,
     offset_fetch_request::OffsetFetchRequestGroup, offset_fetch_response::OffsetFetchResponseGroup,
-    share_group_describe_response,
-};
-use protocol::{
-    messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
-    streams::{self, StreamsGroupHeartbeatRequest},
+    share_group_describe_response, streams_group_describe_response,
 };
 use security::acl::access::Access;
 
@@ -164,7 +161,7 @@ requests! {
     ShareDescribe(DescribeShareGroups) -> Vec<share_group_describe_response::DescribedGroup>,
     StreamsHeartbeat(ClientRequest<StreamsGroupHeartbeatRequest>) -> Heartbeat,
     /// Describes groups as StreamsGroupDescribe shows them.
-    StreamsDescribe(DescribeStreamsGroups) -> Vec<streams::DescribedGroup>,
+    StreamsDescribe(DescribeStreamsGroups) -> Vec<streams_group_describe_response::DescribedGroup>,
     /// The share coordinator has begun states of a group.
     ShareInitialized(InitializedPartitions) -> (),
     /// The states that go with a group.

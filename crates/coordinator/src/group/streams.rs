@@ -42,7 +42,10 @@ use protocol::{
     },
 };
 
-pub use self::{heartbeat::Heartbeat, topology::topics};
+pub use self::{
+    heartbeat::Heartbeat,
+    topology::{topics, topology_record},
+};
 use self::{
     member::{Current, Member},
     tasks::{Holders, Positions, Roles},

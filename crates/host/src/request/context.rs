@@ -8,11 +8,8 @@ use std::{
 };
 
 use coordinator::group::request::{Client, ClientRequest};
-use kafka_protocol::protocol::StrBytes;
-use protocol::{
-    api::{ApiKey, versions},
-    messages::ApiVersionsRequest,
-};
+use kafka_protocol::{messages::ApiVersionsRequest, protocol::StrBytes};
+use protocol::api::{ApiKey, versions};
 use security::{acl::access::Access, principal::Principal};
 
 use super::{Error, NodeClient, quotas::QuotaUsage};
@@ -133,11 +130,9 @@ mod tests {
             ("apache-kafka-java", "4.4.0", Software::Other),
             ("", "", Software::Other),
         ] {
-            let request = ApiVersionsRequest {
-                client_software_name: name.into(),
-                client_software_version: version.into(),
-                ..ApiVersionsRequest::default()
-            };
+            let request = ApiVersionsRequest::default()
+                .with_client_software_name(name.into())
+                .with_client_software_version(version.into());
             assert_eq!(Software::of(&request), software, "{name}");
         }
     }

@@ -500,7 +500,7 @@ impl Error {
 fn controller_refusal_code(reason: Reason) -> ErrorCode {
     match reason {
         Reason::BrokerIdNotRegistered => ErrorCode::BrokerIdNotRegistered,
-        Reason::ControllerIdNotRegistered => protocol::error::CONTROLLER_ID_NOT_REGISTERED,
+        Reason::ControllerIdNotRegistered => ErrorCode::ControllerIdNotRegistered,
         Reason::DelegationTokenExpired => ErrorCode::DelegationTokenExpired,
         Reason::DelegationTokenNotFound => ErrorCode::DelegationTokenNotFound,
         Reason::DelegationTokenOwnerMismatch => ErrorCode::DelegationTokenOwnerMismatch,

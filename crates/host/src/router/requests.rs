@@ -5,10 +5,7 @@ use std::time::Duration;
 use kafka_protocol::messages as codec;
 use protocol::{
     between_brokers::{self, ConsoleRequest, SchemaRegistryRequest},
-    message::{Message, Newest},
-    messages::WriteTxnMarkersRequest,
-    share::WriteShareGroupStateRequest,
-    streams::StreamsGroupHeartbeatRequest,
+    message::Message,
 };
 
 pub trait Outbound: Message {
@@ -35,19 +32,19 @@ outbound! {
     codec::OffsetForLeaderEpochRequest: 4, 30_000;
 
     codec::AddPartitionsToTxnRequest: 5, 5_000;
-    WriteTxnMarkersRequest: 2, 5_000;
+    codec::WriteTxnMarkersRequest: 2, 5_000;
 
     // A client waits for these leaves.
     codec::LeaveGroupRequest: 5, 3_000;
     codec::ConsumerGroupHeartbeatRequest: 1, 3_000;
     codec::ShareGroupHeartbeatRequest: 1, 3_000;
-    StreamsGroupHeartbeatRequest: 1, 3_000;
+    codec::StreamsGroupHeartbeatRequest: 1, 3_000;
 
     codec::InitializeShareGroupStateRequest: 0, 5_000;
     codec::ReadShareGroupStateRequest: 0, 5_000;
-    WriteShareGroupStateRequest: 1, 5_000;
+    codec::WriteShareGroupStateRequest: 1, 5_000;
     codec::DeleteShareGroupStateRequest: 0, 5_000;
-    Newest<codec::ReadShareGroupStateSummaryRequest>: 1, 5_000;
+    codec::ReadShareGroupStateSummaryRequest: 1, 5_000;
 
     SchemaRegistryRequest: between_brokers::VERSION, 10_000;
     ConsoleRequest: between_brokers::VERSION, 30_000;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Client, EARLIEST, Error, LATEST, ListedOffset, Partition, Refusal};
-use protocol::streams::{Assignment, DescribedGroup, TaskIds};
+use kafka_protocol::messages::streams_group_describe_response::{
+    Assignment, DescribedGroup, TaskIds,
+};
 use serde_json::{Value, json};
 
 use super::Options;
@@ -47,8 +49,8 @@ async fn offsets(
     let mut topics = BTreeSet::new();
     for subtopology in subtopologies.flatten() {
         let repartition = subtopology.repartition_source_topics.iter();
-        topics.extend(subtopology.source_topics.iter().map(ToString::to_string));
-        topics.extend(repartition.map(|topic| topic.name.clone()));
+        topics.extend(subtopology.source_topics.iter().map(|name| name.to_string()));
+        topics.extend(repartition.map(|topic| topic.name.to_string()));
     }
     let committed = client.committed(id).await?;
     let mut partitions: BTreeSet<Partition> = committed.keys().cloned().collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::{Client, Error};
-use protocol::streams::DescribedGroup;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 
 use crate::{Failure, console::Console, topics};
 
@@ -79,7 +79,7 @@ fn named(group: &DescribedGroup) -> BTreeSet<String> {
         let repartition = subtopology.repartition_source_topics.iter();
         repartition.chain(&subtopology.state_changelog_topics)
     });
-    let mut topics: BTreeSet<String> = topics.map(|topic| topic.name.clone()).collect();
+    let mut topics: BTreeSet<String> = topics.map(|topic| topic.name.to_string()).collect();
     // A table may be restored from the topic that it is read from.
     for source in sources(group) {
         topics.remove(&source);
@@ -91,7 +91,7 @@ fn named(group: &DescribedGroup) -> BTreeSet<String> {
 pub(super) fn sources(group: &DescribedGroup) -> BTreeSet<String> {
     let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
     let sources = subtopologies.flatten().flat_map(|it| &it.source_topics);
-    sources.map(ToString::to_string).collect()
+    sources.map(|name| name.to_string()).collect()
 }
 
 fn is_own(topic: &str, id: &str) -> bool {

@@ -12,17 +12,8 @@ use protocol::{
     between_brokers::{ConsoleResponse, SchemaRegistryResponse},
     error::ErrorCode,
     fetch::FetchResponse as OwnFetchResponse,
-    kraft::UnregisterControllerResponse,
-    messages::{DescribeLogDirsResponse, TxnOffsetCommitResponse},
     request::RequestHeader,
-    share::{
-        DescribeShareGroupOffsetsResponse, ReadShareGroupStateSummaryResponse,
-        ShareAcknowledgeResponse, ShareFetchResponse,
-    },
-    streams::{
-        StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse,
-        StreamsGroupTopologyDescriptionUpdateResponse,
-    },
+    share_fetch::ShareFetchResponse,
 };
 use uuid::Uuid;
 
@@ -171,7 +162,6 @@ pub fn of_forwarded(header: &RequestHeader, mut frame: Bytes) -> Option<Box<dyn 
         ($($api:ident: $response:ident),+) => {
             match header.api_key {
                 $(ApiKey::$api => Box::new($response::decode(&mut frame, version).ok()?),)+
-                ApiKey::UnregisterController => Box::new(UnregisterControllerResponse::decode(frame, version).ok()?),
                 _ => return None,
             }
         };
@@ -186,7 +176,8 @@ pub fn of_forwarded(header: &RequestHeader, mut frame: Bytes) -> Option<Box<dyn 
         RemoveRaftVoter: RemoveRaftVoterResponse, RenewDelegationToken: RenewDelegationTokenResponse,
         UnregisterBroker: UnregisterBrokerResponse, UpdateFeatures: UpdateFeaturesResponse, DeleteGroups: DeleteGroupsResponse,
         DeleteRecords: DeleteRecordsResponse, OffsetCommit: OffsetCommitResponse, OffsetDelete: OffsetDeleteResponse,
-        AlterShareGroupOffsets: AlterShareGroupOffsetsResponse, WriteTxnMarkers: WriteTxnMarkersResponse
+        AlterShareGroupOffsets: AlterShareGroupOffsetsResponse, WriteTxnMarkers: WriteTxnMarkersResponse,
+        UnregisterController: UnregisterControllerResponse
     })
 }
 

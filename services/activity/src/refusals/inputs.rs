@@ -58,12 +58,12 @@ impl Inputs {
             Codec(Req::SyncGroup(req)) => member(&req.group_id, &req.group_instance_id),
             Codec(Req::Heartbeat(req)) => member(&req.group_id, &req.group_instance_id),
             Codec(Req::OffsetCommit(req)) => member(&req.group_id, &req.group_instance_id),
-            RequestBody::StreamsGroupHeartbeat(req) => member(&req.group_id, &req.instance_id),
+            Codec(Req::StreamsGroupHeartbeat(req)) => member(&req.group_id, &req.instance_id),
             Codec(Req::LeaveGroup(req)) => group(&req.group_id),
             Codec(Req::ShareGroupHeartbeat(req)) => group(&req.group_id),
-            RequestBody::ShareFetch(req) => req.group_id.as_ref().map(group).unwrap_or_default(),
-            RequestBody::ShareAcknowledge(req) => {
-                req.group_id.as_ref().map(group).unwrap_or_default()
+            Codec(Req::ShareFetch(req)) => req.group_id.as_deref().map(group).unwrap_or_default(),
+            Codec(Req::ShareAcknowledge(req)) => {
+                req.group_id.as_deref().map(group).unwrap_or_default()
             }
             Codec(Req::InitProducerId(req)) => Self {
                 transactional_id: req.transactional_id.as_ref().map(|id| id.0.clone()),
@@ -75,7 +75,7 @@ impl Inputs {
             }
             Codec(Req::AddOffsetsToTxn(req)) => producer(&req.transactional_id),
             Codec(Req::EndTxn(req)) => producer(&req.transactional_id),
-            RequestBody::TxnOffsetCommit(req) => Self {
+            Codec(Req::TxnOffsetCommit(req)) => Self {
                 instance_id: req.group_instance_id.clone(),
                 ..producer(&req.transactional_id)
             },

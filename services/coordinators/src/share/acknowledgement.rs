@@ -1,6 +1,6 @@
 //! The parsing of a request's acknowledgement batches into ranges of offsets (pure).
 
-use protocol::share::AcknowledgementBatch;
+use kafka_protocol::messages::share_fetch_request::AcknowledgementBatch;
 
 use super::partition::{AcknowledgeType, Range};
 
@@ -128,6 +128,9 @@ mod tests {
     }
 
     fn batch(first_offset: i64, last_offset: i64, types: &[i8]) -> AcknowledgementBatch {
-        AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() }
+        AcknowledgementBatch::default()
+            .with_first_offset(first_offset)
+            .with_last_offset(last_offset)
+            .with_acknowledge_types(types.to_vec())
     }
 }

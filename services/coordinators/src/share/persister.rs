@@ -20,19 +20,14 @@ use host::{leader::Leader, request::audit, router::only};
 use kafka_protocol::{
     messages::{
         DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-        ReadShareGroupStateSummaryRequest, delete_share_group_state_request,
-        initialize_share_group_state_request, read_share_group_state_request,
-        read_share_group_state_summary_request,
+        ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+        delete_share_group_state_request, initialize_share_group_state_request,
+        read_share_group_state_request, read_share_group_state_summary_request,
+        write_share_group_state_request,
     },
     protocol::StrBytes,
 };
-use protocol::{
-    error::ErrorCode,
-    message::Newest,
-    records::share::StateBatch,
-    share::{WriteShareGroupStateRequest, WriteStateData, WriteStatePartition},
-    topic_name,
-};
+use protocol::{error::ErrorCode, records::share::StateBatch, topic_name};
 use tracing::warn;
 use uuid::Uuid;
 
@@ -132,21 +127,27 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
             }))
         }
         Request::Write(_, write) => {
-            let partition = WriteStatePartition {
-                partition: key.partition,
-                state_epoch: write.state_epoch,
-                leader_epoch: write.leader_epoch,
-                start_offset: write.start_offset,
-                delivery_complete_count: write.delivery_complete_count,
-                state_batches: write.batches.clone(),
-            };
-            let request = WriteShareGroupStateRequest {
-                group_id,
-                topics: vec![WriteStateData {
-                    topic_id: key.topic_id,
-                    partitions: vec![partition],
-                }],
-            };
+            use write_share_group_state_request::{PartitionData, StateBatch, WriteStateData};
+            let batches = write.batches.iter().map(|batch| {
+                StateBatch::default()
+                    .with_first_offset(batch.first_offset)
+                    .with_last_offset(batch.last_offset)
+                    .with_delivery_state(batch.delivery_state)
+                    .with_delivery_count(batch.delivery_count)
+            });
+            let partition = PartitionData::default()
+                .with_partition(key.partition)
+                .with_state_epoch(write.state_epoch)
+                .with_leader_epoch(write.leader_epoch)
+                .with_start_offset(write.start_offset)
+                .with_delivery_complete_count(write.delivery_complete_count)
+                .with_state_batches(batches.collect());
+            let topic = WriteStateData::default()
+                .with_topic_id(key.topic_id)
+                .with_partitions(vec![partition]);
+            let request = WriteShareGroupStateRequest::default()
+                .with_group_id(group_id)
+                .with_topics(vec![topic]);
             let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
             only(results, |it| it.error_code).map(|_| Response::Done)
@@ -173,7 +174,7 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
             let request = ReadShareGroupStateSummaryRequest::default()
                 .with_group_id(group_id)
                 .with_topics(vec![topic]);
-            let response = leader.call(&Newest(request)).await?;
+            let response = leader.call(&request).await?;
             let results = response.results.iter().flat_map(|topic| &topic.partitions);
             let result = only(results, |it| it.error_code)?;
             Ok(Response::Summary(Summary {

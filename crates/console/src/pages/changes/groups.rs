@@ -254,7 +254,7 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<EmptyGroup>, Failure> {
         "streams" => client.describe_streams_group(id).await.map(|group| {
             let subtopologies = group.topology.iter().flat_map(|it| &it.subtopologies);
             let sources = subtopologies.flatten().flat_map(|it| &it.source_topics);
-            let sources = sources.map(ToString::to_string).collect();
+            let sources = sources.map(|name| name.to_string()).collect();
             (group.members.len(), Some(sources))
         }),
         _ => (client.describe_group(id).await).map(|it| (it.members.len(), None)),

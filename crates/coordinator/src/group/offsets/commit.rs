@@ -5,17 +5,16 @@
 
 use kafka_protocol::{
     messages::{
-        OffsetCommitRequest, OffsetCommitResponse,
+        OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
+        txn_offset_commit_response::{
+            TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+        },
     },
     protocol::StrBytes,
 };
 use protocol::{
     error::ErrorCode,
-    messages::{
-        TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
-        TxnOffsetCommitResponseTopic,
-    },
     records::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
 };
 use uuid::Uuid;
@@ -131,7 +130,7 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let ClientRequest { client, body } = commit;
-        let group_id = body.group_id;
+        let group_id = body.group_id.0;
         let partitions = |each: &mut dyn FnMut(Uuid, i32)| {
             for topic in &body.topics {
                 for partition in &topic.partitions {
@@ -169,22 +168,21 @@ impl GroupCoordinator {
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata,
                 };
-                TxnOffsetCommitResponsePartition {
-                    partition_index: index,
-                    error_code: accepted.add(new),
-                }
+                TxnOffsetCommitResponsePartition::default()
+                    .with_partition_index(index)
+                    .with_error_code(accepted.add(new))
             });
             let partitions = partitions.collect();
-            TxnOffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions }
+            TxnOffsetCommitResponseTopic::default()
+                .with_name(topic.name)
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions)
         });
-        let response = TxnOffsetCommitResponse {
-            topics: topics.collect(),
-            ..TxnOffsetCommitResponse::default()
-        };
+        let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
         let records = accepted.records;
         self.stats.offset_commits.add(records.len());
         Effects {
-            producer: Some(Producer::new(body.producer_id, body.producer_epoch)),
+            producer: Some(Producer::new(body.producer_id.0, body.producer_epoch)),
             ..Effects::append(records, ticket, Response::CommitInTransaction(response))
         }
     }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use protocol::{
-    records::group::StreamsGroupMemberMetadataValue,
-    streams::{EndpointToPartitions, TopicPartition},
+use kafka_protocol::messages::{
+    TopicName,
+    streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition},
 };
+use protocol::records::group::StreamsGroupMemberMetadataValue;
 
 use super::{
     StreamsGroup,
@@ -29,11 +30,16 @@ impl StreamsGroup {
         let others = others.map(|(_, member)| (&*member.about, &*member.current));
         let all = others.chain([(about, current)]);
         let endpoints = all.filter_map(|(about, current)| {
-            Some(EndpointToPartitions {
-                user_endpoint: about.user_endpoint.clone()?,
-                active_partitions: partitions(&current.assigned.active, layout),
-                standby_partitions: partitions(&current.assigned.standby, layout),
-            })
+            let endpoint = about.user_endpoint.as_ref()?;
+            let endpoint = Endpoint::default()
+                .with_host(endpoint.host.clone().into())
+                .with_port(endpoint.port);
+            Some(
+                EndpointToPartitions::default()
+                    .with_user_endpoint(endpoint)
+                    .with_active_partitions(partitions(&current.assigned.active, layout))
+                    .with_standby_partitions(partitions(&current.assigned.standby, layout)),
+            )
         });
         endpoints.collect()
     }
@@ -43,9 +49,10 @@ impl StreamsGroup {
 fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<TopicPartition> {
     let read = tasks.iter().filter_map(|(id, indexes)| {
         let Subtopology { sources, .. } = layout.subtopologies.get(id)?;
-        Some(sources.iter().map(move |(topic, count)| TopicPartition {
-            topic: topic.clone().into(),
-            partitions: indexes.iter().copied().filter(|index| index < count).collect(),
+        Some(sources.iter().map(move |(topic, count)| {
+            TopicPartition::default()
+                .with_topic(TopicName(topic.clone().into()))
+                .with_partitions(indexes.iter().copied().filter(|index| index < count).collect())
         }))
     });
     read.flatten().collect()

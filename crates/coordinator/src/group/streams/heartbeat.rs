@@ -9,11 +9,13 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 
 use cluster::NewTopic;
 use config::StreamsGroupConfig;
-use protocol::{
-    records::group::{
-        GroupRecord, KeyValue, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue,
-    },
-    streams::{self, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskOffset},
+use kafka_protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    streams_group_heartbeat_request::{TaskOffset, Topology},
+    streams_group_heartbeat_response,
+};
+use protocol::records::group::{
+    GroupRecord, KeyValue, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue,
 };
 
 use super::{
@@ -26,7 +28,7 @@ use super::{
     refusal::{check_epoch, other_topology, unknown_state, unknown_task, validate},
     target_epoch_record, target_record,
     tasks::{Positions, Roles, Tasks, ids, of, positions},
-    topology::{Layout, Status},
+    topology::{Layout, Status, topology_record},
 };
 use crate::{
     Env, Ticket,
@@ -78,12 +80,10 @@ impl GroupCoordinator {
             _ => self.streams_step(&client, &body, env),
         });
         let (heartbeat, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
-            let response = StreamsGroupHeartbeatResponse {
-                error_code: code.code(),
-                error_message: Some(message.into()),
-                status: Some(Vec::new()),
-                ..StreamsGroupHeartbeatResponse::default()
-            };
+            let response = StreamsGroupHeartbeatResponse::default()
+                .with_error_code(code.code())
+                .with_error_message(Some(message.into()))
+                .with_status(Some(Vec::new()));
             (Heartbeat::without_topics(response), Effects::default())
         });
         effects.with_response(ticket, Response::StreamsHeartbeat(heartbeat))
@@ -93,7 +93,7 @@ impl GroupCoordinator {
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<(Heartbeat, Effects), Refusal> {
-        let (group_id, group) = match self.groups.get_key_value(&*request.group_id) {
+        let (group_id, group) = match self.groups.get_key_value(request.group_id.as_str()) {
             Some((id, Group::Streams(group))) => (Arc::clone(id), group),
             Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
             None => return Err(not_found("Group", &request.group_id)),
@@ -103,12 +103,10 @@ impl GroupCoordinator {
         let members = &group.members;
         let instances = &group.static_members;
         let (id, member) = find_member(members, instances, &group_id, member_id, instance_id)?;
-        let response = StreamsGroupHeartbeatResponse {
-            member_id: request.member_id.clone(),
-            member_epoch: request.member_epoch,
-            status: Some(Vec::new()),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+        let response = StreamsGroupHeartbeatResponse::default()
+            .with_member_id(request.member_id.clone())
+            .with_member_epoch(request.member_epoch)
+            .with_status(Some(Vec::new()));
         let append = match request.member_epoch {
             AWAY => vec![member.current.away().record(&group_id, member_id)],
             _ => group.removal(&group_id, member_id),
@@ -138,14 +136,14 @@ impl GroupCoordinator {
         let joins = request.member_epoch == 0;
         let new = StreamsGroup::default();
         let mut records = Vec::new();
-        let (group_id, group) = match self.groups.get_key_value(&*request.group_id) {
+        let (group_id, group) = match self.groups.get_key_value(request.group_id.as_str()) {
             Some((id, Group::Streams(group))) => (Arc::clone(id), &**group),
             // Its offsets stay: an application comes with its place from the classic protocol.
             Some((id, Group::Classic(group))) if joins && group.is_empty() => {
                 records = group.tombstones(id);
                 (Arc::clone(id), &new)
             }
-            None if joins => (Arc::from(&*request.group_id), &new),
+            None if joins => (Arc::from(request.group_id.as_str()), &new),
             Some(_) => return Err(not_of_kind(Kind::Streams, &request.group_id)),
             None => return Err(not_found("Streams group", &request.group_id)),
         };
@@ -436,29 +434,30 @@ impl StreamsGroup {
             has_new_endpoint || has_other_tasks && about.user_endpoint.is_some();
         let endpoint_epoch = self.known.endpoint_epoch + i32::from(are_others_to_know);
         let tasks = |tasks: &Tasks| is_given_others.then(|| ids(tasks));
-        let status = status.into_iter().map(|(status, detail)| streams::Status {
-            status_code: status as i8,
-            status_detail: detail.into(),
+        let status = status.into_iter().map(|(status, detail)| {
+            streams_group_heartbeat_response::Status::default()
+                .with_status_code(status as i8)
+                .with_status_detail(detail.into())
         });
         // Missing topics may be missing for long.
         let waits = layout.problem.is_none()
             && (current.epoch < metadata.epoch || current.state == MemberState::Unreleased);
         let interval_ms = turn.config.heartbeat_interval_ms;
-        let response = StreamsGroupHeartbeatResponse {
-            member_id: request.member_id.clone(),
-            member_epoch: current.epoch,
-            heartbeat_interval_ms: interval_ms.min(if waits { SOON_MS } else { i32::MAX }),
-            task_offset_interval_ms: turn.config.task_offset_interval_ms,
-            acceptable_recovery_lag: turn.config.acceptable_recovery_lag,
-            status: Some(status.collect()),
-            active_tasks: tasks(&current.assigned.active),
-            standby_tasks: tasks(&current.assigned.standby),
-            warmup_tasks: tasks(&current.assigned.warmup),
-            endpoint_information_epoch: endpoint_epoch,
-            partitions_by_user_endpoint: (endpoint_epoch != request.endpoint_information_epoch)
-                .then(|| self.endpoints(speaker, &about, &current, &layout)),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+        let response = StreamsGroupHeartbeatResponse::default()
+            .with_member_id(request.member_id.clone())
+            .with_member_epoch(current.epoch)
+            .with_heartbeat_interval_ms(interval_ms.min(if waits { SOON_MS } else { i32::MAX }))
+            .with_task_offset_interval_ms(turn.config.task_offset_interval_ms)
+            .with_acceptable_recovery_lag(turn.config.acceptable_recovery_lag)
+            .with_status(Some(status.collect()))
+            .with_active_tasks(tasks(&current.assigned.active))
+            .with_standby_tasks(tasks(&current.assigned.standby))
+            .with_warmup_tasks(tasks(&current.assigned.warmup))
+            .with_endpoint_information_epoch(endpoint_epoch)
+            .with_partitions_by_user_endpoint(
+                (endpoint_epoch != request.endpoint_information_epoch)
+                    .then(|| self.endpoints(speaker, &about, &current, &layout)),
+            );
         let said = |said: &Option<Vec<TaskOffset>>| {
             let said = said.as_ref();
             said.map(|said| positions(said, |id, index| layout.has_task(id, index)))
@@ -475,9 +474,9 @@ impl StreamsGroup {
     /// The group's topology, which is that of its first member.
     fn topology_with(
         &self,
-        said: Option<&StreamsGroupTopologyValue>,
+        said: Option<&Topology>,
     ) -> Result<Arc<StreamsGroupTopologyValue>, Refusal> {
-        let said = said.map(|said| in_order(said.clone()));
+        let said = said.map(|said| in_order(topology_record(said)));
         match (said, &self.topology) {
             (None, Some(known)) => Ok(Arc::clone(known)),
             (Some(said), Some(known)) if said.epoch < known.epoch || said == **known => {

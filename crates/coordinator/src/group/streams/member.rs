@@ -2,17 +2,16 @@
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
-use protocol::{
-    records::group::{
-        GroupRecord, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
-        TaskIds,
-    },
-    streams::StreamsGroupHeartbeatRequest,
+use kafka_protocol::messages::StreamsGroupHeartbeatRequest;
+use protocol::records::group::{
+    Endpoint, GroupRecord, StreamsGroupCurrentMemberAssignmentValue,
+    StreamsGroupMemberMetadataValue, TaskIds,
 };
 
 use super::{
     MemberState, member_key,
     tasks::{Roles, Tasks, has, records},
+    topology::key_value_record,
 };
 use crate::group::request::Client;
 
@@ -172,10 +171,12 @@ pub(super) fn about(
         about.process_id = process_id.to_string();
     }
     if request.user_endpoint.is_some() || request.member_epoch == 0 {
-        about.user_endpoint.clone_from(&request.user_endpoint);
+        let endpoint = request.user_endpoint.as_ref();
+        about.user_endpoint =
+            endpoint.map(|it| Endpoint { host: it.host.to_string(), port: it.port });
     }
     if let Some(tags) = &request.client_tags {
-        about.client_tags.clone_from(tags);
+        about.client_tags = tags.iter().map(key_value_record).collect();
         about.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
     }
     about

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use protocol::{
-    error::ErrorCode,
-    records::group::StreamsGroupTopologyValue,
-    streams::{StreamsGroupHeartbeatRequest, TaskOffset},
+use kafka_protocol::messages::{
+    StreamsGroupHeartbeatRequest,
+    streams_group_heartbeat_request::{TaskOffset, Topology},
 };
+use protocol::error::ErrorCode;
 
 use super::{
     member::{AWAY, Current},
@@ -72,7 +72,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     Ok(())
 }
 
-fn check_topology(topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
+fn check_topology(topology: &Topology) -> Result<(), Refusal> {
     let wrong = |message: String| Err(refusal(ErrorCode::StreamsInvalidTopology, message));
     let mut ids = BTreeSet::new();
     for subtopology in &topology.subtopologies {
@@ -84,7 +84,7 @@ fn check_topology(topology: &StreamsGroupTopologyValue) -> Result<(), Refusal> {
         if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
             return wrong(format!(
                 "Changelog topic {} must have an undefined partition count, but it is set to {}.",
-                topic.name, topic.partitions
+                topic.name.0, topic.partitions
             ));
         }
         let is_there = |indexes: &[i16], count: usize| {

@@ -3,14 +3,18 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use cluster::ClusterImage;
-use protocol::{
-    records::group::{StreamsGroupTopologyValue, TopicInfo},
-    streams::{self, Assignment, DescribedGroup, TaskOffset},
+use kafka_protocol::messages::{
+    GroupId, TopicName,
+    streams_group_describe_response::{
+        Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,
+        TopicInfo, Topology,
+    },
 };
+use protocol::records::group::{self, StreamsGroupTopologyValue};
 
 use super::{
     StreamsGroup,
-    tasks::{Positions, Roles, ids},
+    tasks::{Positions, Roles, Tasks},
 };
 use crate::{
     Env, Ticket,
@@ -38,12 +42,10 @@ impl GroupCoordinator {
                 Some(_) => not_of_kind(Kind::Streams, group_id),
                 None => not_found("Group", group_id),
             };
-            DescribedGroup {
-                group_id: group_id.to_string().into(),
-                error_code: refusal.code.code(),
-                error_message: Some(refusal.message.into()),
-                ..DescribedGroup::default()
-            }
+            DescribedGroup::default()
+                .with_group_id(GroupId(group_id.to_string().into()))
+                .with_error_code(refusal.code.code())
+                .with_error_message(Some(refusal.message.into()))
         });
         let described = described.collect();
         Effects::respond(ticket, Ok(Response::StreamsDescribe(described)))
@@ -81,83 +83,97 @@ impl StreamsGroup {
             let about = &member.about;
             let current = &member.current;
             let said = self.known.positions.get(id);
-            streams::Member {
-                member_id: id.to_string().into(),
-                member_epoch: current.epoch,
-                instance_id: about.instance_id.clone().map(Into::into),
-                rack_id: about.rack_id.clone().map(Into::into),
-                client_id: about.client_id.clone().into(),
-                client_host: about.client_host.clone().into(),
-                topology_epoch: about.topology_epoch,
-                process_id: about.process_id.clone().into(),
-                user_endpoint: about.user_endpoint.clone(),
-                client_tags: about.client_tags.clone(),
-                task_offsets: said.map(|it| offsets(&it.offsets)).unwrap_or_default(),
-                task_end_offsets: said.map(|it| offsets(&it.end_offsets)).unwrap_or_default(),
-                assignment: assignment(&current.assigned),
-                target_assignment: self.targets.get(id).map(assignment).unwrap_or_default(),
-                is_classic: false,
-            }
+            Member::default()
+                .with_member_id(id.to_string().into())
+                .with_member_epoch(current.epoch)
+                .with_instance_id(about.instance_id.clone().map(Into::into))
+                .with_rack_id(about.rack_id.clone().map(Into::into))
+                .with_client_id(about.client_id.clone().into())
+                .with_client_host(about.client_host.clone().into())
+                .with_topology_epoch(about.topology_epoch)
+                .with_process_id(about.process_id.clone().into())
+                .with_user_endpoint(about.user_endpoint.as_ref().map(endpoint))
+                .with_client_tags(about.client_tags.iter().map(key_value).collect())
+                .with_task_offsets(said.map(|it| offsets(&it.offsets)).unwrap_or_default())
+                .with_task_end_offsets(said.map(|it| offsets(&it.end_offsets)).unwrap_or_default())
+                .with_assignment(assignment(&current.assigned))
+                .with_target_assignment(self.targets.get(id).map(assignment).unwrap_or_default())
         });
         // While topics are missing, the topology is shown as the application has told it.
         let topics = self.is_ready().then_some(image);
-        DescribedGroup {
-            group_id: group_id.to_owned().into(),
-            group_state: self.state().into(),
-            group_epoch: self.metadata.epoch,
-            assignment_epoch: self.target_epoch,
-            topology: self.topology.as_deref().map(|it| topology(it, topics)),
-            members: members.collect(),
-            assignor_name: Some(ASSIGNOR.into()),
-            ..DescribedGroup::default()
-        }
+        DescribedGroup::default()
+            .with_group_id(GroupId(group_id.to_owned().into()))
+            .with_group_state(self.state().into())
+            .with_group_epoch(self.metadata.epoch)
+            .with_assignment_epoch(self.target_epoch)
+            .with_topology(self.topology.as_deref().map(|it| topology(it, topics)))
+            .with_members(members.collect())
+            .with_assignor_name(Some(ASSIGNOR.into()))
     }
 }
 
 /// With `topics` it has the application's own topics with the partitions that they have.
-fn topology(
-    topology: &StreamsGroupTopologyValue,
-    topics: Option<&ClusterImage>,
-) -> streams::Topology {
+fn topology(topology: &StreamsGroupTopologyValue, topics: Option<&ClusterImage>) -> Topology {
     let names = |names: &[String]| {
         let names: BTreeSet<&String> = names.iter().collect();
-        names.into_iter().map(|name| name.clone().into()).collect()
+        names.into_iter().map(|name| TopicName(name.clone().into())).collect()
     };
-    let own = |own: &[TopicInfo]| {
-        let mut own = own.to_vec();
+    let topic = |topic: &group::TopicInfo| {
+        let known = topics.and_then(|image| image.topic(&topic.name));
+        let count = known.map(|known| i32::try_from(known.partitions.len()).unwrap_or(i32::MAX));
+        TopicInfo::default()
+            .with_name(TopicName(topic.name.clone().into()))
+            .with_partitions(count.unwrap_or(topic.partitions))
+            .with_replication_factor(topic.replication_factor)
+            .with_topic_configs(topic.topic_configs.iter().map(key_value).collect())
+    };
+    let own = |own: &[group::TopicInfo]| {
+        let mut own: Vec<TopicInfo> = own.iter().map(topic).collect();
         own.sort_by(|a, b| a.name.cmp(&b.name));
-        for topic in &mut own {
-            if let Some(known) = topics.and_then(|image| image.topic(&topic.name)) {
-                topic.partitions = i32::try_from(known.partitions.len()).unwrap_or(i32::MAX);
-            }
-        }
         own
     };
     let subtopologies = topology.subtopologies.iter();
-    let subtopologies = subtopologies.map(|it| streams::Subtopology {
-        subtopology_id: it.subtopology_id.clone().into(),
-        source_topics: names(&it.source_topics),
-        repartition_sink_topics: names(&it.repartition_sink_topics),
-        state_changelog_topics: own(&it.state_changelog_topics),
-        repartition_source_topics: own(&it.repartition_source_topics),
+    let subtopologies = subtopologies.map(|it| {
+        Subtopology::default()
+            .with_subtopology_id(it.subtopology_id.clone().into())
+            .with_source_topics(names(&it.source_topics))
+            .with_repartition_sink_topics(names(&it.repartition_sink_topics))
+            .with_state_changelog_topics(own(&it.state_changelog_topics))
+            .with_repartition_source_topics(own(&it.repartition_source_topics))
     });
-    streams::Topology { epoch: topology.epoch, subtopologies: Some(subtopologies.collect()) }
+    Topology::default().with_epoch(topology.epoch).with_subtopologies(Some(subtopologies.collect()))
+}
+
+fn endpoint(endpoint: &group::Endpoint) -> Endpoint {
+    Endpoint::default().with_host(endpoint.host.clone().into()).with_port(endpoint.port)
+}
+
+fn key_value(pair: &group::KeyValue) -> KeyValue {
+    KeyValue::default().with_key(pair.key.clone().into()).with_value(pair.value.clone().into())
 }
 
 fn assignment(roles: &Roles) -> Assignment {
-    Assignment {
-        active_tasks: ids(&roles.active),
-        standby_tasks: ids(&roles.standby),
-        warmup_tasks: ids(&roles.warmup),
-    }
+    let ids = |tasks: &Tasks| {
+        let ids = tasks.iter().map(|(id, partitions)| {
+            TaskIds::default()
+                .with_subtopology_id(id.to_string().into())
+                .with_partitions(partitions.iter().copied().collect())
+        });
+        ids.collect()
+    };
+    Assignment::default()
+        .with_active_tasks(ids(&roles.active))
+        .with_standby_tasks(ids(&roles.standby))
+        .with_warmup_tasks(ids(&roles.warmup))
 }
 
 fn offsets(positions: &Positions) -> Vec<TaskOffset> {
     let offsets = positions.iter().flat_map(|(id, positions)| {
-        positions.iter().map(|(partition, offset)| TaskOffset {
-            subtopology_id: Arc::clone(id).to_string().into(),
-            partition: *partition,
-            offset: *offset,
+        positions.iter().map(|(partition, offset)| {
+            TaskOffset::default()
+                .with_subtopology_id(Arc::clone(id).to_string().into())
+                .with_partition(*partition)
+                .with_offset(*offset)
         })
     });
     offsets.collect()

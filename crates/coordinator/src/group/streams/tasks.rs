@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{
-    records::group,
-    streams::{TaskIds, TaskOffset},
+use kafka_protocol::messages::{
+    streams_group_heartbeat_request::{TaskIds, TaskOffset},
+    streams_group_heartbeat_response as response,
 };
+use protocol::records::group;
 
 /// Partitions by subtopology. Invariant: no subtopology without partitions.
 pub(super) type Tasks = BTreeMap<Arc<str>, BTreeSet<i32>>;
@@ -137,11 +138,12 @@ pub(super) fn remove(tasks: &mut Tasks, subtopology: &str, index: i32) {
     }
 }
 
-/// Tasks in the form of requests and responses.
-pub(super) fn ids(tasks: &Tasks) -> Vec<TaskIds> {
-    let ids = tasks.iter().map(|(id, partitions)| TaskIds {
-        subtopology_id: id.to_string().into(),
-        partitions: partitions.iter().copied().collect(),
+/// Returns the tasks in the form of a heartbeat's response.
+pub(super) fn ids(tasks: &Tasks) -> Vec<response::TaskIds> {
+    let ids = tasks.iter().map(|(id, partitions)| {
+        response::TaskIds::default()
+            .with_subtopology_id(id.to_string().into())
+            .with_partitions(partitions.iter().copied().collect())
     });
     ids.collect()
 }

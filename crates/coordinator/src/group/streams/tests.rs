@@ -10,16 +10,18 @@ use std::{
 use cluster::ClusterImage;
 use config::Config;
 use kafka_protocol::messages::{
-    GroupId, JoinGroupRequest, join_group_request::JoinGroupRequestProtocol,
+    GroupId, JoinGroupRequest, StreamsGroupHeartbeatRequest, TopicName,
+    join_group_request::JoinGroupRequestProtocol,
+    streams_group_heartbeat_request::{Endpoint, Subtopology, TaskIds, TopicInfo, Topology},
+    streams_group_heartbeat_response as response,
 };
 use proptest::prelude::*;
 use protocol::{
     error::ErrorCode,
     records::{
-        group::{Endpoint, GroupRecord, StreamsGroupTopologyValue, Subtopology, TopicInfo},
+        group::GroupRecord,
         metadata::{MetadataRecord, PartitionRecord, TopicRecord},
     },
-    streams::{StreamsGroupHeartbeatRequest, TaskIds},
 };
 use security::acl::access::Access;
 use uuid::Uuid;
@@ -44,26 +46,24 @@ struct World {
     image: ClusterImage,
     config: Config,
     /// The application's topology: it counts the contents of `lines`.
-    topology: StreamsGroupTopologyValue,
+    topology: Topology,
 }
 
 impl World {
     fn new(settings: &[(&str, &str)]) -> Self {
         let settings = [&[("log.dirs", "/tmp/nowhere")], settings].concat();
-        let counts = TopicInfo { name: "counts".to_owned(), ..TopicInfo::default() };
-        let subtopology = Subtopology {
-            subtopology_id: "0".to_owned(),
-            source_topics: vec!["lines".to_owned()],
-            state_changelog_topics: vec![counts],
-            ..Subtopology::default()
-        };
+        let counts = TopicInfo::default().with_name(TopicName("counts".into()));
+        let subtopology = Subtopology::default()
+            .with_subtopology_id("0".into())
+            .with_source_topics(vec![TopicName("lines".into())])
+            .with_state_changelog_topics(vec![counts]);
         Self {
             machine: GroupCoordinator::default(),
             log: Vec::new(),
             now: 1_000_000,
             image: ClusterImage::empty("cluster"),
             config: Config::single_node(&settings).expect("a configuration"),
-            topology: StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![subtopology] },
+            topology: Topology::default().with_subtopologies(vec![subtopology]),
         }
     }
 
@@ -147,24 +147,20 @@ impl World {
     }
 
     fn request(&self, member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
-        StreamsGroupHeartbeatRequest {
-            group_id: GROUP.into(),
-            member_id: member.to_owned().into(),
-            member_epoch: epoch,
-            ..StreamsGroupHeartbeatRequest::default()
-        }
+        StreamsGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(GROUP.into()))
+            .with_member_id(member.to_owned().into())
+            .with_member_epoch(epoch)
     }
 
     fn join(&self, member: &str) -> StreamsGroupHeartbeatRequest {
-        StreamsGroupHeartbeatRequest {
-            rebalance_timeout_ms: 60_000,
-            topology: Some(self.topology.clone()),
-            active_tasks: Some(Vec::new()),
-            standby_tasks: Some(Vec::new()),
-            warmup_tasks: Some(Vec::new()),
-            process_id: Some(member.to_owned().into()),
-            ..self.request(member, 0)
-        }
+        self.request(member, 0)
+            .with_rebalance_timeout_ms(60_000)
+            .with_topology(Some(self.topology.clone()))
+            .with_active_tasks(Some(Vec::new()))
+            .with_standby_tasks(Some(Vec::new()))
+            .with_warmup_tasks(Some(Vec::new()))
+            .with_process_id(Some(member.to_owned().into()))
     }
 
     /// `a 0` joins, `a 3` heartbeats, `a 3 0,1` heartbeats with these tasks, `a -1` leaves. Returns the member's epoch,
@@ -182,7 +178,8 @@ impl World {
         };
         if let Some(tasks) = words.get(2) {
             let partitions: Vec<i32> = tasks.split(',').filter_map(|it| it.parse().ok()).collect();
-            let tasks = TaskIds { subtopology_id: "0".into(), partitions };
+            let tasks =
+                TaskIds::default().with_subtopology_id("0".into()).with_partitions(partitions);
             request.active_tasks = Some(vec![tasks]);
             request.standby_tasks = Some(Vec::new());
             request.warmup_tasks = Some(Vec::new());
@@ -557,7 +554,7 @@ fn members_may_commit_for_their_tasks_after_the_coordinator_moves() {
 fn a_topology_is_the_same_in_another_order() {
     let mut world = World::hasty();
     let mut second = world.topology.subtopologies[0].clone();
-    second.subtopology_id = "1".to_owned();
+    second.subtopology_id = "1".into();
     second.state_changelog_topics.clear();
     world.topology.subtopologies.insert(0, second);
     world.say("a 0");
@@ -628,7 +625,7 @@ fn members_hear_where_others_are() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
-    let endpoint = Endpoint { host: "here".to_owned(), port: 1 };
+    let endpoint = Endpoint::default().with_host("here".into()).with_port(1);
     let told = |world: &mut World, request: StreamsGroupHeartbeatRequest| {
         let response = world.heartbeat(request).response;
         let told = response.partitions_by_user_endpoint;
@@ -721,10 +718,9 @@ fn step() -> impl Strategy<Value = Step> {
 impl Thread {
     fn request(&self, world: &World) -> StreamsGroupHeartbeatRequest {
         let tasks = |partitions: &BTreeSet<i32>| {
-            let tasks = TaskIds {
-                subtopology_id: "0".into(),
-                partitions: partitions.iter().copied().collect(),
-            };
+            let tasks = TaskIds::default()
+                .with_subtopology_id("0".into())
+                .with_partitions(partitions.iter().copied().collect());
             Some(Vec::from_iter((!partitions.is_empty()).then_some(tasks)))
         };
         let mut request = match self.epoch {
@@ -756,7 +752,8 @@ impl Thread {
             return self.start(index);
         }
         self.epoch = response.member_epoch;
-        let partitions = |tasks: Vec<TaskIds>| tasks.into_iter().flat_map(|it| it.partitions);
+        let partitions =
+            |tasks: Vec<response::TaskIds>| tasks.into_iter().flat_map(|it| it.partitions);
         if let Some(tasks) = response.active_tasks {
             self.active = partitions(tasks).collect();
         }

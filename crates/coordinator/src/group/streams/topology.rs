@@ -17,6 +17,7 @@ use std::{
 };
 
 use cluster::{ClusterImage, NewTopic};
+use kafka_protocol::messages::{TopicName, streams_group_heartbeat_request as request};
 use protocol::records::group::{self, StreamsGroupTopologyValue, TopicInfo};
 use uuid::Uuid;
 
@@ -77,6 +78,36 @@ pub(super) fn sources<'a>(
         let external = subtopology.source_topics.iter().map(|name| &**name);
         external.chain(repartition.map(|topic| &*topic.name))
     })
+}
+
+/// Copies the topology of a heartbeat into the form of its record, which does not hold on to the request's frame.
+pub fn topology_record(topology: &request::Topology) -> StreamsGroupTopologyValue {
+    let names = |names: &[TopicName]| names.iter().map(|name| name.to_string()).collect();
+    let topic = |topic: &request::TopicInfo| TopicInfo {
+        name: topic.name.to_string(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        topic_configs: topic.topic_configs.iter().map(key_value_record).collect(),
+    };
+    let copartition_group = |it: &request::CopartitionGroup| group::CopartitionGroup {
+        source_topics: it.source_topics.clone(),
+        source_topic_regex: it.source_topic_regex.clone(),
+        repartition_source_topics: it.repartition_source_topics.clone(),
+    };
+    let subtopologies = topology.subtopologies.iter().map(|it| group::Subtopology {
+        subtopology_id: it.subtopology_id.to_string(),
+        source_topics: names(&it.source_topics),
+        source_topic_regex: it.source_topic_regex.iter().map(ToString::to_string).collect(),
+        state_changelog_topics: it.state_changelog_topics.iter().map(topic).collect(),
+        repartition_sink_topics: names(&it.repartition_sink_topics),
+        repartition_source_topics: it.repartition_source_topics.iter().map(topic).collect(),
+        copartition_groups: it.copartition_groups.iter().map(copartition_group).collect(),
+    });
+    StreamsGroupTopologyValue { epoch: topology.epoch, subtopologies: subtopologies.collect() }
+}
+
+pub(super) fn key_value_record(pair: &request::KeyValue) -> group::KeyValue {
+    group::KeyValue { key: pair.key.to_string(), value: pair.value.to_string() }
 }
 
 /// All that it reads and keeps.
@@ -305,7 +336,7 @@ fn new_topic(topic: &TopicInfo, partition_count: i32) -> NewTopic {
 
 #[cfg(test)]
 mod tests {
-    use protocol::records::group::{CopartitionGroup, KeyValue};
+    use protocol::records::group::{self, CopartitionGroup, KeyValue};
 
     use super::*;
 

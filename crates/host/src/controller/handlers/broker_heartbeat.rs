@@ -10,7 +10,7 @@ use controller::decisions::{
     disks, recovery::BrokerReport, sessions::Heartbeat, witnesses::WitnessReport,
 };
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use protocol::{extensions::tag, messages::cordoned_log_dirs};
+use protocol::extensions::tag;
 use replication::lease::LeaseGrant;
 use uuid::Uuid;
 
@@ -61,10 +61,10 @@ async fn apply_heartbeat(
         if online != known.log_dirs {
             decisions.fail_directories(id, epoch, online).await??;
         }
-        if let Some(cordoned) = cordoned_log_dirs(req)
-            && cordoned != known.cordoned()
+        if let Some(cordoned) = &req.cordoned_log_dirs
+            && *cordoned != known.cordoned()
         {
-            decisions.cordon_directories(id, epoch, cordoned).await??;
+            decisions.cordon_directories(id, epoch, cordoned.clone()).await??;
         }
     }
     let heartbeat = Heartbeat {

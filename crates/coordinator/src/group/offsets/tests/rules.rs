@@ -1,7 +1,7 @@
 //! The rules for offsets, one script each.
 
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
-use protocol::{messages::TxnOffsetCommitRequest, records::group::GroupRecord};
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TxnOffsetCommitRequest};
+use protocol::records::group::GroupRecord;
 
 use super::{World, check, check_with, from};
 use crate::{
@@ -75,12 +75,10 @@ fn no_more_is_built_of_a_commit_than_can_be_appended() {
         let words = vec!["t-0=1:meta"; 10_000];
         let topics = world.commits(&words);
         let request = if transactional {
-            let body = TxnOffsetCommitRequest {
-                group_id: "g".into(),
-                generation_id_or_member_epoch: -1,
-                topics: world.commits_in_transaction(&words),
-                ..TxnOffsetCommitRequest::default()
-            };
+            let body = TxnOffsetCommitRequest::default()
+                .with_group_id(GroupId("g".into()))
+                .with_generation_id_or_member_epoch(-1)
+                .with_topics(world.commits_in_transaction(&words));
             Request::CommitInTransaction(from(5, body))
         } else {
             let body = OffsetCommitRequest::default()
