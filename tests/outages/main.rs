@@ -9,7 +9,7 @@
 //! stories    outages with an operator in between
 //! ```
 //!
-//! `make test` runs a sample, and `make verify` all cases and the comparison with Apache Kafka. `OUTAGES=TEXT` chooses the cases whose
+//! `make faults` runs a sample, and `make verify` all cases and the comparison with Apache Kafka. `OUTAGES=TEXT` chooses the cases whose
 //! names contain the text. A case is skipped if it needs a file system of its own, and the machine does not allow that.
 
 #![allow(clippy::print_stdout, reason = "the outcomes are the output")]

@@ -21,7 +21,7 @@
 //! - A broker of Apache Kafka cannot take such a request. The console's own broker authorizes the user, and queries it by Kafka's requests
 //!   (`src/api/console/kafka.rs`).
 //! - Each broker leaves its last state with two others, because a node that has stopped cannot say why
-//!   (`src/services/activity/last_states.rs`).
+//!   (`services/activity/src/last_states.rs`).
 //! - A list costs a constant number of requests for each broker. They are sent together, and the page names a broker that has not
 //!   responded in 2 s.
 //! - A search leaves no state at a broker. It runs in steps of 200 ms, each authorized again, and its URL holds the remaining offsets.

@@ -1,4 +1,4 @@
-//! The controller's errors. They have no Kafka error codes: `src/request/error.rs` maps them to codes.
+//! The controller's errors. They have no Kafka error codes: `crates/host/src/request/error.rs` maps them to codes.
 //!
 //! A [`Refusal`] is part of a response: the controller understood the request, and rejects this part of it. An [`Error`] means that
 //! the controller could not do its work.

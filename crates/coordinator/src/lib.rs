@@ -4,7 +4,7 @@
 //! request -> handle (decide) -> append -> replay -> high watermark -> response
 //! ```
 //!
-//! A coordinator is a pure [`Machine`]. The broker runs each in the same loop, `sordini::services::coordinators::runtime`.
+//! A coordinator is a pure [`Machine`]. The broker runs each in the same loop, `sordini_coordinators::runtime`.
 //!
 //! - Durable state is changed only by *replay*, one record at a time, on every path: live, while a partition loads, and
 //!   in tests. `handle` reads that state and returns the records that would change it.

@@ -1,9 +1,9 @@
 //! The transaction coordinator: the state machine of one partition of `__transaction_state`.
 //!
 //! - [`state`] is one transactional id. This file holds the map of ids and the deadlines, and routes requests.
-//! - A record decides how a transaction ends. `sordini::services::coordinators::markers` then writes a marker to each of
+//! - A record decides how a transaction ends. `sordini_coordinators::markers` then writes a marker to each of
 //!   its partitions, and a second record completes it. A decision made before a crash is carried out after it.
-//! - `sordini::services::coordinators::verification` checks for a transactional write that its partition is in the transaction.
+//! - `sordini_coordinators::verification` checks for a transactional write that its partition is in the transaction.
 //!
 //! The end of a transaction has three steps:
 //!

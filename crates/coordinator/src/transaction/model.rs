@@ -8,7 +8,7 @@
 //! - a committed transaction is visible as a whole, once; any other is not visible at all,
 //! - nothing is left open in any log.
 //!
-//! The model reimplements `markers` and `verification` of `sordini::services::coordinators` without IO. Faults injected
+//! The model reimplements `markers` and `verification` of `sordini_coordinators` without IO. Faults injected
 //! there show that the model detects the bugs that it is meant to detect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -7,7 +7,7 @@ use super::list::{self, Metric};
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
 
 const INTRODUCTION: &str = "\
-<!-- Generated from src/metrics/list.rs by src/metrics/manual.rs. -->
+<!-- Generated from crates/host/src/metrics/list.rs by crates/host/src/metrics/manual.rs. -->
 # Metrics
 
 This page lists every metric that a node exports for Prometheus. [Monitoring](monitoring.md) says how to scrape them, and
