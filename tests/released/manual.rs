@@ -255,7 +255,7 @@ fn assert_described(
 
 fn subcommands(help: &str) -> BTreeSet<&str> {
     let list = help.split_once("Commands:\n").and_then(|(_, rest)| rest.split("\n\n").next());
-    let mut names = captures(regex!(r"(?m)^  ([a-z][a-z-]*)"), list.unwrap_or_default());
+    let mut names = captures(regex!(r"(?m)^  ([a-z][\w-]*)"), list.unwrap_or_default());
     names.remove("help");
     names
 }
