@@ -6,7 +6,7 @@ use std::{
     io::ErrorKind,
     net::Ipv4Addr,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use common::{

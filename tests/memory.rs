@@ -14,7 +14,7 @@ mod process;
 #[path = "memory/turns.rs"]
 mod turns;
 
-use std::{sync::Mutex, time::Duration};
+use std::sync::Mutex;
 
 use common::{
     Client, TestBroker, batch,

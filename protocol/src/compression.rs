@@ -123,7 +123,7 @@ pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8>
 /// with the decompressed size.
 ///
 /// Fails if `bytes` are not in the format of `from`, or if writing to `out` fails.
-pub fn transcode(
+pub(crate) fn transcode(
     from: Compression,
     bytes: &[u8],
     to: Compression,
@@ -185,7 +185,7 @@ pub(crate) fn encode(
 const ZSTD_AT_ONCE_MAX: usize = 1 << 20;
 
 /// Decompresses a byte slice as it is read.
-pub struct Decompressor<'a>(CodecReader<'a>);
+pub(crate) struct Decompressor<'a>(CodecReader<'a>);
 
 enum CodecReader<'a> {
     None(&'a [u8]),
@@ -197,7 +197,7 @@ enum CodecReader<'a> {
 }
 
 impl<'a> Decompressor<'a> {
-    pub fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Decompressor<'a>> {
+    pub(crate) fn new(codec: Compression, bytes: &'a [u8]) -> io::Result<Decompressor<'a>> {
         Self::with_memory_max(memory::decompression_max(), codec, bytes)
     }
 

@@ -25,7 +25,7 @@ pub struct Record {
     pub offset_delta: i32,
     /// The timestamp in ms. With LogAppendTime it is the batch's append time.
     pub timestamp: i64,
-    pub timestamp_delta: i64,
+    pub(crate) timestamp_delta: i64,
     pub key: Option<Bytes>,
     /// `None` is a tombstone on a compacted topic.
     pub value: Option<Bytes>,
@@ -61,7 +61,7 @@ pub struct RecordView<'a> {
     pub offset: i64,
     pub offset_delta: i32,
     pub timestamp: i64,
-    pub timestamp_delta: i64,
+    pub(crate) timestamp_delta: i64,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     header_count: usize,

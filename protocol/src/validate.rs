@@ -79,7 +79,7 @@ pub struct RecordErrors {
 impl RecordErrors {
     /// The number of errors that are listed. Apache Kafka lists all, but a batch of a million records without keys must not cost the broker
     /// more than it cost its sender.
-    pub const KEPT: usize = 1000;
+    pub(crate) const KEPT: usize = 1000;
 }
 
 /// One record that breaks a rule.
@@ -105,7 +105,7 @@ pub enum RecordReason {
 }
 
 impl RecordReason {
-    pub fn is_timestamp(self) -> bool {
+    pub(crate) fn is_timestamp(self) -> bool {
         matches!(self, RecordReason::Timestamp(_) | RecordReason::TimestampType)
     }
 }

@@ -320,7 +320,7 @@ impl Partition {
     }
 
     /// Applies the topic's configuration. A suspended partition ignores the call.
-    pub fn set_settings(&self, settings: &PartitionSettings) {
+    pub(crate) fn set_settings(&self, settings: &PartitionSettings) {
         // The lock keeps a move between directories from replacing the log and losing the new configuration.
         let Ok(mut role) = self.lock() else { return };
         self.apply_settings(&mut role, settings);

@@ -71,7 +71,11 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<OffsetsByLog> {
     })
 }
 
-pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &OffsetsByLog) -> io::Result<()> {
+pub(crate) fn write_offsets(
+    disk: &dyn Disk,
+    path: &Path,
+    offsets: &OffsetsByLog,
+) -> io::Result<()> {
     let lines = offsets.iter().filter_map(|(name, offset)| {
         // A folder that is being deleted or moved has a suffix, and gets no line in the file.
         let (topic, partition) = name.rsplit_once('-')?;

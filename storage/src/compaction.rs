@@ -57,7 +57,7 @@ pub enum PaceDecision {
 pub struct CompactionStats {
     /// The offset at which the next compaction begins. `None` if this one was stopped, or if the log has changed meanwhile.
     pub cleaned: Option<i64>,
-    pub map_bytes_read: u64,
+    pub(crate) map_bytes_read: u64,
     /// The share of the key table that was used.
     pub map_utilization: f64,
     pub bytes_read: u64,

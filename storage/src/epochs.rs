@@ -129,7 +129,7 @@ impl LeaderEpochCache {
 
     /// Drops the epochs that ended before `start`, and lets the epoch that contains `start` begin there. Returns whether the cache has
     /// changed.
-    pub fn truncate_from_start(&mut self, start: i64) -> bool {
+    pub(crate) fn truncate_from_start(&mut self, start: i64) -> bool {
         let passed = self.entries.partition_point(|(_, first)| *first <= start);
         let Some(start_index) = passed.checked_sub(1) else {
             return false;

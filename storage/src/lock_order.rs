@@ -31,7 +31,7 @@ impl<T, const RANK: Rank> RankedMutex<T, RANK> {
     }
 
     /// This call never waits, so it may break the order.
-    pub fn try_lock(&self) -> Option<RankedGuard<MutexGuard<'_, T>>> {
+    pub(crate) fn try_lock(&self) -> Option<RankedGuard<MutexGuard<'_, T>>> {
         let guard = match self.0.try_lock() {
             Ok(guard) => guard,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -46,25 +46,21 @@ impl<T, const RANK: Rank> RankedMutex<T, RANK> {
 }
 
 #[derive(Debug, Default)]
-pub struct RankedRwLock<T, const RANK: Rank>(RwLock<T>);
+pub(crate) struct RankedRwLock<T, const RANK: Rank>(RwLock<T>);
 
 impl<T, const RANK: Rank> RankedRwLock<T, RANK> {
-    pub const fn new(value: T) -> Self {
+    pub(crate) const fn new(value: T) -> Self {
         Self(RwLock::new(value))
     }
 
     #[track_caller]
-    pub fn read(&self) -> RankedGuard<RwLockReadGuard<'_, T>> {
+    pub(crate) fn read(&self) -> RankedGuard<RwLockReadGuard<'_, T>> {
         RankedGuard::acquire(RANK, || self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     #[track_caller]
-    pub fn write(&self) -> RankedGuard<RwLockWriteGuard<'_, T>> {
+    pub(crate) fn write(&self) -> RankedGuard<RwLockWriteGuard<'_, T>> {
         RankedGuard::acquire(RANK, || self.0.write().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -306,7 +306,7 @@ impl ProducerTable {
     /// The verification may fail with a retriable error, and then succeed for the next batch in flight. If that batch were appended, the
     /// first could never follow. Kafka keeps the lowest sequence in its `VerificationStateEntry` for the same reason. Producers that bump
     /// their epoch in each transaction do not need this, because they begin with sequence 0.
-    pub fn note_pending_batch(&mut self, header: &BatchHeader, now: i64) {
+    pub(crate) fn note_pending_batch(&mut self, header: &BatchHeader, now: i64) {
         let id = header.producer_id;
         if self.by_id.contains_key(&id) {
             return;

@@ -16,7 +16,7 @@ pub struct RetentionCandidate {
 
 /// The reason why a segment is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeletionReason {
+pub(crate) enum DeletionReason {
     /// The whole segment lies below the log start offset.
     StartOffset { start_offset: i64 },
     /// The log still has `retention.bytes` without the segment.
@@ -48,7 +48,7 @@ impl fmt::Display for DeletionReason {
 /// caller then rolls a new one first. No record at or above the high watermark is deleted, so that the start offset never passes it.
 ///
 /// The start offset is checked first, then the size, then the age, as in Kafka. Each rule sees only what the previous one has left.
-pub fn deletion_reasons(
+pub(crate) fn deletion_reasons(
     segments: &[RetentionCandidate],
     start_offset: i64,
     high_watermark: i64,

@@ -1,6 +1,6 @@
 //! One partition on several brokers of this process: its replicas, and transactions whose coordinator is any broker.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, MetadataRequest,

@@ -2,7 +2,7 @@
 
 mod new_cluster;
 
-use std::{fs, os::unix::fs::FileExt, path::Path, process::Command, time::Duration};
+use std::{fs, os::unix::fs::FileExt, path::Path, process::Command};
 
 use kafka_protocol::{
     messages::{

@@ -8,7 +8,6 @@ use std::{
     process::{Child, Command, Stdio},
     sync::{Arc, mpsc},
     thread,
-    time::Duration,
 };
 
 use kafka_protocol::messages::{

@@ -39,7 +39,7 @@ mod reading;
 mod replicas;
 mod workload;
 
-use std::{env, fmt, time::Duration};
+use std::{env, fmt};
 
 use crate::common::wait::WAIT_TIMEOUT;
 

@@ -73,7 +73,7 @@ impl Move {
 
 impl Reason {
     /// Whether the move evens out the load, and repairs nothing.
-    pub fn evens_out(self) -> bool {
+    pub(crate) fn evens_out(self) -> bool {
         Self::Bytes <= self
     }
 

@@ -21,9 +21,9 @@ const REQUESTED: &str = "requested";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tasks {
     /// One balancing runs, whatever the mode.
-    pub is_balance_requested: bool,
+    pub(crate) is_balance_requested: bool,
     /// By broker id.
-    pub decommissions: BTreeMap<i32, Decommission>,
+    pub(crate) decommissions: BTreeMap<i32, Decommission>,
     /// The replication factors that topics are being given, by topic id.
     pub factors: BTreeMap<Uuid, usize>,
     pub moves: BTreeMap<Key, OwnMove>,

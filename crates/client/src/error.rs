@@ -56,7 +56,7 @@ impl From<registry::Error> for Error {
 
 impl Error {
     /// Is it only that a broker cannot be reached, as while it restarts?
-    pub fn is_away(&self) -> bool {
+    pub(crate) fn is_away(&self) -> bool {
         match self {
             Self::Bootstrap(_)
             | Self::Advertised { .. }
@@ -78,7 +78,7 @@ impl Error {
     }
 
     /// May a broker have got the request all the same?
-    pub fn may_have_arrived(&self) -> bool {
+    pub(crate) fn may_have_arrived(&self) -> bool {
         matches!(self, Self::Peer(err) if is_broken_off(err))
     }
 

@@ -122,7 +122,7 @@ impl Client {
     }
 
     /// The same for a request that waits for the group's other members.
-    pub async fn in_group_for<R: Request>(
+    pub(crate) async fn in_group_for<R: Request>(
         &mut self,
         group: &str,
         newest: i16,

@@ -72,7 +72,10 @@ const THREAD_POOLS: [&str; 9] = [
 ];
 
 impl Config {
-    pub fn check_topic(&self, proposed: &BTreeMap<String, String>) -> Result<(), ConfigRefusal> {
+    pub(crate) fn check_topic(
+        &self,
+        proposed: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigRefusal> {
         for name in proposed.keys() {
             if table::find(table::TOPIC, name).is_none() {
                 return invalid(format!("Unknown topic config name: {name}"));

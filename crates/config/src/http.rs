@@ -65,7 +65,7 @@ impl HttpListener {
     }
 
     /// Whether passwords and tokens reach this listener from other machines without encryption.
-    pub fn exposes_passwords(&self) -> bool {
+    pub(crate) fn exposes_passwords(&self) -> bool {
         self.security.protocol == Protocol::SaslPlaintext && !self.address.ip().is_loopback()
     }
 }

@@ -143,7 +143,7 @@ impl InternalTopic {
     }
 
     /// The message for a request whose change is refused.
-    pub fn why_not(self, change: TopicChange) -> &'static str {
+    pub(crate) fn why_not(self, change: TopicChange) -> &'static str {
         match (self, change) {
             (Self::RemoteLogMetadata, TopicChange::AddPartitions) => {
                 "The number of this topic's partitions decides where a remote segment's metadata is, and cannot change."

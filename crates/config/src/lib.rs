@@ -204,7 +204,7 @@ pub struct Config {
     pub log_dir_reserve_bytes: Option<u64>,
     pub log_retention_check_interval: Duration,
     pub num_recovery_threads_per_data_dir: usize,
-    pub producer_id_expiration_ms: i64,
+    pub(crate) producer_id_expiration_ms: i64,
     pub replica_high_watermark_checkpoint_interval: Duration,
     pub replica_lag_time_max: Duration,
 
@@ -221,8 +221,8 @@ pub struct Config {
 
     pub metadata_log_max_record_bytes_between_snapshots: u64,
     pub metadata_log_max_snapshot_interval: Duration,
-    pub metadata_log_segment_bytes: u32,
-    pub metadata_log_segment_ms: i64,
+    pub(crate) metadata_log_segment_bytes: u32,
+    pub(crate) metadata_log_segment_ms: i64,
     pub metadata_max_retention_bytes: u64,
     pub metadata_max_retention_ms: i64,
 
@@ -257,7 +257,7 @@ impl Config {
     ///
     /// Fails with the problems found, so a change is validated by calling this first. Stored values, whichever version accepted
     /// them, are applied as far as possible by [`Config::following`].
-    pub fn with_dynamic(
+    pub(crate) fn with_dynamic(
         &self,
         cluster: &BTreeMap<String, String>,
         broker: &BTreeMap<String, String>,

@@ -22,7 +22,7 @@ pub struct ShareGroups {
     /// How long a group waits for the share coordinator before it repeats InitializeShareGroupState.
     pub initialize_retry_interval_ms: i32,
     pub snapshot_update_records_per_snapshot: i32,
-    pub write_timeout: Duration,
+    pub(crate) write_timeout: Duration,
     pub state_topic_min_isr: i16,
     pub state_topic_num_partitions: i32,
     pub state_topic_prune_interval_ms: i64,

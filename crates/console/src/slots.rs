@@ -43,7 +43,7 @@ impl Slots {
     }
 
     /// `None` if all slots are taken, or the user's share of them.
-    pub fn try_acquire(&self, principal: &Principal, address: IpAddr) -> Option<Slot> {
+    pub(crate) fn try_acquire(&self, principal: &Principal, address: IpAddr) -> Option<Slot> {
         let own = self.share(principal, address).try_acquire_owned().ok()?;
         Some(Slot { _permits: [own, Arc::clone(&self.all).try_acquire_owned().ok()?] })
     }

@@ -2,8 +2,8 @@
 //!
 //! Each module has one subject. None of them does IO or reads a clock, so tests call them directly.
 
-pub mod acls;
-pub mod balancer;
+pub(crate) mod acls;
+pub(crate) mod balancer;
 pub mod brokers;
 pub mod configs;
 pub(crate) mod controllers;
@@ -17,12 +17,12 @@ pub mod leaders;
 pub mod mirrors;
 mod partition_change;
 pub mod placement;
-pub mod preferred_leaders;
+pub(crate) mod preferred_leaders;
 pub mod producer_ids;
 pub mod quotas;
 pub mod reassignments;
 pub mod recovery;
-pub mod rng;
+pub(crate) mod rng;
 pub mod scram;
 #[cfg(test)]
 pub(crate) mod script;
@@ -44,7 +44,7 @@ pub struct Context<'a> {
     pub image: &'a ClusterImage,
     pub rules: &'a dyn ConfigRules,
     pub node_id: i32,
-    pub dice: &'a mut Rng,
+    pub(crate) dice: &'a mut Rng,
 }
 
 /// The records to append, and the response to send once they are committed. There are no records if nothing changes.

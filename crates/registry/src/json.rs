@@ -16,7 +16,7 @@ use crate::source::Invalid;
 
 /// The most arrays and objects within each other. Debezium's schemas have about 30. Code that
 /// recurses over a parsed value has 20 KiB for each level on a stack of 2 MiB.
-pub const DEPTH_MAX: usize = 100;
+pub(crate) const DEPTH_MAX: usize = 100;
 
 /// A JSON value. `{}` prints it without spaces, and `{:#}` indents it by two.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, GetSize)]
@@ -93,7 +93,7 @@ impl Json {
         }
     }
 
-    pub fn as_bool(&self) -> Option<bool> {
+    pub(crate) fn as_bool(&self) -> Option<bool> {
         match self {
             Json::Bool(value) => Some(*value),
             _ => None,
@@ -109,7 +109,7 @@ impl Json {
     }
 
     /// The nearest double, which is infinite for `1e999`.
-    pub fn as_f64(&self) -> Option<f64> {
+    pub(crate) fn as_f64(&self) -> Option<f64> {
         match self {
             Json::Number(text) => text.parse().ok(),
             _ => None,

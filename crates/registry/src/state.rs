@@ -383,7 +383,7 @@ impl Version {
 }
 
 impl StoredSchema {
-    pub fn format(&self) -> Format {
+    pub(crate) fn format(&self) -> Format {
         self.content.format
     }
 

@@ -19,7 +19,7 @@ use self::host::Hosts;
 pub const WILDCARD: &str = "*";
 
 /// The principal of entries that apply to all clients, including anonymous ones.
-pub const WILDCARD_PRINCIPAL: &str = "User:*";
+pub(crate) const WILDCARD_PRINCIPAL: &str = "User:*";
 
 /// The only name of the resource type [`ResourceType::CLUSTER`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";

@@ -54,7 +54,7 @@ impl AllowedCredentials {
         }
     }
 
-    pub fn requires_no_credentials(&self) -> bool {
+    pub(crate) fn requires_no_credentials(&self) -> bool {
         self.basic.is_none() && self.bearer.is_none()
     }
 

@@ -63,11 +63,11 @@ impl History {
 }
 
 /// The segment with the highest leader epoch, and among those the highest offset.
-pub fn newest<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> Option<&'a Segment> {
+pub(crate) fn newest<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> Option<&'a Segment> {
     segments.into_iter().max_by_key(|it| rank(it))
 }
 
-pub fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
+pub(crate) fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
     let mut sorted: Vec<&Segment> = segments.iter().collect();
     sorted.sort_by_key(|it| it.start_offset);
     let mut overlaps = Vec::new();

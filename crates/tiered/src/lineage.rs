@@ -47,7 +47,7 @@ impl Lineage {
     }
 
     /// Whether the segment has records of a later leader than any that this log knows.
-    pub fn is_before(&self, segment: &Segment) -> bool {
+    pub(crate) fn is_before(&self, segment: &Segment) -> bool {
         self.epochs.last().map(|it| it.0) < segment.epochs.last().map(|it| it.0)
     }
 

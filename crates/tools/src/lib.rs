@@ -243,7 +243,7 @@ impl Command {
 }
 
 /// The exit code of the subcommand `name` when it fails or its command line is wrong. Kafka's tools all have 1.
-pub fn failure_code(name: &str) -> u8 {
+pub(crate) fn failure_code(name: &str) -> u8 {
     match name {
         "schemas" => schemas::FAILED,
         _ => 1,

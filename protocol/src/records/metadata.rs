@@ -13,10 +13,10 @@ use crate::{
 };
 
 /// The value of [`PartitionChangeRecord::leader`] that leaves the leader unchanged.
-pub const NO_LEADER_CHANGE: i32 = -2;
+pub(crate) const NO_LEADER_CHANGE: i32 = -2;
 
 /// The value that leaves a flag of [`BrokerRegistrationChangeRecord`] unchanged.
-pub const NO_CHANGE: i8 = 0;
+pub(crate) const NO_CHANGE: i8 = 0;
 
 framed_records! {
     /// One change to the cluster's metadata.

@@ -46,7 +46,7 @@ impl Partition {
     /// Prepares the log for a new leader.
     ///
     /// A log without leader epochs cannot find where it diverges from the leader's, so it keeps only its committed records.
-    pub fn begin_following(&self, leader_epoch: i32, now: i64) -> Result<(), Error> {
+    pub(crate) fn begin_following(&self, leader_epoch: i32, now: i64) -> Result<(), Error> {
         let _role = self.lock()?;
         let log = self.followed_log(leader_epoch)?;
         if log.latest_epoch().is_none() && self.high_watermark() < log.end_offset() {
@@ -61,7 +61,7 @@ impl Partition {
     ///
     /// The first batch of a later epoch than the request's is dropped, with all batches after it. The sender lost the leadership before it
     /// sent them, and they may not continue this log (KAFKA-18723).
-    pub fn append_fetched(
+    pub(crate) fn append_fetched(
         &self,
         request: &PartitionRequest,
         batches: &[Batch],
@@ -110,7 +110,11 @@ impl Partition {
     }
 
     /// Flushes the log if the topic requires that. The leader takes the next fetch as an acknowledgement, so the flush must precede it.
-    pub async fn flush_fetched(&self, position: FetchPosition, now: i64) -> Result<(), Error> {
+    pub(crate) async fn flush_fetched(
+        &self,
+        position: FetchPosition,
+        now: i64,
+    ) -> Result<(), Error> {
         if self.log().flush_due(now) { self.flush(position.offset).await } else { Ok(()) }
     }
 
@@ -169,7 +173,7 @@ impl Partition {
 
     /// Removes the records from offset `to` on, because the leader does not have them. A member of the ISR refuses to remove committed
     /// records.
-    pub fn truncate_to(
+    pub(crate) fn truncate_to(
         &self,
         request: &PartitionRequest,
         to: i64,
@@ -204,7 +208,7 @@ impl Partition {
     }
 
     /// Deletes all records, because the leader's log begins at `start`, after the end of this one.
-    pub fn truncate_fully_and_start_at(
+    pub(crate) fn truncate_fully_and_start_at(
         &self,
         request: &PartitionRequest,
         start: i64,

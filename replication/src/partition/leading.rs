@@ -91,7 +91,7 @@ impl Partition {
     }
 
     /// Records that a broker is fenced, shutting down or unregistered. The high watermark no longer waits for it to join the ISR.
-    pub fn mark_broker_inactive(&self, broker_id: i32) {
+    pub(crate) fn mark_broker_inactive(&self, broker_id: i32) {
         if !self.leadership().replicas.contains(&broker_id) {
             return;
         }

@@ -140,12 +140,12 @@ impl FollowerSession {
     }
 
     /// Whether any partition may be fetched now.
-    pub fn is_fetching(&self) -> bool {
+    pub(crate) fn is_fetching(&self) -> bool {
         self.waiting.len() + self.failed.len() < self.partitions.len()
     }
 
     /// Returns the time, in ms, at which the next pause ends.
-    pub fn next_due(&self) -> Option<i64> {
+    pub(crate) fn next_due(&self) -> Option<i64> {
         self.waiting.first().map(|(until, _)| *until)
     }
 
@@ -215,7 +215,7 @@ impl FollowerSession {
     }
 
     /// Whether the partition is still to be fetched with this leader epoch and position.
-    pub fn is_current_request(&self, key: PartitionKey, request: PartitionRequest) -> bool {
+    pub(crate) fn is_current_request(&self, key: PartitionKey, request: PartitionRequest) -> bool {
         self.partitions.get(&key).is_some_and(|partition| {
             partition.state == FetchState::Fetching && partition.request == request
         })
@@ -244,7 +244,7 @@ impl FollowerSession {
     }
 
     /// Pauses the partition after an error, for at most `max_ms`. Returns the number of consecutive errors.
-    pub fn back_off(&mut self, key: PartitionKey, max_ms: i64, now: i64) -> u32 {
+    pub(crate) fn back_off(&mut self, key: PartitionKey, max_ms: i64, now: i64) -> u32 {
         let Some(partition) = self.partitions.get_mut(&key) else {
             return 0;
         };
@@ -272,12 +272,12 @@ impl FollowerSession {
     }
 
     /// Pauses the partition until the time `until`, for example because it has exceeded its quota.
-    pub fn pause_until(&mut self, key: PartitionKey, until: i64) {
+    pub(crate) fn pause_until(&mut self, key: PartitionKey, until: i64) {
         self.pause(key, FetchState::Waiting(until));
     }
 
     /// Pauses the partition until it has a new leader epoch.
-    pub fn pause_until_new_epoch(&mut self, key: PartitionKey) {
+    pub(crate) fn pause_until_new_epoch(&mut self, key: PartitionKey) {
         self.pause(key, FetchState::Failed);
     }
 
@@ -314,7 +314,7 @@ impl FollowerSession {
 /// one.
 ///
 /// If `own` is an older epoch, the follower fetches again from its end. The leader may then respond with another diverging epoch.
-pub fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
+pub(crate) fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
     if own.epoch == leader.epoch {
         own.end_offset.min(leader.end_offset)
     } else if own.epoch < 0 {
@@ -326,7 +326,7 @@ pub fn truncation_offset(leader: EpochEnd, own: EpochEnd) -> i64 {
 
 /// The follower's reaction to a fetch offset that is outside the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OutOfRangeAction {
+pub(crate) enum OutOfRangeAction {
     /// The leader's log ends before the follower's, which is truncated to this offset.
     Truncate(i64),
     /// The leader's log starts after the end of the follower's. The follower deletes all its records, and restarts its log at this offset.
@@ -336,7 +336,7 @@ pub enum OutOfRangeAction {
 }
 
 /// Decides how to recover from OFFSET_OUT_OF_RANGE. `end` is the follower's log end offset, and `leader` the range of the leader's log.
-pub fn out_of_range_action(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
+pub(crate) fn out_of_range_action(end: i64, leader: std::ops::Range<i64>) -> OutOfRangeAction {
     if leader.end < end {
         OutOfRangeAction::Truncate(leader.end)
     } else if end < leader.start {

@@ -26,16 +26,16 @@ pub struct FollowerPosition {
     /// The follower's log start offset, or -1 if the request has none.
     pub start_offset: i64,
     /// The broker is active in this broker epoch, so the controller would accept it into the ISR.
-    pub may_join: bool,
+    pub(crate) may_join: bool,
 }
 
 /// The effects of a follower's fetch, besides those on the high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FollowerChanges {
+pub(crate) struct FollowerChanges {
     /// The follower has caught up, so there is a new proposal to add it to the ISR.
-    pub wants_in: bool,
+    pub(crate) wants_in: bool,
     /// The follower's log start offset has advanced.
-    pub has_deleted: bool,
+    pub(crate) has_deleted: bool,
 }
 
 /// The fetching broker is not a replica of the partition.
@@ -44,7 +44,7 @@ pub struct NotAReplica;
 
 /// Tracks the followers of a partition that this broker leads.
 #[derive(Debug)]
-pub struct FollowerTracker {
+pub(crate) struct FollowerTracker {
     node_id: i32,
     /// The offset at which the current leader epoch began.
     epoch_start: i64,
@@ -97,7 +97,13 @@ enum IsrState {
 impl FollowerTracker {
     /// Starts tracking for a leader epoch that begins at `epoch_start`, the log end offset. The members of the ISR count as caught up at
     /// `now`.
-    pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
+    pub(crate) fn new(
+        node_id: i32,
+        replicas: &[i32],
+        isr: &[i32],
+        epoch_start: i64,
+        now: i64,
+    ) -> Self {
         let mut tracker =
             Self { node_id, epoch_start, acknowledged_start_offset: 0, followers: Vec::new() };
         tracker.update_replicas_and_isr(replicas, isr, now);
@@ -105,7 +111,7 @@ impl FollowerTracker {
     }
 
     /// Begins the next leader epoch of the same leader. The followers' positions stay valid.
-    pub fn begin_epoch(&mut self, epoch_start: i64, now: i64) {
+    pub(crate) fn begin_epoch(&mut self, epoch_start: i64, now: i64) {
         self.epoch_start = epoch_start;
         for follower in &mut self.followers {
             follower.caught_up_at = follower.caught_up_at.max(Some(now));
@@ -113,7 +119,7 @@ impl FollowerTracker {
     }
 
     /// Applies the replicas and the ISR that the controller has committed. This ends a proposal in flight.
-    pub fn update_replicas_and_isr(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
+    pub(crate) fn update_replicas_and_isr(&mut self, replicas: &[i32], isr: &[i32], now: i64) {
         let mut known = std::mem::take(&mut self.followers);
         let others = replicas.iter().filter(|id| **id != self.node_id);
         let followers = others.map(|&id| {
@@ -138,7 +144,7 @@ impl FollowerTracker {
     }
 
     /// Records a follower's fetch, and proposes to add the follower to the ISR if it has caught up.
-    pub fn record_fetch(
+    pub(crate) fn record_fetch(
         &mut self,
         position: &FollowerPosition,
         log_end: i64,
@@ -190,7 +196,7 @@ impl FollowerTracker {
     }
 
     /// Records an append at `end_before`. The followers at that offset were caught up until `now`.
-    pub fn record_append(&mut self, end_before: i64, now: i64) {
+    pub(crate) fn record_append(&mut self, end_before: i64, now: i64) {
         for follower in &mut self.followers {
             if follower.end_offset == Some(end_before) {
                 follower.caught_up_at = follower.caught_up_at.max(Some(now));
@@ -199,7 +205,7 @@ impl FollowerTracker {
     }
 
     /// Proposes to remove the followers that have not caught up for longer than `lag_max_ms`. Returns whether there is a new proposal.
-    pub fn propose_isr_shrink(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
+    pub(crate) fn propose_isr_shrink(&mut self, log_end: i64, lag_max_ms: i64, now: i64) -> bool {
         let is_proposing = self.has_proposal();
         let mut has_new_proposal = false;
         for follower in &mut self.followers {
@@ -221,7 +227,7 @@ impl FollowerTracker {
     ///
     /// The controller may have left the broker in the ISR, because it lost no records when it was killed. It then counts as lagging until
     /// it fetches again, since it may need minutes to open its logs.
-    pub fn mark_broker_inactive(&mut self, broker_id: i32) {
+    pub(crate) fn mark_broker_inactive(&mut self, broker_id: i32) {
         for follower in self.followers.iter_mut().filter(|follower| follower.id == broker_id) {
             match follower.state {
                 IsrState::CatchingUp => follower.state = IsrState::Out,
@@ -244,7 +250,7 @@ impl FollowerTracker {
     }
 
     /// Returns the lowest log end offset of the replicas that the high watermark waits for, or `None` if one of them has not fetched yet.
-    pub fn replicated_end_offset(&self, log_end: i64) -> Option<i64> {
+    pub(crate) fn replicated_end_offset(&self, log_end: i64) -> Option<i64> {
         self.followers
             .iter()
             .filter(|follower| follower.state != IsrState::Out)
@@ -253,7 +259,11 @@ impl FollowerTracker {
 
     /// Returns the lowest log start offset among the live replicas and the members of the maximal ISR. A fenced member counts too, because
     /// it may lead next. `log_start_offset` is the leader's.
-    pub fn low_watermark(&self, log_start_offset: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+    pub(crate) fn low_watermark(
+        &self,
+        log_start_offset: i64,
+        is_alive: impl Fn(i32) -> bool,
+    ) -> i64 {
         self.followers
             .iter()
             .filter(|follower| follower.is_in_maximal_isr() || is_alive(follower.id))
@@ -263,7 +273,7 @@ impl FollowerTracker {
 
     /// Picks the broker with the highest log end offset among the `brokers` whose logs contain `offset`. Ties go to the latest caught-up
     /// time, and then to the highest id, as in Apache Kafka.
-    pub fn most_caught_up(
+    pub(crate) fn most_caught_up(
         &self,
         brokers: impl Iterator<Item = i32>,
         offset: i64,
@@ -282,12 +292,12 @@ impl FollowerTracker {
     }
 
     /// Returns the size of the ISR including the followers that are joining or leaving (Kafka's maximal ISR).
-    pub fn maximal_isr_size(&self) -> usize {
+    pub(crate) fn maximal_isr_size(&self) -> usize {
         1 + self.followers.iter().filter(|follower| follower.is_in_maximal_isr()).count()
     }
 
     /// Returns the ISR that the leader proposes, or `None` if it proposes no change.
-    pub fn proposed_isr(&self) -> Option<Vec<Member>> {
+    pub(crate) fn proposed_isr(&self) -> Option<Vec<Member>> {
         self.has_proposal().then(|| {
             let leader = Member { broker_id: self.node_id, broker_epoch: -1 };
             let members = self
@@ -303,7 +313,7 @@ impl FollowerTracker {
     }
 
     /// Drops a proposal that the controller has rejected. Later fetches and lag checks may propose the same change again.
-    pub fn reject_proposal(&mut self) {
+    pub(crate) fn reject_proposal(&mut self) {
         for follower in &mut self.followers {
             follower.state = match follower.state {
                 IsrState::Joining => IsrState::Out,

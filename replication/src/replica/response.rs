@@ -47,7 +47,7 @@ pub enum FetchError {
 impl FetchError {
     /// Pauses the partition in the fetch session, for as long as an error of this kind may last. After a backoff it returns the number of
     /// consecutive errors. It returns 0 if the partition waits for a new leader epoch instead.
-    pub fn pause_partition(
+    pub(crate) fn pause_partition(
         &self,
         session: &mut FollowerSession,
         key: PartitionKey,

@@ -55,7 +55,7 @@ pub struct Busiest(Mutex<HashMap<Arc<str>, TrackedSubject>>);
 pub struct Sample<const N: usize> {
     pub name: Arc<str>,
     /// How busy the subject is, in any unit that all subjects of its kind share. 0 is idle.
-    pub weight: f64,
+    pub(crate) weight: f64,
     /// By metric. NaN is unknown.
     pub values: [(&'static str, f64); N],
 }

@@ -106,7 +106,7 @@ impl Ends {
     }
 
     /// The offsets from the log's start to the high watermark. `None` as in [`Self::get`].
-    pub fn extent(&self, topic: &str, index: i32) -> Option<Range<i64>> {
+    pub(crate) fn extent(&self, topic: &str, index: i32) -> Option<Range<i64>> {
         self.0.get(topic)?.get(usize::try_from(index).ok()?)?.clone()
     }
 

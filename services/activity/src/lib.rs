@@ -2,11 +2,11 @@
 
 pub mod connection;
 pub mod events;
-pub mod expired;
+pub(crate) mod expired;
 pub mod history;
 pub mod lag;
 pub mod last_states;
 pub mod refusals;
 mod ring;
-pub mod starts;
+pub(crate) mod starts;
 pub mod telemetry;

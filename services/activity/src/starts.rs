@@ -47,7 +47,7 @@ pub struct Start {
 }
 
 impl Starts {
-    pub fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
+    pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
         if !matches!(cause, Some(Cause::Join | Cause::Rejoin | Cause::Replacement)) {
             return;
         }

@@ -13,8 +13,8 @@
 
 pub mod instances;
 mod otlp;
-pub mod points;
-pub mod subscriptions;
+pub(crate) mod points;
+pub(crate) mod subscriptions;
 
 use std::{
     net::IpAddr,

@@ -61,7 +61,7 @@ pub fn groups(
     Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)
 }
 
-pub fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
+pub(crate) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
     let begin = |job: Job<ShareCoordinator>| {
         let DeleteBefore(offset) = job.task;
         // It deletes files, which may wait for the disk.

@@ -196,7 +196,7 @@ impl<M: Machine> Runtime<M> {
 
     /// Like [`Self::call_partition`], for a request that may write transactional records. The last argument is the result of verifying the
     /// transaction.
-    pub async fn call_in_transaction(
+    pub(crate) async fn call_in_transaction(
         self: &Arc<Self>,
         index: i32,
         request: M::Request,

@@ -130,7 +130,7 @@ impl Mirrors {
     }
 
     /// Queries the broker that runs a mirror's rounds. Without that broker, the status has the recovery point that was last stored.
-    pub async fn round_status(&self, mirror: &str) -> RoundStatus {
+    pub(crate) async fn round_status(&self, mirror: &str) -> RoundStatus {
         let reported = match self.rounds.groups.leader_of(mirror).map(|it| it.id) {
             Some(id) if id == self.host.node_id() => Ok(self.rounds.status(mirror)),
             Some(id) => {

@@ -53,34 +53,34 @@ pub const ROLE: Rank = 50;
 ///
 /// A thread must not wait for this lock while it holds another lock of a log, and that is asserted. Once the thread has the lock, the check
 /// of the order ignores it, because its holder calls back into replication, and a move writes to a second log.
-pub const COMPACTION: Rank = 100;
+pub(crate) const COMPACTION: Rank = 100;
 
 /// Admits one flush at a time, so that a second flush finds its work done. Truncations and swaps hold it to exclude flushes.
-pub const FLUSH: Rank = 110;
+pub(crate) const FLUSH: Rank = 110;
 
 /// Keeps the segments in the log. A thread that removes some holds it until their removal is on the disk.
-pub const REMOVAL: Rank = 120;
+pub(crate) const REMOVAL: Rank = 120;
 
 /// Guards the active segment, the producer state and all else that an append changes.
-pub const WRITER: Rank = 130;
+pub(crate) const WRITER: Rank = 130;
 
 /// Admits one replacement of `leader-epoch-checkpoint` at a time.
-pub const EPOCH_FILE: Rank = 140;
+pub(crate) const EPOCH_FILE: Rank = 140;
 
 /// Guards the list of the copies of truncated records.
-pub const KEPT_COPIES: Rank = 150;
+pub(crate) const KEPT_COPIES: Rank = 150;
 
 /// Admits one change of the compaction marks at a time, until their file is replaced.
-pub const MARKS_FILE: Rank = 160;
+pub(crate) const MARKS_FILE: Rank = 160;
 
 /// Guards the compaction marks in memory.
-pub const MARKS: Rank = 170;
+pub(crate) const MARKS: Rank = 170;
 
 /// Guards the transactions from which readers compute the last stable offset.
 pub const TRANSACTIONS: Rank = 180;
 
 /// Guards the offsets, segments and leader epochs that readers see.
-pub const VIEW: Rank = 190;
+pub(crate) const VIEW: Rank = 190;
 
 /// Guards the pointer to a log's settings.
 pub const SETTINGS: Rank = 200;

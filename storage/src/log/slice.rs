@@ -294,17 +294,6 @@ impl LogSlice {
         !self.segment.unchecked.overlaps(&self.range())
     }
 
-    /// Brings the range into the page cache, and checks it. It blocks, so it must not run on a thread that serves connections.
-    pub fn warm(&self) -> Result<(), Error> {
-        if self.is_checked() && self.resident() {
-            return Ok(());
-        }
-        match self.valid_size(&[]) {
-            Ok(_) | Err(Error::Corrupt { .. }) => Ok(()),
-            Err(err) => Err(err),
-        }
-    }
-
     /// Sends the range from its byte `from` on with `sendfile`, as far as the socket takes it now. Fails with `WouldBlock` if the socket
     /// takes nothing.
     pub fn send(&self, socket: BorrowedFd<'_>, from: usize) -> std::io::Result<usize> {

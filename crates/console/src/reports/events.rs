@@ -171,7 +171,7 @@ impl Kind {
         }
     }
 
-    pub fn names_topic(&self, name: &str) -> bool {
+    pub(crate) fn names_topic(&self, name: &str) -> bool {
         match self {
             Self::RefusedBatch { topic, .. } => topic == name,
             Self::LeaderChange { partitions, .. } | Self::IsrChange { partitions, .. } => {
@@ -181,7 +181,7 @@ impl Kind {
         }
     }
 
-    pub fn names_group(&self, id: &str) -> bool {
+    pub(crate) fn names_group(&self, id: &str) -> bool {
         match self {
             Self::Rebalance { group, .. } => group == id,
             _ => self.is_denial_of("GROUP", id),

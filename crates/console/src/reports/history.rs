@@ -75,7 +75,7 @@ pub struct Line {
 pub struct Trend {
     pub per_second: f64,
     /// At most 15 minutes.
-    pub over_ms: i64,
+    pub(crate) over_ms: i64,
 }
 
 /// The name of a node's metric for the bytes in use on the file system of a log directory.
@@ -100,7 +100,7 @@ impl Line {
     }
 
     /// Combines the values of equal times. A time at which no line has a value has none.
-    pub fn combine<'a>(
+    pub(crate) fn combine<'a>(
         lines: impl IntoIterator<Item = &'a Line>,
         combine: fn(f32, f32) -> f32,
     ) -> Line {
@@ -138,7 +138,7 @@ impl Line {
     }
 
     /// The time of the first value.
-    pub fn start_ms(&self) -> i64 {
+    pub(crate) fn start_ms(&self) -> i64 {
         self.end_ms.saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Query;
 
 /// The hits of one step have at most this many bytes of text, unless the first alone has more.
-pub const HITS_SIZE_MAX: usize = 2 << 20;
+pub(crate) const HITS_SIZE_MAX: usize = 2 << 20;
 
 /// The offsets that partitions have now, up to their high watermarks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -157,7 +157,7 @@ pub struct Counts {
     /// The bytes of the batches that were searched, as the log has them.
     pub size: u64,
     /// Records that the filter needed decoded, and that could not be, or in which a regular expression was given up.
-    pub undecoded: u64,
+    pub(crate) undecoded: u64,
     /// Batches that are damaged or too large, and were passed over.
     pub unreadable: u64,
     /// See [`Surplus::Skip`].
@@ -174,7 +174,7 @@ pub struct Hit {
     pub value: Option<Data>,
     /// The first of `header_count` names and values.
     pub headers: Vec<(Data, Option<Data>)>,
-    pub header_count: usize,
+    pub(crate) header_count: usize,
     /// Negative without idempotence.
     pub producer_id: i64,
     pub transaction: Option<Outcome>,
@@ -367,7 +367,7 @@ impl Format {
     }
 
     /// Whether the text is JSON.
-    pub fn is_json(self) -> bool {
+    pub(crate) fn is_json(self) -> bool {
         !matches!(self, Self::Utf8 | Self::Hex | Self::Base64)
     }
 }

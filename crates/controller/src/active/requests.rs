@@ -308,17 +308,8 @@ impl Controller {
         self.propose(move |ctx| leader_epochs::raise(ctx.image, raise)).await
     }
 
-    /// Moves partitions back to their preferred leaders, as many as fit in one decision. Returns whether there may be more.
-    pub async fn prefer_leaders(&self) -> Result<bool, Error> {
-        Ok(self.elect_due_leaders(Election::Preferred).await?.1)
-    }
-
-    /// Elects leaders for partitions without one, as many as fit in one decision. Returns whether there may be more.
-    pub async fn find_leaders(&self) -> Result<bool, Error> {
-        Ok(self.elect_due_leaders(Election::Unclean).await?.1)
-    }
-
-    /// Does the work of [`Self::prefer_leaders`] or [`Self::find_leaders`], and also returns the changes of leaders.
+    /// Moves partitions back to their preferred leaders, or elects leaders for those without one, as many as fit in one decision.
+    /// Returns the changes, and whether there may be more.
     pub async fn elect_due_leaders(
         &self,
         election: Election,

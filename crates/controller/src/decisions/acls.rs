@@ -18,7 +18,10 @@ const CHANGES_MAX: usize = 10_000;
 /// The first metadata version that allows a CIDR range as the host: 4.4-IV1.
 const METADATA_VERSION_FOR_CIDR: i16 = 32;
 
-pub fn create(ctx: &mut Context<'_>, requested: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
+pub(crate) fn create(
+    ctx: &mut Context<'_>,
+    requested: &[Acl],
+) -> Decision<Vec<Result<(), Refusal>>> {
     let supports_cidr = METADATA_VERSION_FOR_CIDR <= ctx.image.feature(METADATA_VERSION);
     let mut known = (*ctx.image.acls).clone();
     let mut records = Vec::new();
@@ -42,7 +45,7 @@ pub fn create(ctx: &mut Context<'_>, requested: &[Acl]) -> Decision<Vec<Result<(
 }
 
 /// Deletes the ACLs that match a filter. The response lists the matches of each filter.
-pub fn delete(
+pub(crate) fn delete(
     ctx: &Context<'_>,
     filters: &[Filter],
 ) -> Decision<Result<Vec<Vec<Arc<Acl>>>, Refusal>> {

@@ -20,7 +20,7 @@ use crate::error::Refusal;
 /// Returns the actions that were carried out. `reports` are the brokers' disk reports.
 ///
 /// Only an operator's new replication factor can be refused. The moves toward a factor that was accepted go on under any later limit.
-pub fn decide(
+pub(crate) fn decide(
     ctx: &Context<'_>,
     mut actions: Actions,
     reports: &disks::Reports,

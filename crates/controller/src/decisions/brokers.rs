@@ -213,7 +213,7 @@ fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
-pub fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+pub(crate) fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     Decision::all_or_nothing(|records| {
         if check_epoch(ctx.image, id, epoch)?.fenced {
             records.push(fencing(id, epoch, UNFENCE));
@@ -225,7 +225,7 @@ pub fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Re
 
 /// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
 /// since its restart.
-pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+pub(crate) fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     Decision::all_or_nothing(|records| {
         let broker = check_epoch(ctx.image, id, epoch)?;
         records.extend(leaders::after_fencing_or_shutdown(ctx, id));
@@ -240,7 +240,11 @@ pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refu
 ///
 /// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
 /// unfenced, so no later election skips it either, whichever controller is active.
-pub fn fence_witnessed(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+pub(crate) fn fence_witnessed(
+    ctx: &Context<'_>,
+    id: i32,
+    epoch: i64,
+) -> Decision<Result<(), Refusal>> {
     let Some((topic, index)) = leaders::needed_by(ctx, id) else {
         return fence(ctx, id, epoch);
     };
@@ -251,7 +255,7 @@ pub fn fence_witnessed(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Resul
 }
 
 /// Starts a controlled shutdown: the broker's leaderships move to other replicas. Returns the offset at which the move is complete.
-pub fn begin_controlled_shutdown(
+pub(crate) fn begin_controlled_shutdown(
     ctx: &Context<'_>,
     id: i32,
     epoch: i64,
@@ -273,7 +277,7 @@ pub fn begin_controlled_shutdown(
 }
 
 /// Unregisters a broker that will not return.
-pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
+pub(crate) fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     let Some(broker) = ctx.image.brokers.get(&id) else {
         return Decision::refused_for(
             Reason::BrokerIdNotRegistered,

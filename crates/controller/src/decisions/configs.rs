@@ -93,7 +93,7 @@ pub fn alter(
 }
 
 /// Handles AlterConfigs: replaces all overrides. A config that the request omits reverts to its default.
-pub fn replace(
+pub(crate) fn replace(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
     changes: &[(Resource, Replacement)],

@@ -79,7 +79,7 @@ pub fn fail(
 }
 
 /// Replaces the broker's cordoned directories, which take no new partitions (KIP-1066).
-pub fn cordon(
+pub(crate) fn cordon(
     ctx: &Context<'_>,
     broker: i32,
     epoch: i64,

@@ -122,7 +122,7 @@ impl DiskHealthReport {
 }
 
 /// Moves leadership and ISR membership away from the unhealthy directories of `broker`. Returns the number of changed partitions.
-pub fn relieve(
+pub(crate) fn relieve(
     ctx: &Context<'_>,
     broker: i32,
     epoch: i64,

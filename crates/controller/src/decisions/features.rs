@@ -21,7 +21,7 @@ const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 pub(crate) const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// The feature whose level 1 makes the quorum dynamic. Its level is in control records, unlike those of the others.
-pub const KRAFT_VERSION: &str = "kraft.version";
+pub(crate) const KRAFT_VERSION: &str = "kraft.version";
 const METADATA_VERSION_FOR_ELIGIBLE_LEADER_REPLICAS: i16 = 23;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum Direction {
 }
 
 /// Applies all updates or none, together with the changes that the new levels need. The first refusal is the response.
-pub fn finalize(
+pub(crate) fn finalize(
     ctx: &Context<'_>,
     supported: &Supported,
     updates: &[Update],
@@ -59,7 +59,7 @@ pub fn finalize(
 }
 
 /// The part of [`finalize`] that checks and records the levels. It is not enough to enable or disable eligible leader replicas.
-pub fn update(
+pub(crate) fn update(
     image: &ClusterImage,
     supported: &Supported,
     node_id: i32,

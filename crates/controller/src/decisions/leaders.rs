@@ -35,7 +35,7 @@ pub struct TopicElectionResult {
 /// Elects leaders for ElectLeaders. Without `targets`, the response omits the partitions that need no election.
 ///
 /// An unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
-pub fn elect(
+pub(crate) fn elect(
     ctx: &Context<'_>,
     election: Election,
     targets: &Targets,

@@ -3,7 +3,6 @@
 //! - A preferred leader that has returned leads again, which restores the intended balance of load.
 //! - A leaderless partition gets an unclean election if its topic now allows one.
 
-use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use super::{
@@ -11,14 +10,13 @@ use super::{
     disks::{Reports, may_take_lead},
     leaders::Election,
     partition_change::Change,
-    recovery::{self, description},
 };
 
 /// Limits the elections in one decision, so that other decisions are not delayed.
 const ELECTIONS_MAX: usize = 1000;
 
 /// Elects the preferred leaders, except those whose disk is full, slow, hung or damaged in `reports`. Returns whether more elections may be due.
-pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
+pub(crate) fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
     elect(ctx, |change| {
         let partition = change.partition;
         let preferred = partition.preferred_leader();
@@ -28,7 +26,7 @@ pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
 }
 
 /// Elects leaders for leaderless partitions. Returns whether more elections may be due.
-pub fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
+pub(crate) fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
     elect(ctx, |change| {
         let is_due = !change.partition.has_leader();
         is_due.then(|| change.unclean_if_configured())
@@ -46,11 +44,6 @@ pub(crate) fn with_elected(
     });
     let response = (elected.collect(), has_more);
     Decision::new(records, response)
-}
-
-/// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.
-pub fn offline(image: &ClusterImage) -> Option<String> {
-    description::summary(image, &recovery::Reports::default())
 }
 
 fn elect(

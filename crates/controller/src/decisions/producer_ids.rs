@@ -6,7 +6,7 @@ use protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};
 use super::{Decision, brokers};
 use crate::error::{Reason, Refusal};
 
-pub const BLOCK_SIZE: i64 = 1000;
+pub(crate) const BLOCK_SIZE: i64 = 1000;
 
 /// The ids `first .. first + count`, for one broker to hand out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct Block {
     pub count: i64,
 }
 
-pub fn allocate(
+pub(crate) fn allocate(
     image: &ClusterImage,
     broker_id: i32,
     broker_epoch: i64,

@@ -70,7 +70,7 @@ pub struct ElectedLeader {
     pub partition: String,
     pub leader: i32,
     /// The leader has every record of a member of the ISR or the ELR.
-    pub is_clean: bool,
+    pub(crate) is_clean: bool,
 }
 
 /// Shrinks the last synced ISR of the partitions that have synced, and elects a leader wherever enough replicas have reported.
@@ -104,7 +104,7 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<ElectedLeade
 
 /// The replicas that may have the only durable copy of a committed record. The later one has left the ISR, the earlier it comes. Empty if
 /// they are unknown: after a recovery of the metadata, or below `metadata.version` 4.0.
-pub fn last_synced_isr(partition: &PartitionInfo) -> Vec<i32> {
+pub(crate) fn last_synced_isr(partition: &PartitionInfo) -> Vec<i32> {
     let eligible = partition.eligible_leader_replicas.iter().rev();
     let former = partition.last_known_eligible_leader_replicas.iter();
     let former = former.filter(|id| !is_in_isr_or_elr(partition, **id));

@@ -4,12 +4,12 @@ use uuid::Uuid;
 
 /// SplitMix64. It is not cryptographic, but good enough for replica placement and unique ids.
 #[derive(Debug, Clone)]
-pub struct Rng {
+pub(crate) struct Rng {
     state: u64,
 }
 
 impl Rng {
-    pub fn new(seed: u64) -> Rng {
+    pub(crate) fn new(seed: u64) -> Rng {
         Rng { state: seed }
     }
 
@@ -22,24 +22,24 @@ impl Rng {
     }
 
     /// One of `0..end`; 0 for an empty range.
-    pub fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         let end = u64::try_from(end).unwrap_or(u64::MAX).max(1);
         usize::try_from(self.next() % end).unwrap_or(0)
     }
 
-    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
         }
     }
 
-    pub fn uuid(&mut self) -> Uuid {
+    pub(crate) fn uuid(&mut self) -> Uuid {
         let random = u128::from(self.next()) << 64 | u128::from(self.next());
         uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid()
     }
 
     /// A random topic id. As in Kafka, its base64 form never starts with a dash, which command line tools would take for an option.
-    pub fn topic_id(&mut self) -> Uuid {
+    pub(crate) fn topic_id(&mut self) -> Uuid {
         const DASH: u8 = 62;
         loop {
             let id = self.uuid();

@@ -389,7 +389,7 @@ pub fn delete(
     Decision::new(records, response)
 }
 
-pub fn create_partitions(
+pub(crate) fn create_partitions(
     ctx: &mut Context<'_>,
     topics: &[MorePartitions],
     validate_only: bool,

@@ -13,7 +13,7 @@
 //! ```
 
 pub(crate) mod client;
-pub mod message;
+pub(crate) mod message;
 pub(crate) mod peers;
 pub(super) mod replication;
 pub(super) mod server;

@@ -58,7 +58,7 @@ const PARTITION_JUMP: i32 = 1_000_000;
 const PRODUCER_ID_JUMP: i64 = 1 << 40;
 
 /// A dynamic setting of all brokers. While it is `true`, they delete no remote segments of topics that are deleted or not tiered.
-pub const KEEP_REMOTE_SEGMENTS: &str = "sordini.remote.log.keep.abandoned";
+pub(crate) const KEEP_REMOTE_SEGMENTS: &str = "sordini.remote.log.keep.abandoned";
 const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 
 /// Whether [`KEEP_REMOTE_SEGMENTS`] is set.

@@ -149,7 +149,7 @@ impl Voters {
     }
 
     /// The leader that this node knows of.
-    pub fn watch_leader(&self) -> watch::Receiver<Leader> {
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<Leader> {
         self.node.watch_leader()
     }
 

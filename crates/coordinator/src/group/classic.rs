@@ -501,5 +501,5 @@ impl GroupCoordinator {
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     /// Rebalances that ended with an assignment.
-    pub rebalances_completed: u64,
+    pub(crate) rebalances_completed: u64,
 }

@@ -147,14 +147,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Adds this partition's groups. `room` is the number of groups, topics and partitions that still fit.
-    pub fn show(&self, to: &mut View, room: &mut usize) {
-        to.offset_count += self.offsets.count();
-        self.show_where(to, room, |_| true);
-    }
-
-    /// Works like [`Self::show`], with one room for the groups that have members, and one for the others. Abandoned groups then never
-    /// displace one that is in use.
+    /// Adds this partition's groups. A room is the number of groups, topics and partitions that still fit. The groups with members have
+    /// one of their own, so that abandoned groups never displace one that is in use.
     pub fn show_apart(&self, to: &mut View, [with_members, empty]: &mut [usize; 2]) {
         to.offset_count += self.offsets.count();
         self.show_where(to, with_members, |group| 0 < group.member_count());

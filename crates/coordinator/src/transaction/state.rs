@@ -34,7 +34,7 @@ pub type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 pub const BUMPING: i16 = 2;
 
 /// No producer.
-pub const NO_ID: i64 = -1;
+pub(crate) const NO_ID: i64 = -1;
 
 /// No epoch.
 const NO_EPOCH: i16 = -1;
@@ -64,7 +64,7 @@ impl Status {
 pub struct State {
     pub producer: Producer,
     /// The producer id that this transactional id had before this row.
-    pub previous_producer_id: i64,
+    pub(crate) previous_producer_id: i64,
     /// The producer id that it gets when the markers are written, because the epochs of the current one are used up.
     pub next_producer_id: i64,
     pub timeout_ms: i32,
@@ -115,7 +115,7 @@ fn is_exhausted(epoch: i16) -> bool {
 
 impl State {
     /// The state of a new transactional id.
-    pub fn fresh(producer_id: i64, timeout_ms: i32, now: i64) -> Self {
+    pub(crate) fn fresh(producer_id: i64, timeout_ms: i32, now: i64) -> Self {
         Self {
             producer: Producer::new(producer_id, 0),
             previous_producer_id: producer_id,
@@ -269,7 +269,7 @@ impl Transaction {
 
     /// Notes that the client with epoch `before` is about to receive `producer`. If the response is lost, the client
     /// retries with `before`.
-    pub fn remember(&mut self, producer: Producer, before: i16) {
+    pub(crate) fn remember(&mut self, producer: Producer, before: i16) {
         self.resumed = Some((producer, before));
     }
 

@@ -10,20 +10,21 @@ use controller::decisions::topics::NewTopic;
 use protocol::topic_name;
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
-pub const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
-pub const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
-pub const STATE_LOG_MIN_ISR: &str = "transaction.state.log.min.isr";
-pub const SHARE_STATE_REPLICATION_FACTOR: &str = "share.coordinator.state.topic.replication.factor";
+pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";
+pub(crate) const STATE_LOG_REPLICATION_FACTOR: &str = "transaction.state.log.replication.factor";
+pub(crate) const STATE_LOG_MIN_ISR: &str = "transaction.state.log.min.isr";
+pub(crate) const SHARE_STATE_REPLICATION_FACTOR: &str =
+    "share.coordinator.state.topic.replication.factor";
 const SHARE_STATE_MIN_ISR: &str = "share.coordinator.state.topic.min.isr";
 
 /// How many replicas the topics get, and how many of them must be in sync.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Replicas {
     pub offsets: i16,
-    pub state_log: i16,
-    pub state_log_min_isr: i32,
+    pub(crate) state_log: i16,
+    pub(crate) state_log_min_isr: i32,
     pub share_state: i16,
-    pub share_state_min_isr: i16,
+    pub(crate) share_state_min_isr: i16,
 }
 
 impl Replicas {
@@ -72,7 +73,7 @@ fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
 }
 
 /// The unset key, if its default gives `topic` fewer replicas than Kafka's default would.
-pub fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
+pub(crate) fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
     let (key, factor) = match &*topic.name {
         topic_name::OFFSETS => {
             (OFFSETS_REPLICATION_FACTOR, config.groups.offsets_topic_replication_factor)
@@ -90,7 +91,7 @@ pub fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
 
 /// The names of the internal topics that have partitions with one replica, in a cluster that could have more. A node creates them so
 /// while it is the whole cluster.
-pub fn unreplicated(config: &Config, image: &ClusterImage) -> Option<String> {
+pub(crate) fn unreplicated(config: &Config, image: &ClusterImage) -> Option<String> {
     let topics = image.topics().filter(|topic| {
         config.internal_topic(&topic.name).is_some()
             && topic.partitions.values().any(|it| it.replicas.len() == 1)

@@ -25,7 +25,7 @@ impl Reports {
 
 impl ActiveController {
     /// Takes the reports in a heartbeat of broker `id`. Returns whether this controller wants that broker's reports.
-    pub fn take_reports(&self, id: i32, epoch: i64, reports: &[WitnessReport]) -> bool {
+    pub(crate) fn take_reports(&self, id: i32, epoch: i64, reports: &[WitnessReport]) -> bool {
         let image = self.image();
         let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
         let is_wanted = is_registered && self.controller.is_active();

@@ -30,7 +30,7 @@ pub fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
 }
 
 /// A topic, to be created, that shall have more replicas than there are brokers.
-pub fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> Option<String> {
+pub(crate) fn of_factor(config: &Config, image: &ClusterImage, topic: &str) -> Option<String> {
     let replicas = Replicas::of(config, image);
     let (key, factor, consequence) = match topic {
         topic_name::OFFSETS => (

@@ -176,7 +176,7 @@ impl Api {
     }
 
     /// Counts `times` responses, or parts of one, that carried this code. 0 is a success.
-    pub fn count_error_code(&self, code: i16, times: u64) {
+    pub(crate) fn count_error_code(&self, code: i16, times: u64) {
         let place = usize::try_from(i32::from(code) + 1).unwrap_or(0);
         if let Some(count) = self.errors.get(place) {
             count.fetch_add(times, Relaxed);

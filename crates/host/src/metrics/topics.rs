@@ -16,7 +16,7 @@ pub struct Counts {
     pub bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
     pub bytes_rejected: AtomicU64,
-    pub messages_in: AtomicU64,
+    pub(crate) messages_in: AtomicU64,
     pub produce_requests: AtomicU64,
     pub produce_failures: AtomicU64,
     pub fetch_requests: AtomicU64,

@@ -119,7 +119,7 @@ pub fn outcome_of(code: i16) -> Outcome {
 }
 
 /// The outcome of a proposal that the controller has not decided.
-pub fn outcome_of_failure(err: &controller::error::Error) -> Outcome {
+pub(crate) fn outcome_of_failure(err: &controller::error::Error) -> Outcome {
     match err {
         controller::error::Error::TooLarge { .. } => outcome_of(ErrorCode::PolicyViolation.code()),
         _ => no_response(),

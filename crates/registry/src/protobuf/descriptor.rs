@@ -27,9 +27,9 @@ pub(super) struct FileProto {
     #[prost(bytes = "vec", tag = "8")]
     options: Vec<u8>,
     #[prost(int32, repeated, packed = "false", tag = "10")]
-    pub public_dependency: Vec<i32>,
+    pub(crate) public_dependency: Vec<i32>,
     #[prost(int32, repeated, packed = "false", tag = "11")]
-    pub weak_dependency: Vec<i32>,
+    pub(crate) weak_dependency: Vec<i32>,
     #[prost(string, tag = "12")]
     syntax: String,
     #[prost(int32, tag = "14")]

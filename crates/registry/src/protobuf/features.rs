@@ -8,7 +8,7 @@ pub(super) struct Features {
     /// The label that a field without one has. `None` is implicit presence.
     pub label: Option<Label>,
     /// Whether a message is encoded as a group.
-    pub is_delimited: bool,
+    pub(crate) is_delimited: bool,
     /// Whether an enum may lack the number 0.
     pub is_closed: bool,
     is_edition: bool,

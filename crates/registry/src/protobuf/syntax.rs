@@ -66,17 +66,17 @@ pub(super) enum Visibility {
 
 #[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Message {
-    pub visibility: Option<Visibility>,
+    pub(crate) visibility: Option<Visibility>,
     pub name: String,
     /// One list a statement, here and in `extensions`.
     pub reserved: Vec<Vec<Reservation>>,
     pub options: Vec<Setting>,
     pub fields: Vec<Field>,
-    pub oneofs: Vec<Block>,
+    pub(crate) oneofs: Vec<Block>,
     pub extensions: Vec<Vec<Reservation>>,
-    pub extends: Vec<Block>,
+    pub(crate) extends: Vec<Block>,
     pub messages: Vec<Message>,
-    pub enums: Vec<Enum>,
+    pub(crate) enums: Vec<Enum>,
 }
 
 /// A `oneof`, or an `extend` of the message `name`.
@@ -115,11 +115,11 @@ pub(super) enum Reservation {
 
 #[derive(Debug, Clone, Default, GetSize)]
 pub(super) struct Enum {
-    pub visibility: Option<Visibility>,
+    pub(crate) visibility: Option<Visibility>,
     pub name: String,
     pub reserved: Vec<Vec<Reservation>>,
     pub options: Vec<Setting>,
-    pub constants: Vec<Constant>,
+    pub(crate) constants: Vec<Constant>,
 }
 
 #[derive(Debug, Clone, GetSize)]
@@ -133,7 +133,7 @@ pub(super) struct Constant {
 pub(super) struct Service {
     pub name: String,
     pub options: Vec<Setting>,
-    pub methods: Vec<Method>,
+    pub(crate) methods: Vec<Method>,
 }
 
 #[derive(Debug, Clone, GetSize)]
@@ -146,7 +146,7 @@ pub(super) struct Method {
 
 #[derive(Debug, Clone, GetSize)]
 pub(super) struct Argument {
-    pub is_stream: bool,
+    pub(crate) is_stream: bool,
     pub message: String,
 }
 

@@ -40,10 +40,10 @@ pub(super) struct Scope {
     pub fields: Vec<Field>,
     /// Indexes of `fields`, sorted by name.
     by_name: Vec<usize>,
-    pub oneofs: Vec<String>,
-    pub required_count: usize,
+    pub(crate) oneofs: Vec<String>,
+    pub(crate) required_count: usize,
     /// The numbers that extensions may have. Sorted, and both ends belong to a range.
-    pub extension_ranges: Vec<(i32, i32)>,
+    pub(crate) extension_ranges: Vec<(i32, i32)>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, GetSize)]
@@ -61,8 +61,8 @@ pub(super) struct Field {
     pub name: String,
     pub number: i32,
     pub kind: Kind,
-    pub presence: Presence,
-    pub is_extension: bool,
+    pub(crate) presence: Presence,
+    pub(crate) is_extension: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, GetSize)]

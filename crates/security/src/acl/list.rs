@@ -19,7 +19,7 @@ const PIECES: usize = 1024;
 
 /// The result of [`Acls::find`].
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum AclMatch<'a> {
+pub(crate) enum AclMatch<'a> {
     /// An entry that fits: one that denies, if there is such a one.
     Acl(&'a Acl),
     /// There are entries for the resource, and none fits.

@@ -20,9 +20,6 @@ use serde_json::{Map, Value, json};
 
 use super::{AuthenticationRefusal, jaas, shown};
 
-/// The message that a client sends when it has read why its token is refused.
-pub const ACKNOWLEDGED: &[u8] = b"\x01";
-
 /// A client's first message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Message {
@@ -42,7 +39,7 @@ pub struct Claims {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
     /// The scope that the token lacks, if that is all.
-    pub missing_scope: Option<String>,
+    pub(crate) missing_scope: Option<String>,
     /// The reason for this side's log. It has nothing of the token but its claims' names.
     pub reason: String,
 }

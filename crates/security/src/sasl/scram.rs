@@ -313,7 +313,7 @@ pub struct Client {
 
 /// The signature that the server must show in the end.
 #[derive(Debug)]
-pub struct ExpectedSignature(String);
+pub(crate) struct ExpectedSignature(String);
 
 /// Why the side that logs in goes no further.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -352,7 +352,7 @@ impl Client {
     }
 
     /// Responds to the server's first message.
-    pub fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ClientError> {
+    pub(crate) fn prove(self, message: &[u8]) -> Result<(ExpectedSignature, Vec<u8>), ClientError> {
         let response = std::str::from_utf8(message).map_err(|_| ClientError::Malformed)?;
         let mut fields = response.split(',');
         let mut next = |name| {
@@ -386,7 +386,7 @@ impl Client {
 
 impl ExpectedSignature {
     /// Checks the server's last message.
-    pub fn verify(&self, message: &[u8]) -> Result<(), ClientError> {
+    pub(crate) fn verify(&self, message: &[u8]) -> Result<(), ClientError> {
         constant_time::verify_slices_are_equal(self.0.as_bytes(), message)
             .map_err(|_| ClientError::Signature)
     }

@@ -212,7 +212,7 @@ impl Settings {
     }
 
     /// How long the cache keeps what is not read. `None`: until the room is needed.
-    pub fn cache_retention(&self) -> Option<Duration> {
+    pub(crate) fn cache_retention(&self) -> Option<Duration> {
         match self.text(CACHE_RETENTION) {
             Some(_) => self.number(CACHE_RETENTION).map(Duration::from_millis),
             None => Some(Duration::from_secs(60)),
@@ -220,28 +220,28 @@ impl Settings {
     }
 
     /// How far the cache downloads ahead of one reader, at most.
-    pub fn read_ahead_bytes(&self) -> u64 {
+    pub(crate) fn read_ahead_bytes(&self) -> u64 {
         self.number(READ_AHEAD).unwrap_or(32 << 20)
     }
 
     /// The unit in which the plug-in reads the objects that we write.
-    pub fn chunk_bytes(&self) -> u64 {
+    pub(crate) fn chunk_bytes(&self) -> u64 {
         self.number(CHUNK_SIZE).unwrap_or(4 << 20)
     }
 
     /// Returns the limit for all uploads together.
-    pub fn upload_bytes_per_second(&self) -> Option<u64> {
+    pub(crate) fn upload_bytes_per_second(&self) -> Option<u64> {
         self.number(UPLOAD_RATE)
     }
 
     /// How long a request with all its retries may go without progress. At most a day.
-    pub fn call_timeout(&self) -> Duration {
+    pub(crate) fn call_timeout(&self) -> Duration {
         let default = self.number(ATTEMPT_TIMEOUT).unwrap_or(0).max(60_000);
         Duration::from_millis(self.number(CALL_TIMEOUT).unwrap_or(default).min(86_400_000))
     }
 
     /// How long one attempt of a request may go without progress.
-    pub fn attempt_timeout(&self) -> Duration {
+    pub(crate) fn attempt_timeout(&self) -> Duration {
         let timeout = Duration::from_millis(self.number(ATTEMPT_TIMEOUT).unwrap_or(30_000));
         timeout.min(self.call_timeout())
     }

@@ -13,7 +13,7 @@
 //! - An outcome takes effect when the share coordinator has stored it. Until then the record stays locked ([`Write`]).
 //! - Locks are not stored. After a change of leader, records that were locked are available again.
 
-pub mod archive;
+pub(crate) mod archive;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -33,7 +33,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// `None` for a number that is not stored.
-    pub fn of_number(number: i8) -> Option<Self> {
+    pub(crate) fn of_number(number: i8) -> Option<Self> {
         let all = [Self::Available, Self::Acknowledged, Self::Archiving, Self::Archived];
         all.into_iter().find(|outcome| *outcome as i8 == number)
     }
@@ -98,7 +98,7 @@ pub struct Write {
     /// How many records after the start have a final outcome: the group's lag does not count them.
     pub delivery_complete_count: i32,
     pub batches: Vec<StoredRange>,
-    pub undeliverable: Vec<Undeliverable>,
+    pub(crate) undeliverable: Vec<Undeliverable>,
 }
 
 /// Why a request's acknowledgements for a partition are refused.
@@ -112,28 +112,28 @@ pub enum Refusal {
 
 /// The group's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rules {
+pub(crate) struct Rules {
     /// `share.delivery.count.limit`
-    pub delivery_count_limit: i16,
+    pub(crate) delivery_count_limit: i16,
     /// `share.partition.max.record.locks`
-    pub record_locks_max: i64,
+    pub(crate) record_locks_max: i64,
     /// `share.record.lock.duration.ms`
-    pub lock_duration_ms: i64,
+    pub(crate) lock_duration_ms: i64,
     /// The group has a dead letter queue.
-    pub has_dead_letters: bool,
+    pub(crate) has_dead_letters: bool,
 }
 
 impl Rules {
     /// Whether a record with this delivery count must be alone in its response, so that a poison record cannot waste the last delivery of a
     /// good one.
-    pub fn delivers_alone(&self, delivery_count: i16) -> bool {
+    pub(crate) fn delivers_alone(&self, delivery_count: i16) -> bool {
         2 < self.delivery_count_limit && self.delivery_count_limit <= delivery_count
     }
 }
 
 /// The result of a read of the log.
 #[derive(Debug, Clone, Copy)]
-pub struct LogRead<'a> {
+pub(crate) struct LogRead<'a> {
     /// The requested offset.
     pub from: i64,
     /// The producers' batches, in order.
@@ -181,7 +181,7 @@ enum State {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SharePartition {
+pub(crate) struct SharePartition {
     start: i64,
     end: i64,
     /// By first offset.
@@ -191,7 +191,7 @@ pub struct SharePartition {
 impl SharePartition {
     /// Restores the state that the share coordinator has stored. Offsets between the stored batches were locked at the previous leader, and
     /// become available.
-    pub fn restore(start: i64, batches: &[StoredRange]) -> Self {
+    pub(crate) fn restore(start: i64, batches: &[StoredRange]) -> Self {
         let mut partition = Self { start, end: start, spans: BTreeMap::new() };
         for stored in batches {
             let first = stored.range.first.max(partition.end);
@@ -219,12 +219,12 @@ impl SharePartition {
     }
 
     /// The first offset that was never acquired.
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.end
     }
 
     /// The offset to read from next. `None` while no record is available and `share.partition.max.record.locks` is reached.
-    pub fn fetch_offset(&self, rules: &Rules) -> Option<i64> {
+    pub(crate) fn fetch_offset(&self, rules: &Rules) -> Option<i64> {
         let mut spans = self.spans.iter();
         let available = spans.find(|(_, span)| span.state == State::Available);
         match available {
@@ -234,7 +234,7 @@ impl SharePartition {
     }
 
     /// Locks records of `read` for a member.
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         member: &Arc<str>,
         read: &LogRead<'_>,
@@ -358,7 +358,7 @@ impl SharePartition {
 
     /// Applies a member's acknowledgements, or refuses all of them if one is invalid. The outcomes take effect when the returned write is
     /// [finished](Self::finish). Renewals alone need no write.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         member: &str,
         acknowledgements: &[(Range, AcknowledgeType)],
@@ -414,12 +414,12 @@ impl SharePartition {
     }
 
     /// Releases all records that a member has locked.
-    pub fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
+    pub(crate) fn release(&mut self, member: &str, rules: &Rules) -> Option<Write> {
         self.release_where(rules, |holder, _| *holder == *member)
     }
 
     /// Releases records whose locks have expired.
-    pub fn expire(&mut self, rules: &Rules, now: i64) -> Option<Write> {
+    pub(crate) fn expire(&mut self, rules: &Rules, now: i64) -> Option<Write> {
         self.release_where(rules, |_, until| until <= now)
     }
 
@@ -460,7 +460,7 @@ impl SharePartition {
     }
 
     /// Applies the result of a write to the share coordinator. After a failure the records stay locked until their locks expire.
-    pub fn finish(&mut self, write: &Write, is_stored: bool) {
+    pub(crate) fn finish(&mut self, write: &Write, is_stored: bool) {
         for stored in &write.batches {
             let Range { first, last } = stored.range;
             for (_, span) in self.spans.range_mut(first..=last) {
@@ -484,14 +484,14 @@ impl SharePartition {
     }
 
     /// How many records members hold and have not acknowledged.
-    pub fn acquired_count(&self) -> i64 {
+    pub(crate) fn acquired_count(&self) -> i64 {
         let is_acquired = |span: &Span| matches!(span.state, State::Locked { outcome: None, .. });
         let acquired = self.spans.iter().filter(|(_, span)| is_acquired(span));
         acquired.map(|(first, span)| span.last - first + 1).sum()
     }
 
     /// When the next lock expires.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         let locks = self.spans.values().filter_map(|span| match &span.state {
             State::Locked { until, outcome: None, .. } => Some(*until),
             _ => None,
@@ -501,7 +501,7 @@ impl SharePartition {
 
     /// Follows the log start offset. Acknowledgements of records before it are ignored. Returns whether the group's start offset has
     /// moved.
-    pub fn log_starts(&mut self, log_start: i64) -> bool {
+    pub(crate) fn log_starts(&mut self, log_start: i64) -> bool {
         if log_start <= self.start {
             return false;
         }

@@ -188,7 +188,7 @@ async fn call_remote(leader: &Leader<'_>, request: &Request) -> Result<Response,
 }
 
 /// Initializes the states that a group has requested, and reports to the group.
-pub async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) {
+pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) {
     let Task::Initialize(states) = &job.task else {
         return;
     };

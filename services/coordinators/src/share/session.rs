@@ -80,12 +80,12 @@ impl Sessions {
     }
 
     /// Whether a member of the group has a session on this broker.
-    pub fn has_group(&self, group_id: &str) -> bool {
+    pub(crate) fn has_group(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id)
     }
 
     /// The members whose sessions were opened on this connection.
-    pub fn opened_from(&self, peer: SocketAddr) -> Vec<Member> {
+    pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<Member> {
         let members = self.groups.iter().flat_map(|(group_id, sessions)| {
             let opened = sessions.iter().filter(|(_, session)| session.from == peer);
             opened.map(|(id, _)| Member { group_id: Arc::clone(group_id), id: Arc::clone(id) })

@@ -38,7 +38,7 @@ impl Log {
     }
 
     /// The bytes that were appended since the last flush of the log's own files began.
-    pub fn unflushed_bytes(&self) -> u64 {
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
         self.unflushed.get()
     }
 

@@ -162,7 +162,7 @@ impl Log {
 
     /// Works like [`Self::download_from_leader`], but `replica` may be any ISR member, and all segments are replaced in one step. That
     /// member's compactions keep their tombstones while a repair reads from it. Returns the offset at which the downloaded records end.
-    pub fn download_in_one_swap(
+    pub(crate) fn download_in_one_swap(
         &self,
         replica: &dyn RepairSource,
         now: i64,

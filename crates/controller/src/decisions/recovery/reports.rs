@@ -54,7 +54,7 @@ impl Reports {
     }
 
     /// Whether [`decide`](super::decide) could change a partition now.
-    pub fn allow_change(&self, image: &ClusterImage) -> bool {
+    pub(crate) fn allow_change(&self, image: &ClusterImage) -> bool {
         self.synced(image).next().is_some()
             || self.comparisons(image).any(|(_, it)| it.leader().is_ok())
     }

@@ -81,7 +81,7 @@ pub struct Levels {
 
 impl Levels {
     /// The levels that a filter in the words of `tracing` sets: `info,sordini::server=debug`.
-    pub fn of_filter(filter: &str) -> Levels {
+    pub(crate) fn of_filter(filter: &str) -> Levels {
         let mut levels = Levels { root: Level::Off, own: BTreeMap::new() };
         // A directive that selects spans has no equivalent among Kafka's levels.
         let readable = filter.split(',').filter_map(|one| Targets::from_str(one).ok());

@@ -10,7 +10,7 @@ use super::{Outcome, Range, Rules, SharePartition, State, StoredRange, Write};
 
 /// Why a group no longer delivers records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
+pub(crate) enum Cause {
     Rejected,
     /// The records were released after their last allowed delivery.
     DeliveredTooOften,
@@ -18,7 +18,7 @@ pub enum Cause {
 
 /// Records that are no longer delivered although no member has accepted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Undeliverable {
+pub(crate) struct Undeliverable {
     pub range: Range,
     pub delivery_count: i16,
     pub cause: Cause,
@@ -26,13 +26,13 @@ pub struct Undeliverable {
 
 impl Write {
     /// Whether this write sends records to the dead letter queue.
-    pub fn has_dead_letters(&self) -> bool {
+    pub(crate) fn has_dead_letters(&self) -> bool {
         let mut batches = self.batches.iter();
         batches.any(|stored| stored.outcome == Outcome::Archiving)
     }
 
     /// How many records have reached the delivery limit.
-    pub fn exhausted_count(&self) -> i64 {
+    pub(crate) fn exhausted_count(&self) -> i64 {
         let undeliverable = self.undeliverable.iter();
         let exhausted = undeliverable.filter(|it| it.cause == Cause::DeliveredTooOften);
         exhausted.map(|it| it.range.count()).sum()
@@ -108,7 +108,7 @@ fn archiving_outcome(rules: &Rules) -> Outcome {
 
 impl SharePartition {
     /// Whether a write to the share coordinator or to the dead letter queue is pending.
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         let mut spans = self.spans.values();
         spans.any(|span| match span.state {
             State::Locked { outcome, .. } => outcome.is_some(),
@@ -119,7 +119,7 @@ impl SharePartition {
 
     /// The records that a new leader must still write to the dead letter queue. The cause is not stored, so it is inferred from the
     /// delivery count.
-    pub fn dead_letters(&self, rules: &Rules) -> Vec<Undeliverable> {
+    pub(crate) fn dead_letters(&self, rules: &Rules) -> Vec<Undeliverable> {
         let mut letters = Vec::new();
         for (first, span) in &self.spans {
             if !matches!(span.state, State::Archiving { .. }) {
@@ -137,7 +137,7 @@ impl SharePartition {
     }
 
     /// Archives records that the dead letter queue has taken, or can never take. This takes effect when the returned write is finished.
-    pub fn archive(&mut self, letters: &[Undeliverable]) -> Option<Write> {
+    pub(crate) fn archive(&mut self, letters: &[Undeliverable]) -> Option<Write> {
         let mut decided = Outcomes::default();
         for letter in letters {
             let Range { first, last } = letter.range;
