@@ -21,7 +21,7 @@ use protocol::memory::scaled;
 use super::{
     Metric,
     histogram::{Snapshot, Window},
-    list::{self, Kind},
+    list::{self, Kind, Unit},
 };
 
 /// The quantiles, with the labels that `jmx_exporter` gives Kafka's percentiles.
@@ -324,6 +324,8 @@ fn sorted(rendered: &str) -> String {
 fn recorder_holds(metric: &Metric, value: f64) -> bool {
     match metric.kind {
         Kind::Gauge => true,
+        // A time is a whole number only by chance, and its series would then change its place in the text.
+        Kind::Counter if matches!(metric.unit, Unit::Seconds | Unit::Milliseconds) => false,
         Kind::Counter => value.fract() == 0.0 && (0.0..u64::MAX as f64).contains(&value),
         Kind::Summary => false,
     }
