@@ -9,7 +9,7 @@ export CARGO_TARGET_DIR CARGO_BUILD_BUILD_DIR
 NEXTEST_TEST_THREADS ?= $(shell expr 3 \* $$(getconf _NPROCESSORS_ONLN))
 export NEXTEST_TEST_THREADS
 
-# For `make test`: the one crate to test, such as `storage`. The crates above it are then not compiled.
+# For `make test` and `make faults`: the one crate to test, such as `storage`. The crates above it are then not compiled.
 CRATE =
 
 # For `make soak`: how many cases each property test tries, and how often the broker is killed, and how many faults a
@@ -44,7 +44,7 @@ S3_PORT ?= 8333
 cargo = scripts/with-rocksdb cargo
 PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
-CRATE_TESTS = --locked --package sordini-$(CRATE) $(if $(filter tiered,$(CRATE)),--features stores)
+CHOSEN = $(if $(CRATE),--locked --package sordini-$(CRATE) $(if $(filter tiered,$(CRATE)),--features stores),$(TESTS))
 
 # Runs the tests of a profile in .config/nextest.toml.
 nextest = scripts/summarize $(1) scripts/unprivileged scripts/with-rocksdb scripts/nextest run --profile $(1)
@@ -70,12 +70,12 @@ s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with th
 
 test: ## Run the tests but those of `make faults`, those of one CRATE, or any that ARGS select (ARGS="--test broker produce_fetch::")
 	@scripts/prerequisites tests
-	$(call nextest,$(if $(findstring --run-ignored,$(ARGS)),long,default)) $(if $(CRATE),$(CRATE_TESTS),$(TESTS)) $(if $(ARGS),--ignore-default-filter $(ARGS))
+	$(call nextest,$(if $(findstring --run-ignored,$(ARGS)),long,default)) $(CHOSEN) $(if $(ARGS),--ignore-default-filter $(ARGS))
 	$(if $(CRATE)$(ARGS),,$(cargo) test $(TESTS) --doc)
 
-faults: ## Run the slow tests: real nodes under crashes and outages, and the simulation's fixed seeds
+faults: ## Run the slow tests: crashes, outages, and the fixed seeds of the simulations
 	@scripts/prerequisites tests
-	$(call nextest,faults) $(TESTS)
+	$(call nextest,faults) $(CHOSEN)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
 	@scripts/prerequisites tests kerberos

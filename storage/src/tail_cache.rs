@@ -185,8 +185,10 @@ mod tests {
     impl TestSegment {
         fn write(&mut self, cache: &TailCache, size: usize, seed: usize) {
             let position = self.file.len();
-            let byte = |at: usize| ((at + seed) % 251).to_le_bytes()[0];
-            self.file.extend((position..position + size).map(byte));
+            // Whole slices are copied, because a loop over the bytes would take most of the test's time.
+            let period = Vec::from_iter(0..251_u8);
+            let skipped = (position + seed) % period.len();
+            self.file.extend_from_slice(&period.repeat(size / period.len() + 2)[skipped..][..size]);
             let (header, records) = self.file[position..].split_at(size / 3);
             let parts = [IoSlice::new(header), IoSlice::new(records)];
             self.newest = cache.insert(self.newest, position as u64, &parts);
