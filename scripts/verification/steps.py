@@ -145,7 +145,8 @@ VERIFY = {
     # The next three compile everything, and would come close to the timeout beside another step.
     "make-image": Step(
         "compat-tests/image --make --short",
-        (*BUILD, HARNESS, files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)), Load.ALONE, 40,
+        (*BUILD, HARNESS, files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)),
+        Load.ALONE, 40,
     ),
     "fresh-run": Step("compat-tests/fresh-system run", (*BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
     "fresh-test": Step(
