@@ -80,7 +80,7 @@ impl Services {
             tiering,
             disks: Disks::new(host),
             registry: Registry::new(host),
-            telemetry: Telemetry::new(),
+            telemetry: Telemetry::default(),
             events,
             history: Arc::default(),
             last_states: LastStates::default(),

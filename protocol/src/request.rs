@@ -41,6 +41,10 @@ pub struct DecodedRequest {
 
 /// The body of a request.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly every request is of the large variant, and a box would cost it an allocation"
+)]
 pub enum RequestBody {
     SchemaRegistry(SchemaRegistryRequest),
     Console(ConsoleRequest),

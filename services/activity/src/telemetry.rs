@@ -71,8 +71,8 @@ pub struct Counts {
     pub dropped_points: AtomicU64,
 }
 
-impl Telemetry {
-    pub fn new() -> Self {
+impl Default for Telemetry {
+    fn default() -> Self {
         Self {
             subscriptions: ArcSwap::default(),
             followed: Mutex::default(),
@@ -81,7 +81,9 @@ impl Telemetry {
             counts: Counts::default(),
         }
     }
+}
 
+impl Telemetry {
     /// From now on the subscriptions of this image hold.
     pub fn follow(&self, image: &Arc<ClusterImage>) {
         const KIND: ResourceKind = ResourceKind::ClientMetrics;

@@ -57,7 +57,7 @@ impl Fixture {
             history: History { bytes: 0, ms: -1 },
             metadata_versions: None,
         };
-        let log = setup.directory.load_log(LOG, setup.log.clone().into(), now());
+        let log = setup.directory.load_log(LOG, setup.log.clone(), now());
         let path = dir.path().join(LOG);
         let log = MetadataLog::new(log.unwrap(), disk.clone(), &path, setup.history).unwrap();
         let first = Start::NewCluster(membership_of([1, 2]));
