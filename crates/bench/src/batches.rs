@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use protocol::{
-    batch::{Builder, HEADER_SIZE},
+    batch::{BatchBuilder, HEADER_SIZE},
     compression::Compression,
 };
 
@@ -17,7 +17,7 @@ use crate::{Result, client::KEY_SIZE};
 
 /// A record for each key, whose key and value have `size` bytes together.
 pub(crate) fn plain(keys: Range<u64>, size: usize) -> Result<Bytes> {
-    let (mut batch, value, now) = (Builder::new(), vec![b'x'; size - KEY_SIZE], now()?);
+    let (mut batch, value, now) = (BatchBuilder::new(), vec![b'x'; size - KEY_SIZE], now()?);
     for key in keys {
         batch.push(now, Some(&key.to_be_bytes()), Some(&value), &[]);
     }
@@ -26,7 +26,7 @@ pub(crate) fn plain(keys: Range<u64>, size: usize) -> Result<Bytes> {
 
 /// 1,000 JSON records of about 200 bytes. lz4 has the content checksum that Go's clients write, and zstd streams as Java's does.
 pub(crate) fn json(codec: Compression) -> Result<Bytes> {
-    let (mut batch, mut hasher, now) = (Builder::new(), DefaultHasher::new(), now()?);
+    let (mut batch, mut hasher, now) = (BatchBuilder::new(), DefaultHasher::new(), now()?);
     for order in 1_000_000..1_001_000 {
         let mut below = |bound: u64| {
             hasher.write_u32(order);

@@ -11,7 +11,7 @@ use kafka_protocol::{
     messages::{MetadataRequest, RequestHeader, ResponseHeader},
     protocol::{Decodable, Encodable, HeaderVersion},
 };
-use protocol::batch::Header;
+use protocol::batch::BatchHeader;
 
 use crate::{
     Result, batches,
@@ -72,7 +72,9 @@ impl Wire {
                 .next()
                 .ok_or("no partition")?;
             let mut rest = partition.records.as_deref().unwrap_or_default();
-            while let Some(header) = Header::parse(rest).ok().filter(|it| it.size <= rest.len()) {
+            while let Some(header) =
+                BatchHeader::parse(rest).ok().filter(|it| it.size <= rest.len())
+            {
                 (offset, rest) = (header.next_offset(), &rest[header.size..]);
             }
             if partition.high_watermark <= offset {
