@@ -63,7 +63,8 @@ pub struct LogCopy {
     /// The leader epoch of its last record.
     pub last_epoch: Option<i32>,
     pub size_bytes: u64,
-    /// Known once the copy is held.
+    /// Known once the copy is held. A copy is stored in the note of its deletion, and the notes of format version 4 lack this field.
+    #[serde(default)]
     pub open_transactions: Vec<OpenTransaction>,
     /// The part of a flawed copy that is still readable. Known once the copy is held.
     pub remains: Option<Box<LogCopy>>,
