@@ -534,7 +534,7 @@ mod tests {
         // ApiVersions: no error, and 4 billion keys.
         let frame = b"\0\0\0\x0b\0\0\0\x01\0\0\xff\xff\xff\xff\x0f";
         let error = error_after(frame, REQUEST_TIMEOUT).await.to_string();
-        assert!(error.contains("requested 4294967295"), "{error}");
+        assert!(error.contains("length (4294967294) exceeds"), "{error}");
     }
 
     #[tokio::test]
