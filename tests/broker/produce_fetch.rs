@@ -214,7 +214,7 @@ fn an_answer_that_cannot_grow_does_not_wait() {
         let mut request = fetch_request("t", 0, offset)
             .with_min_bytes(5 << 20)
             .with_max_bytes(max_bytes)
-            // Longer than the test's client has patience.
+            // This is longer than the timeout of the test's client.
             .with_max_wait_ms(3_600_000);
         request.topics[0].partitions[0].partition_max_bytes = partition_max_bytes;
         let mut client = broker.client();

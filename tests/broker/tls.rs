@@ -101,8 +101,8 @@ fn who_does_not_speak_tls_is_sent_away_and_who_says_nothing_holds_up_nobody() {
         })
         .collect();
     let mut stranger = TcpStream::connect(address).expect("it listens");
-    let patience = stranger.set_read_timeout(Some(WAIT_TIMEOUT));
-    patience.expect("a time-out above 0");
+    let set = stranger.set_read_timeout(Some(WAIT_TIMEOUT));
+    set.expect("a time-out above 0");
     stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it reads");
     let mut answer = Vec::new();
     stranger.read_to_end(&mut answer).expect("the connection is closed in order");

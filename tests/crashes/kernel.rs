@@ -267,8 +267,8 @@ mod tests {
             nodes.kill(1);
             assert_eq!(failure(address, WAIT_TIMEOUT), Some(ErrorKind::HostUnreachable));
             nodes.network.add(1);
-            let hear = |mut socket: &TcpStream, patience| {
-                socket.set_read_timeout(Some(patience)).expect("above 0");
+            let hear = |mut socket: &TcpStream, timeout| {
+                socket.set_read_timeout(Some(timeout)).expect("above 0");
                 socket.read(&mut [0]).map_err(|err| err.kind())
             };
             assert_eq!(hear(&socket, SILENCE), Err(ErrorKind::WouldBlock));
@@ -290,8 +290,8 @@ mod tests {
         (nodes, addresses[&1])
     }
 
-    fn failure(address: SocketAddr, patience: Duration) -> Option<ErrorKind> {
-        let connected = TcpStream::connect_timeout(&address, patience);
+    fn failure(address: SocketAddr, timeout: Duration) -> Option<ErrorKind> {
+        let connected = TcpStream::connect_timeout(&address, timeout);
         connected.err().map(|err| err.kind())
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     /// Where clients find the brokers, whether they run or not.
     addresses: BTreeMap<i32, SocketAddr>,
     /// How long a client waits for an answer before it asks again, perhaps somebody else.
-    patience: Duration,
+    timeout: Duration,
     stop: AtomicBool,
     request_count: AtomicU64,
     journal: Mutex<Vec<Transaction>>,
@@ -55,10 +55,10 @@ pub(crate) enum Halt {
 }
 
 impl Shared {
-    pub(crate) fn new(addresses: BTreeMap<i32, SocketAddr>, patience: Duration) -> Self {
+    pub(crate) fn new(addresses: BTreeMap<i32, SocketAddr>, timeout: Duration) -> Self {
         Self {
             addresses,
-            patience,
+            timeout,
             stop: AtomicBool::new(false),
             request_count: AtomicU64::new(0),
             journal: Mutex::default(),
@@ -69,9 +69,9 @@ impl Shared {
     /// A connection to a broker that may be gone.
     pub(crate) fn try_client(&self, id: i32) -> Option<Client> {
         // Where packets are lost, the kernel would try to connect for minutes.
-        let socket = TcpStream::connect_timeout(self.addresses.get(&id)?, self.patience);
+        let socket = TcpStream::connect_timeout(self.addresses.get(&id)?, self.timeout);
         let mut client = socket.and_then(Client::of).ok()?;
-        client.set_timeout(self.patience);
+        client.set_timeout(self.timeout);
         Some(client)
     }
 
@@ -231,7 +231,7 @@ impl<'a> Link<'a> {
                 Some(code) if self.wait_out(wanted, code) => {
                     assert!(Instant::now() < deadline, "{code:?} to {request:?}");
                     // A coordinator that is cut off from the others waits for them, and does not know that it is replaced.
-                    if self.shared.patience < asked.elapsed() {
+                    if self.shared.timeout < asked.elapsed() {
                         self.forget(wanted);
                         asked = Instant::now();
                     }
