@@ -22,7 +22,9 @@ RUST = Output(("rustc", "--version"))
 VERSION = Output(("scripts/with-version", "printenv", "SORDINI_VERSION", "SORDINI_COMMIT"))
 PRODUCT = (Files(("scripts/with-version", "--files")), VERSION, RUST)
 # These files have the version, so a step that depends on them runs at least once for each release.
-BUILD = (files("Makefile", "Cargo.lock", "*Cargo.toml", ".cargo", "scripts/prerequisites", "scripts/with-rocksdb"), RUST)
+BUILD_FILES = files("Makefile", "Cargo.lock", "*Cargo.toml", ".cargo", "scripts/prerequisites", "scripts/with-*")
+BUILD = (BUILD_FILES, RUST)
+CLONED_BUILD = (*BUILD, uncommitted(BUILD_FILES))
 HELPERS = ("scripts/debian-root", "scripts/seaweedfs", "scripts/unprivileged", "scripts/zookeeper")
 # The tests also read documents. A change to one of those does not repeat a step, because `.ci/run` has these tests too.
 TESTS = files(":(glob)**/tests/**", ":(glob)**/tests.rs", ".config", "scripts/nextest", "scripts/summarize", *HELPERS,
@@ -34,6 +36,7 @@ PRIVATE = ("cgroup-v2", "chart", "compose", "console", "containers", "exactly-on
 HARNESS = files("compat-tests", *HELPERS, *(f":!compat-tests/{name}" for name in (*PRIVATE, "results.md", "*README.md")))
 CONTAINERS = ("compat-tests/containers", "compat-tests/compose")
 IMAGE = ("compat-tests/image", *CONTAINERS, "docs/docker.md", "docs/mirroring.md", "examples/mirroring")
+IMAGE_BUILD = files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)
 FRESH = files("compat-tests/fresh-system", "scripts/debian-root")
 ADVICE = files("Makefile", "Cargo.toml", "scripts/prerequisites", "scripts/require", "scripts/with-*")
 
@@ -144,13 +147,11 @@ VERIFY = {
     "migration": unprivileged("migration", 20, Load.ALONE),
     # The next three compile everything, and would come close to the timeout beside another step.
     "make-image": Step(
-        "compat-tests/image --make --short",
-        (*BUILD, HARNESS, files("Dockerfile", ".dockerignore", "docker-compose.yml", "packaging", "scripts/portable", *IMAGE)),
-        Load.ALONE, 40,
+        "compat-tests/image --make --short", (*CLONED_BUILD, HARNESS, IMAGE_BUILD, uncommitted(IMAGE_BUILD)), Load.ALONE, 40
     ),
-    "fresh-run": Step("compat-tests/fresh-system run", (*BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
+    "fresh-run": Step("compat-tests/fresh-system run", (*CLONED_BUILD, FRESH), Load.ALONE, 12, installs=("debian-root",)),
     "fresh-test": Step(
-        "compat-tests/fresh-system test", (*BUILD, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
+        "compat-tests/fresh-system test", (*CLONED_BUILD, FRESH, TESTS, uncommitted(TESTS)), Load.ALONE, 30, installs=("debian-root",)
     ),
     # This step compiles nothing and starts no broker.
     "fresh-prerequisites": Step(
@@ -179,8 +180,8 @@ VERIFY = {
         2, files("compat-tests/with-prometheus-3"), of=(*BUILD, files("prometheus", "grafana", "*metrics*.rs", "src/node/collectors*")),
     ),
     "kerberos": tests(
-        "make kerberos", 8, of=(*BUILD, files("crates/security", "crates/network", "crates/config", "src/server", "src/main.rs")),
-        installs=("kerberos",),
+        "make kerberos", 8, installs=("kerberos",),
+        of=(*BUILD, files("crates/client", "crates/config", "crates/network", "crates/security", "src/main.rs", "src/node", "src/server")),
     ),
     "upgrade": tests("make upgrade", 12),
     "outages": tests(
