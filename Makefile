@@ -46,6 +46,9 @@ PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 CHOSEN = $(if $(CRATE),--locked --package sordini-$(CRATE) $(if $(filter tiered,$(CRATE)),--features stores),$(TESTS))
 
+# `cargo clippy` would share its results between checkouts. .cargo/config.toml says how a script in the checkout prevents that.
+clippy = env RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.cargo/clippy cargo check
+
 # Runs the tests of a profile in .config/nextest.toml.
 nextest = scripts/summarize $(1) scripts/unprivileged scripts/with-rocksdb scripts/nextest run --profile $(1)
 
@@ -83,12 +86,12 @@ kerberos: ## Test logins by Kerberos, with a key distribution center of the test
 
 lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	cargo fmt --all --check
-	$(cargo) clippy $(TESTS) --all-targets -- -D warnings
+	scripts/with-rocksdb $(clippy) $(TESTS) --all-targets
 	@# Without jemalloc and tiered storage, and without the features that only tests turn on in dependencies.
-	cargo clippy --locked --workspace --exclude sordini-bench --no-default-features -- -D warnings
-	cargo clippy --locked -p sordini-platform --all-features --all-targets -- -D warnings
+	$(clippy) --locked --workspace --exclude sordini-bench --no-default-features
+	$(clippy) --locked -p sordini-platform --all-features --all-targets
 	@# The setting takes the place of the build script that compiles librdkafka, which only linking needs.
-	cargo clippy --config "target.$$(rustc --print host-tuple).rdkafka.rustc-link-lib=[]" --locked -p sordini-bench --all-targets -- -D warnings
+	$(clippy) --config "target.$$(rustc --print host-tuple).rdkafka.rustc-link-lib=[]" --locked -p sordini-bench --all-targets
 	@scripts/prerequisites go
 	cd crates/bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
 	cd crates/bench/load && go vet .
