@@ -364,7 +364,7 @@ pub fn decode_assignment(bytes: Bytes) -> Assignment {
 }
 
 /// Decodes a message of the consumer protocol after its version. `None` if it is malformed.
-pub fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
+pub(crate) fn decode_embedded<M: Decodable>(mut bytes: Bytes) -> Option<M> {
     let version = bytes.try_get_i16().ok()?;
     // A later version only adds fields at the end.
     codec::decode(bytes, version.clamp(0, 3)).ok()

@@ -56,9 +56,7 @@ use network::{
 use protocol::{address::host_and_port, error::ErrorCode, message::Message};
 
 pub use error::{Error, Refusal};
-pub use groups::{
-    Assignment, CommittedOffset, Committer, Group, Member, decode_assignment, decode_embedded,
-};
+pub use groups::{Assignment, CommittedOffset, Committer, Group, Member, decode_assignment};
 pub use metrics::Metric;
 pub use settings::{Settings, literal_properties, resolved_properties};
 pub use topics::{

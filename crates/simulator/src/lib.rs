@@ -69,7 +69,7 @@ pub fn test(body: impl FnOnce() + Send + 'static) {
 }
 
 /// The name of the test on whose thread this is called.
-pub fn test_name() -> String {
+fn test_name() -> String {
     thread::current().name().expect("a test").to_owned()
 }
 
@@ -84,7 +84,7 @@ pub fn command(test: &str, cpu: Option<usize>) -> Command {
 }
 
 /// Whether [`command`] has started this program.
-pub fn is_child() -> bool {
+fn is_child() -> bool {
     env::var_os(CHILD).is_some()
 }
 

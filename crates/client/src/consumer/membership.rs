@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Assignment, Client, CommittedOffset, Committer, Error, Partition, Refusal, decode_assignment,
-    decode_embedded, property::millis, refused, topic_name,
+    groups::decode_embedded, property::millis, refused, topic_name,
 };
 
 /// How much longer than the rebalance timeout this member waits for the response to a join.
