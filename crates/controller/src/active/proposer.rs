@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use cluster::{ClusterImage, METADATA_VERSION};
 use network::clock::now;
 use openraft::{
-    BasicNode,
-    error::{ClientWriteError, RaftError},
+    LinearizerOption, ReadPolicy,
+    errors::{ClientWriteError, RaftError},
     raft::ClientWriteResponse,
 };
 use protocol::{batch::Batch, records::metadata::MetadataRecord};
@@ -37,7 +37,7 @@ use crate::{
         log::CloseSignal,
         node::Leader,
         raft::fatal,
-        types::{ApplyResult, Batches, NodeId, Raft, TypeConfig},
+        types::{ApplyResult, Batches, Raft, TypeConfig},
     },
 };
 
@@ -50,7 +50,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const ACTIVATION_BACKOFF: Duration = Duration::from_millis(20);
 
 type PendingWrite =
-    Result<ClientWriteResponse<TypeConfig>, RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>>;
+    Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 /// A request to the proposer.
 pub(super) enum Message {
@@ -340,7 +340,9 @@ impl Proposer {
 
     /// Returns when a majority has confirmed this node as leader, and the image has all entries committed before the call.
     async fn confirm_leadership(&self) -> Result<(), Error> {
-        match self.raft.ensure_linearizable().await {
+        let timeout = self.config.voters.node.timeouts().fetch;
+        let read_index = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+        match self.raft.ensure_linearizable(read_index).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(_)) => Err(self.not_controller()),
             Err(err) => Err(fatal(&err)),
@@ -402,7 +404,7 @@ impl Proposer {
 
     async fn close(self) {
         self.config.voters.node.stop();
-        if let Err(err) = self.raft.shutdown().await {
+        if let Err(err) = self.raft.try_shutdown().await {
             tracing::error!(error = %err, "the controller's Raft did not stop cleanly");
         }
         // One of openraft's tasks drops the last handle of the Raft log soon after this. Wait for that: the next controller to open the

@@ -77,9 +77,12 @@ impl Controller {
             let handle =
                 handle::start(&setup, mode, pending.log.clone(), pending.images.clone()).await?;
             let failure = handle.failure.clone();
+            let log = pending.log.clone();
             let mut proposer = pending.into_proposer(handle);
             if !voters.are_several() {
                 proposer.activate().await.map_err(|err| handle::cause(&failure, err))?;
+                // If a power failure removed the new epoch from the log, Apache Kafka could use it again, for records that look like ours.
+                blocking(move || log.flush()).await?;
             }
             task::spawn(background_work);
             task::spawn(proposer.run());
@@ -194,13 +197,14 @@ impl PendingController {
     fn into_proposer(self, handle: RaftHandle) -> Proposer {
         let failed = self.failed;
         let metrics = handle.raft.metrics();
+        let node = self.config.voters.node.clone();
         let mut failure = handle.failure;
         task::spawn(async move {
             // Both complete when the Raft log fails, and `failure` has the better message. It is closed after a clean shutdown of Raft.
             let why = tokio::select! {
                 biased;
                 Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(QuorumFailure::Storage),
-                why = raft::failed(metrics) => Some(why),
+                why = raft::stopped(metrics) => (!node.has_stopped()).then_some(why),
                 () = failed.closed() => None,
             };
             why.into_iter().for_each(|why| fail(&failed, why));

@@ -9,7 +9,6 @@ use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 use super::{Context, Decision, configs};
 use crate::error::{Reason, Refusal};
-pub use crate::metadata::batches::LATEST_METADATA_VERSION;
 
 /// The minimum and maximum level that this node supports, by feature name.
 pub type Supported = BTreeMap<String, (i16, i16)>;

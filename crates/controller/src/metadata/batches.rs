@@ -15,7 +15,7 @@ use crate::error::Error;
 const BATCH_SIZE_MAX: usize = 8 << 20;
 
 /// The metadata version of Apache Kafka 4.4.0, by name 4.4-IV2.
-pub const LATEST_METADATA_VERSION: i16 = 33;
+pub(crate) const LATEST_METADATA_VERSION: i16 = 33;
 
 /// Replays the batch at `base_offset` into `image`.
 pub(crate) fn replay(

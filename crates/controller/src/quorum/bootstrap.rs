@@ -179,7 +179,7 @@ impl Bootstrap {
     pub(super) async fn expand(&self, log: &RaftLog) -> Result<(), Error> {
         let own = VoterStatus {
             has_opened_log: true,
-            term: log.vote().unwrap_or_default().leader_id.term,
+            term: log.vote().map_or(0, |vote| vote.leader_id.term),
             last_log_id: log.last(),
             ..VoterStatus::default()
         };

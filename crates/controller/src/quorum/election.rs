@@ -7,8 +7,7 @@
 //!   new one.
 //! - **Resignation.** A leader that steps down tells the others, which start an election at once.
 //!
-//! openraft grants no vote for a while after it has heard from a leader. A voter ends that lease with a term in which it votes for itself
-//! and requests no votes. Its pre-vote response names that term, and the candidate chooses a later one.
+//! The pre-vote protects a leader that is alive, so openraft's leader lease, which would delay a vote, is overridden.
 //!
 //! ```text
 //! state        the timers, and the terms in which this node campaigns or leads   (pure)
@@ -45,7 +44,7 @@ use super::{
         peers::Peers,
     },
     node::{LocalNode, Member},
-    types::{NodeId, Vote},
+    types::{NodeId, TypeConfig, Vote},
 };
 
 /// A disk counts as stalled after this many fetch timeouts.
@@ -93,7 +92,7 @@ impl Election {
     /// The leader, if it is another node that counts as alive, or this node with a majority.
     pub(super) fn leader(&self, member: &Member) -> Option<NodeId> {
         let vote = member.vote();
-        let leader = vote.leader_id.voted_for.filter(|_| vote.committed)?;
+        let leader = vote.committed.then_some(vote.leader_id.voted_for)?;
         let is_alive = if leader == self.node.id {
             self.has_quorum() && !self.is_disk_stalled(member)
         } else {
@@ -112,15 +111,13 @@ impl Election {
         let lost_end = member.log.lost_end();
         let is_granted = pre_vote
             .is_some_and(|it| self.may_vote(member) && last_log_id.max(lost_end) <= it.last_log_id);
-        // The vote itself costs a term if it has to end a leader's lease first.
-        let term = member.term() + u64::from(is_granted && member.vote().committed);
         if self.is_elected(member) {
             // The sender may have been away. It learns now that this node leads.
             let _ = member.raft.trigger().heartbeat().await;
         }
         VoterStatus {
             has_opened_log: true,
-            term,
+            term: member.term(),
             last_log_id,
             lost_end,
             leader: self.leader(member),
@@ -132,20 +129,14 @@ impl Election {
     pub(super) async fn vote(
         &self,
         member: &Member,
-        request: VoteRequest<NodeId>,
-    ) -> Result<VoteResponse<NodeId>, String> {
+        mut request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, String> {
         if request.last_log_id < member.log.lost_end() {
             return Err("its log was lost, and it votes only for a controller that has all of it"
                 .to_owned());
         }
-        // The candidate has a majority of pre-votes, and has left a term free for this.
-        let ends_lease = member.vote().committed
-            && !self.is_elected(member)
-            && member.term() + 1 < request.vote.leader_id.term
-            && member.log.last() <= request.last_log_id;
-        if ends_lease {
-            self.vote_for_self(member).await;
-        }
+        // The candidate has a majority of pre-votes, which ends the lease as the leader's own word would.
+        request.leadership_transfer_from = member.log.vote();
         let response = member.raft.vote(request).await;
         let response = response.map_err(|_| "it has stopped")?;
         if response.vote_granted {
@@ -187,7 +178,7 @@ impl Election {
         self.state().is_superseded
     }
 
-    /// Whether this node requests votes in `term`. It does not in a term that only ends a lease.
+    /// Whether this node requests votes in `term`. It does not in the terms that it passes to catch up with the other voters.
     pub(super) fn is_candidate_in(&self, term: u64) -> bool {
         self.state().candidate_term_min.is_some_and(|min| min <= term)
     }
@@ -215,12 +206,10 @@ impl Election {
     async fn step_down(&self, member: &Member, next_term: u64) {
         let term = member.term();
         let timeout = self.node.timeouts().election;
-        let mut changes = member.raft.server_metrics();
         self.state().step_down(next_term);
         // Raft learns of the term from the response to its next request.
         let _ = member.raft.trigger().heartbeat().await;
-        let stepped_down =
-            async { while member.term() < next_term && changes.changed().await.is_ok() {} };
+        let stepped_down = member.wait_for_vote(|vote| next_term <= vote.leader_id.term);
         let _ = tokio::time::timeout(timeout, stepped_down).await;
         for id in self.membership.others() {
             let client = self.client.clone();
@@ -233,14 +222,12 @@ impl Election {
 
     /// Begins the next term with a vote for this node. Returns whether Raft has done so in time.
     async fn vote_for_self(&self, member: &Member) -> bool {
-        let mut changes = member.raft.server_metrics();
         let before = member.term();
-        if member.raft.trigger().elect().await.is_err() {
+        if member.raft.trigger().elect(false).await.is_err() {
             return false;
         }
-        let voted = async { while member.term() == before && changes.changed().await.is_ok() {} };
-        let timeout = self.node.timeouts().election;
-        tokio::time::timeout(timeout, voted).await.is_ok() && before < member.term()
+        let voted = member.wait_for_vote(|vote| before < vote.leader_id.term);
+        matches!(tokio::time::timeout(self.node.timeouts().election, voted).await, Ok(Some(_)))
     }
 
     /// Raft takes this node for the leader. The other nodes may not.

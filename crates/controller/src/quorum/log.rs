@@ -32,13 +32,10 @@ use std::{
 use network::{
     disk_lock::{DiskLock, MutexGuard},
     mutex::lock,
-    run_queue::may_block,
-    task,
 };
 use openraft::{
-    AnyError, EntryPayload, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader,
-    StorageError, StorageIOError,
-    storage::{LogFlushed, RaftLogStorage},
+    EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
 use storage::{disk::Disk, journal::PendingSync};
 use tokio::{
@@ -53,7 +50,7 @@ use super::{
         Entry, LogId, Membership, NodeId, Position, StoredMembership, TypeConfig, Vote, log_id,
     },
 };
-use crate::error::Error;
+use crate::{blocking::blocking, error::Error};
 
 /// The file of the Raft log, in the metadata folder.
 pub(crate) const JOURNAL: &str = "raft.journal";
@@ -71,7 +68,7 @@ pub(crate) struct Base {
     pub(crate) end_offset: i64,
 }
 
-/// The initial content of the Raft log of one of several voters.
+/// The initial content of a Raft log.
 pub(crate) enum Start {
     /// The cluster is new. Every voter writes the same first entry itself.
     NewCluster(Membership),
@@ -100,8 +97,6 @@ struct Shared {
     path: PathBuf,
     state: DiskLock<State>,
     failed: watch::Sender<Option<String>>,
-    /// The entry of the base: the last one whose records are synced in the metadata log.
-    base_id: watch::Sender<Option<LogId>>,
     /// The start time of each fsync in progress.
     syncing: Mutex<Vec<Instant>>,
     /// Dropped after the journal.
@@ -131,27 +126,7 @@ impl RaftLog {
         Ok(state.map(|state| RaftLog::new(disk, path, state)))
     }
 
-    /// Creates the Raft log of a new cluster, as if `leader` had been elected and had appended `membership`. A quorum of one needs no
-    /// election, which would cost more fsyncs.
-    pub(crate) fn begin(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        owner: &str,
-        leader: NodeId,
-        membership: Membership,
-    ) -> Result<OpenedLog, Error> {
-        const FIRST_TERM: u64 = 1;
-        let entry =
-            Entry { log_id: log_id(FIRST_TERM, 0), payload: EntryPayload::Membership(membership) };
-        let records = [
-            Record::Owner(owner.to_owned()),
-            Record::Vote(Vote::new_committed(FIRST_TERM, leader)),
-            Record::Entry(entry),
-        ];
-        RaftLog::create(disk, dir, &records)
-    }
-
-    /// Creates the Raft log of one of several voters. `vote` is what a lost Raft log of this node may have held.
+    /// Creates the Raft log of a node that has none. `vote` is what a lost Raft log of this node may have held.
     pub(crate) fn join(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -163,7 +138,7 @@ impl RaftLog {
         records.extend(vote.map(Record::Vote));
         match start {
             Start::NewCluster(membership) => records.push(Record::Entry(Entry {
-                log_id: LogId::default(),
+                log_id: log_id(0, 0),
                 payload: EntryPayload::Membership(membership),
             })),
             Start::Learner(committed) => records.push(Record::LostEnd(committed)),
@@ -201,14 +176,13 @@ impl RaftLog {
         records.extend(state.content.vote.map(Record::Vote));
         records.push(Record::Base(base.clone()));
         records.extend(base.applied.map(Record::Purge));
-        let first = base.applied.map_or(0, |id| id.index + 1);
+        let first = base.applied.next_index();
         for index in first..state.content.end() {
             let entry = state.entry(index)?.ok_or_else(|| damaged("entry sequence"))?;
             records.push(Record::Entry(entry));
         }
         let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
         *state = State::create(&*self.shared.disk, &self.shared.path, &records)?;
-        self.shared.base_id.send_replace(base.applied);
         Ok(())
     }
 
@@ -222,13 +196,11 @@ impl RaftLog {
 
     fn new(disk: Arc<dyn Disk>, path: PathBuf, state: State) -> OpenedLog {
         let (sender, closed) = oneshot::channel();
-        let base_id = state.content.base.as_ref().and_then(|base| base.applied);
         let shared = Arc::new(Shared {
             disk,
             path,
             state: DiskLock::new(state),
             failed: watch::Sender::new(None),
-            base_id: watch::Sender::new(base_id),
             syncing: Mutex::default(),
             _closed: sender,
         });
@@ -305,7 +277,7 @@ impl RaftLog {
     /// The entries that follow `after`.
     pub(crate) fn entries_after(&self, after: Option<LogId>) -> Result<Vec<Entry>, Error> {
         let state = self.state();
-        let indexes = after.map_or(0, |id| id.index + 1)..state.content.end();
+        let indexes = after.next_index()..state.content.end();
         let entry = |index| state.entry(index)?.ok_or_else(|| damaged("entry sequence"));
         indexes.map(entry).collect()
     }
@@ -352,7 +324,7 @@ impl RaftLog {
         let mut end = base.clone();
         let mut with_records = base.clone();
         let state = self.state();
-        let first = base.applied.map_or(0, |id| id.index + 1);
+        let first = base.applied.next_index();
         for index in first..state.content.end() {
             let Some(entry) = state.entry(index)? else {
                 return Err(damaged("entry sequence"));
@@ -380,10 +352,9 @@ impl RaftLog {
         after: Option<LogId>,
         last: Option<LogId>,
     ) -> Result<Option<i64>, Error> {
-        let end = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let state = self.state();
         let mut span = 0;
-        for index in end(after)..end(last) {
+        for index in after.next_index()..last.next_index() {
             let Some(entry) = state.entry(index)? else {
                 return Ok(None);
             };
@@ -403,10 +374,7 @@ impl RaftLog {
             self.fail_on_error(state.append(vec![Record::Base(base.clone())]))?;
             state.journal.pending_sync()
         };
-        self.sync(&appended)?;
-        let base_id = &self.shared.base_id;
-        base_id.send_modify(|id| *id = base.applied.max(*id));
-        Ok(())
+        self.sync(&appended)
     }
 
     /// Appends and waits until the records are on disk.
@@ -469,7 +437,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError<NodeId>> {
+    ) -> io::Result<Vec<Entry>> {
         let state = self.state();
         let first = match range.start_bound() {
             Bound::Included(index) => *index,
@@ -480,14 +448,14 @@ impl RaftLogReader<TypeConfig> for RaftLog {
             .take_while(|index| range.contains(index))
             .filter_map(|index| self.fail_on_error(state.entry(index)).transpose())
             .collect::<Result<Vec<Entry>, Error>>()
-            .map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Read, &err))
+            .map_err(io::Error::other)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, StorageError<NodeId>> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.vote())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let count = {
             let state = self.state();
             let mut size = 0;
@@ -507,7 +475,7 @@ const APPEND_SIZE_MAX: usize = 1 << 20;
 impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = RaftLog;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<NodeId>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let state = self.state();
         Ok(LogState { last_purged_log_id: state.content.purged, last_log_id: state.content.last() })
     }
@@ -516,62 +484,43 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<NodeId>> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let log = self.clone();
-        let vote = *vote;
-        crate::blocking::blocking(move || log.write(vec![Record::Vote(vote)]))
-            .await
-            .map_err(|err| failed(ErrorSubject::Vote, ErrorVerb::Write, &err))
+        let records = vec![Record::Vote(*vote)];
+        // A start forgets who has won an election, so that fact alone needs no fsync.
+        let is_cast = self.vote().is_some_and(|known| known.leader_id == vote.leader_id);
+        let saved = blocking(move || match is_cast {
+            true => log.fail_on_error(log.state().append(records)),
+            false => log.write(records),
+        });
+        saved.await.map_err(io::Error::other)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<NodeId>> {
-        Ok(self.vote())
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<NodeId>>
+    /// Returns only after the fsync. openraft would otherwise apply entries that other voters have committed before they are on this disk,
+    /// and a power failure could leave the metadata log ahead of the Raft log.
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // Write now and fsync in the background: the entries must be readable when this returns, and this must not wait for the fsync.
-        let records = entries.into_iter().map(Record::Entry).collect();
-        let appended = may_block(|| {
-            let mut state = self.state();
-            let result = state.append(records);
-            self.fail_on_error(result.map(|()| state.journal.pending_sync()))
-        });
-        let appended =
-            appended.map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Write, &err))?;
         let log = self.clone();
-        drop(task::spawn_blocking(move || {
-            callback.log_io_completed(log.sync(&appended).map_err(io::Error::other));
-        }));
+        let records = entries.into_iter().map(Record::Entry).collect();
+        blocking(move || log.write(records)).await.map_err(io::Error::other)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError<NodeId>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let log = self.clone();
-        crate::blocking::blocking(move || log.write(vec![Record::Truncate(log_id.index)]))
-            .await
-            .map_err(|err| failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, &err))
+        let records = vec![Record::Truncate(last.next_index())];
+        blocking(move || log.write(records)).await.map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError<NodeId>> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let log = self.clone();
-        // openraft purges while the leader's snapshot is still being installed, so wait until the base has reached `log_id`.
-        let mut base_id = log.shared.base_id.subscribe();
-        let mut failure = log.failure();
-        let is_covered = tokio::select! {
-            reached = base_id.wait_for(|id| Some(log_id) <= *id) => reached.is_ok(),
-            _ = failure.wait_for(Option::is_some) => false,
-        };
-        if !is_covered {
-            // Keep the entries: the metadata log may not have their records.
-            return Err(failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, &Error::Stopped));
+        // openraft purges only what a snapshot has, and each snapshot advances the base first.
+        if self.base().applied < Some(log_id) {
+            return Err(io::Error::other("the metadata log may lack the entries to purge"));
         }
         let purged = move || {
             let mut state = log.state();
@@ -583,14 +532,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             Ok(())
         };
-        crate::blocking::blocking(purged)
-            .await
-            .map_err(|err| failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, &err))
+        blocking(purged).await.map_err(io::Error::other)
     }
-}
-
-fn failed(subject: ErrorSubject<NodeId>, verb: ErrorVerb, err: &Error) -> StorageError<NodeId> {
-    StorageIOError::new(subject, verb, AnyError::new(err)).into()
 }
 
 fn damaged(what: &str) -> Error {

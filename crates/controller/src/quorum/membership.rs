@@ -9,13 +9,14 @@ use std::{
 
 use cluster::ClusterImage;
 use network::mutex::lock;
+use openraft::{async_runtime::WatchReceiver, metrics::RaftServerMetrics};
 use tokio::sync::watch;
 
 use self::voter_set::VoterSet;
 use super::{
     network::{message::VOTERS_MAX, peers::Peers},
     node::{LocalNode, Member},
-    types::{Membership, NodeId},
+    types::{Membership, NodeId, TypeConfig},
 };
 use crate::error::Error;
 
@@ -132,10 +133,15 @@ impl MembershipState {
 
     /// Refreshes the voter set whenever it may have changed, for as long as Raft runs.
     pub(super) async fn follow(&self, member: &Member) {
-        let mut memberships = member.raft.server_metrics();
+        let mut metrics = member.raft.server_metrics();
         let mut images = member.images.watch();
         let mut known = None;
+        // Raft can announce a membership before the Raft log has it, but not its commit.
+        let memberships = |it: &RaftServerMetrics<TypeConfig>| {
+            (*it.membership_config.log_id(), *it.committed_membership_config.log_id())
+        };
         loop {
+            let announced = memberships(&metrics.borrow_watched());
             self.refresh();
             // A snapshot brings a membership, and reaches the Raft log only after Raft has announced it.
             let has_changed = |image: &Arc<ClusterImage>| {
@@ -143,7 +149,7 @@ impl MembershipState {
                 std::mem::replace(&mut known, current.clone()) != current
             };
             tokio::select! {
-                changed = memberships.changed() => if changed.is_err() { return },
+                changed = metrics.wait_until(|it| memberships(it) != announced) => if changed.is_err() { return },
                 _ = images.wait_for(has_changed) => (),
             }
         }

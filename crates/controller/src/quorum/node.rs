@@ -10,6 +10,7 @@ use std::{
 };
 
 use network::{mutex::lock, stream::ConnectionSecurity};
+use openraft::async_runtime::WatchReceiver;
 use protocol::records::control::VoterNode;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -19,7 +20,7 @@ use super::{
     migration::inherited::InheritedQuorum,
     network::message::VoterStatus,
     snapshot::SnapshotTransfer,
-    types::{LogId, NodeId, Raft, Vote},
+    types::{LogId, NO_VOTE, NodeId, Raft, Vote},
 };
 use crate::{
     error::Error,
@@ -188,7 +189,7 @@ impl LocalNode {
     /// The candidate of the vote in the Raft log.
     pub(crate) fn voted_for(&self) -> Option<NodeId> {
         let vote = self.member()?.log.vote_unless(|| self.is_disk_hung());
-        vote?.leader_id.voted_for
+        Some(vote?.leader_id.voted_for)
     }
 
     pub(super) fn watch_leader(&self) -> watch::Receiver<Leader> {
@@ -214,7 +215,7 @@ impl LocalNode {
         self.has_stopped.send_replace(true);
     }
 
-    pub(super) fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         *self.has_stopped.borrow()
     }
 
@@ -239,7 +240,19 @@ impl LocalNode {
 
 impl Member {
     pub(super) fn vote(&self) -> Vote {
-        self.log.vote().unwrap_or_default()
+        self.log.vote().unwrap_or(NO_VOTE)
+    }
+
+    /// Waits until the vote meets `condition`, and returns it. Returns `None` if Raft stops first.
+    pub(super) async fn wait_for_vote(&self, condition: impl Fn(Vote) -> bool) -> Option<Vote> {
+        let mut changes = self.raft.watch_vote_progress();
+        loop {
+            let vote = self.vote();
+            if condition(vote) {
+                return Some(vote);
+            }
+            changes.changed().await.ok()?;
+        }
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -249,11 +262,11 @@ impl Member {
     /// The leader of the current term by Raft's state. It may be gone.
     pub(super) fn elected(&self) -> Option<NodeId> {
         let vote = self.vote();
-        vote.leader_id.voted_for.filter(|_| vote.committed)
+        vote.committed.then_some(vote.leader_id.voted_for)
     }
 
     pub(crate) fn last_applied(&self) -> Option<LogId> {
-        self.raft.metrics().borrow().last_applied
+        self.raft.metrics().borrow_watched().last_applied
     }
 }
 

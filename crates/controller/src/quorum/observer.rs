@@ -90,7 +90,7 @@ impl Observer {
         let mut added = self.added_as_learner.subscribe();
         // The sender is in `self`.
         let added = added.wait_for(Option::is_some).await.ok();
-        added.and_then(|it| *it).unwrap_or_default()
+        added.and_then(|it| *it).expect("the wait ends with a value")
     }
 
     fn set_leader(&self, leader: Option<ObservedLeader>) {

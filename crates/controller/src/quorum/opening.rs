@@ -25,7 +25,7 @@ use uuid::Uuid;
 use super::{
     existing_logs::ExistingLogs,
     formatted::{formatted_voters, has_had_other_voters},
-    log::{self, Base, OpenedLog, RaftLog},
+    log::{self, Base, OpenedLog, RaftLog, Start},
     membership::voter_set::address_of,
     migration::{
         committed::CommittedMetadata,
@@ -295,10 +295,8 @@ async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<Open
     let dir = log.dir().to_owned();
     let owner = setup.owner();
     if !voters.are_several() {
-        return blocking(move || {
-            RaftLog::begin(disk, &dir, &owner, node_id, membership_of([node_id])).map(Some)
-        })
-        .await;
+        let start = Start::NewCluster(membership_of([node_id]));
+        return blocking(move || RaftLog::join(disk, &dir, &owner, None, start).map(Some)).await;
     }
     if !voters.membership.voter_set().is_voter(node_id) {
         return Ok(None);
@@ -433,8 +431,13 @@ pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, E
 /// log. A shorter metadata log proves nothing: its tail is not synced, and a power failure can lose it.
 fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<Writer, Error> {
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
-    if u64::try_from(log.latest_epoch()).is_ok_and(|epoch| term < epoch) {
-        return Ok(Writer::Kafka);
+    if let Ok(epoch) = u64::try_from(log.latest_epoch())
+        && term < epoch
+    {
+        // The only voter begins an epoch at each start. Apache Kafka would have written it into `quorum-state`.
+        let is_own = journal.membership().voter_ids().count() == 1
+            && QuorumState::read(log.disk(), log.dir())?.is_none_or(|it| it.epoch < epoch);
+        return Ok(if is_own { Writer::LaterJournal } else { Writer::Kafka });
     }
     if log.end_offset() <= journal.position()?.end_offset {
         return Ok(Writer::Journal);

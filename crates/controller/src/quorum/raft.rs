@@ -4,36 +4,36 @@
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{BasicNode, Config, RaftMetrics, SnapshotPolicy, error::Fatal};
-use tokio::sync::watch;
+use openraft::{
+    Config, RaftMetrics, SnapshotPolicy, StepDownPolicy, async_runtime::WatchReceiver,
+    errors::Fatal, type_config::alias::WatchReceiverOf,
+};
 
 use super::{
     log::RaftLog,
     network::{message::ENTRIES_MAX, replication::Network},
     state_machine::State,
-    types::{NodeId, Raft},
+    types::{Raft, TypeConfig},
     voters::Voters,
 };
 use crate::error::Error;
 
-/// openraft's timeout for AppendEntries. It is long enough never to expire.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A timeout of a year, in milliseconds, stands for one that never expires.
+const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
 /// Why the controller can no longer commit anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QuorumFailure {
     /// The Raft log cannot be written or read, or a snapshot cannot be written.
     Storage(String),
-    /// openraft has panicked.
+    /// One of openraft's tasks has panicked.
     Raft(String),
 }
 
 /// Starts Raft. A node that is the only voter leads when this returns.
 pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result<Raft, Error> {
     let config = config(voters);
-    if voters.are_several() {
-        log.forget_leader();
-    }
+    log.forget_leader();
     let node_id = voters.node.id;
     let network = Network {
         node: voters.node.clone(),
@@ -47,11 +47,7 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
     if voters.are_several() {
         return Ok(raft);
     }
-    // This returns once Raft has read its log, which may show that this node is the leader already.
-    raft.is_initialized().await.map_err(|err| fatal(&err))?;
-    if !raft.metrics().borrow().state.is_leader() {
-        raft.trigger().elect().await.map_err(|err| fatal(&err))?;
-    }
+    raft.trigger().elect(false).await.map_err(|err| fatal(&err))?;
     raft.wait(Some(Duration::from_secs(30)))
         .metrics(|metrics| metrics.current_leader == Some(node_id), "election")
         .await
@@ -60,21 +56,23 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
 }
 
 fn config(voters: &Voters) -> Config {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 4);
-    let election = millis(voters.node.timeouts().election).max(2);
     Config {
         cluster_name: "sordini".to_owned(),
         // The controller triggers snapshots itself, by size and by age.
         snapshot_policy: SnapshotPolicy::Never,
         // `election::campaign` starts the elections.
         enable_elect: false,
-        // The minimum is the timeout of a vote request. The maximum is the leader lease: a voter grants no vote for that long after it has
-        // heard from the leader.
-        election_timeout_min: election,
-        election_timeout_max: election + 1,
-        // `election::heartbeats` sends the heartbeats and times out appends. openraft uses this value as its AppendEntries timeout.
-        heartbeat_interval: millis(APPEND_TIMEOUT),
+        // The maximum is openraft's leader lease. `election` decides instead whether a leader has a majority, and whether a voter may
+        // leave it.
+        election_timeout_min: NEVER_MS + 1,
+        election_timeout_max: NEVER_MS + 2,
+        // `election::heartbeats` sends the heartbeats, and `network::replication` times out the requests.
+        heartbeat_interval: NEVER_MS,
         enable_tick: false,
+        // No leader removes itself.
+        removed_leader_step_down: StepDownPolicy::Never,
+        // A voter can come back with an empty disk. `bootstrap::rules` makes that safe.
+        allow_log_reversion: Some(true),
         // A follower that lags a little then needs no snapshot.
         max_in_snapshot_log_to_keep: if voters.are_several() { 1000 } else { 0 },
         // The other nodes refuse a request with more entries.
@@ -83,19 +81,18 @@ fn config(voters: &Voters) -> Config {
     }
 }
 
-pub(crate) type Metrics = watch::Receiver<RaftMetrics<NodeId, BasicNode>>;
+pub(crate) type Metrics = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 
-/// Completes when Raft has stopped without a shutdown, and returns the cause.
-pub(crate) async fn failed(mut metrics: Metrics) -> QuorumFailure {
-    let end = metrics.wait_for(|it| it.running_state.is_err()).await;
-    let fatal = end.ok().and_then(|it| it.running_state.clone().err());
-    // openraft reports why it stops, unless it panics.
-    let fatal = fatal.unwrap_or(Fatal::Panicked);
+/// Completes when Raft has stopped, and returns the cause. openraft reports a shutdown like a panic of its state machine, so the caller
+/// must tell the two apart.
+pub(crate) async fn stopped(mut metrics: Metrics) -> QuorumFailure {
+    let end = metrics.wait_until(|it| it.running_state.is_err()).await;
+    // A panic of openraft's own task leaves the metrics as they were.
+    let fatal = end.ok().and_then(|it| it.running_state.err()).unwrap_or(Fatal::Panicked);
     let why = format!("the controller has failed: {fatal}");
     match fatal {
-        Fatal::Stopped => std::future::pending().await,
         Fatal::StorageError(_) => QuorumFailure::Storage(why),
-        Fatal::Panicked => QuorumFailure::Raft(why),
+        Fatal::Panicked | Fatal::Stopped => QuorumFailure::Raft(why),
     }
 }
 
@@ -106,13 +103,15 @@ pub(crate) fn fatal(err: &impl std::error::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use openraft::type_config::TypeConfigExt;
+
     use super::*;
 
     /// A panic drops the sender, and leaves the metrics as they were.
     #[tokio::test]
     async fn raft_has_failed_if_it_stops_without_an_error() {
-        let (_, metrics) = watch::channel(RaftMetrics::new_initial(1));
-        let failed = tokio::time::timeout(Duration::from_secs(1), failed(metrics));
+        let (_, metrics) = TypeConfig::watch_channel(RaftMetrics::new_initial(1));
+        let failed = tokio::time::timeout(Duration::from_secs(1), stopped(metrics));
         assert!(matches!(failed.await, Ok(QuorumFailure::Raft(_))));
     }
 }

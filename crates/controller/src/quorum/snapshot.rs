@@ -8,14 +8,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use openraft::{Snapshot, SnapshotMeta};
 use storage::disk::{File, write_all};
 use tokio::sync::{Mutex, Semaphore};
 use tracing::{error, info};
 
 use super::{
     network::message::SnapshotChunk,
-    types::{Raft, TypeConfig, Vote},
+    types::{Raft, Snapshot, SnapshotMeta, Vote, log_id},
 };
 use crate::{
     blocking::blocking,
@@ -79,12 +78,8 @@ impl SnapshotTransfer {
             "installing a snapshot of the metadata from the leader"
         );
         let snapshot = Snapshot {
-            meta: SnapshotMeta {
-                last_log_id: Some(last),
-                last_membership,
-                snapshot_id: received.name(),
-            },
-            snapshot: Box::new(received.clone()),
+            meta: SnapshotMeta { last_log_id: Some(last), last_membership },
+            snapshot: received.clone(),
         };
         let installed = raft.install_full_snapshot(vote, snapshot).await;
         // The installation has renamed the file, unless this node's log was ahead of the snapshot.
@@ -132,7 +127,7 @@ impl SnapshotTransfer {
     }
 
     /// Runs after a peer has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
-    pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
+    pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot) {
         let metadata = self.metadata.clone();
         let snapshot_file = snapshot.snapshot.clone();
         if let Ok(false) = blocking(move || snapshot_file.is_intact(metadata.disk())).await {
@@ -147,7 +142,7 @@ impl SnapshotTransfer {
     pub(super) async fn read_chunk(
         &self,
         vote: Vote,
-        snapshot: &Snapshot<TypeConfig>,
+        snapshot: &Snapshot,
         position: u64,
     ) -> io::Result<SnapshotChunk> {
         let metadata = self.metadata.clone();
@@ -165,7 +160,7 @@ impl SnapshotTransfer {
         let (bytes, size, tail) = read.await.map_err(io::Error::other)?;
         Ok(SnapshotChunk {
             vote,
-            last: snapshot.meta.last_log_id.unwrap_or_default(),
+            last: snapshot.meta.last_log_id.unwrap_or(log_id(0, 0)),
             membership: snapshot.meta.last_membership.clone(),
             end_offset: id.end_offset,
             epoch: id.epoch,
@@ -200,7 +195,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::quorum::{fixture::Fixture, raft, types::log_id};
+    use crate::quorum::{fixture::Fixture, raft};
 
     #[tokio::test]
     async fn an_interrupted_transfer_leaves_no_file() {

@@ -7,20 +7,25 @@
 //! - The Raft log is purged only up to a [`Base`], a position up to which the metadata log is synced. Each snapshot advances it.
 //! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts with that snapshot's [tail](crate::metadata::tail).
 
-use std::sync::{Arc, Mutex};
+use std::{
+    io,
+    sync::{Arc, Mutex},
+};
 
 use cluster::ClusterImage;
-use network::{mutex::lock, run_queue::may_block, task};
+use futures_util::{Stream, TryStreamExt};
+use network::{mutex::lock, run_queue::may_block};
 use openraft::{
-    AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError, StorageIOError, storage::RaftStateMachine,
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 
 use super::{
     log::{Base, RaftLog, error_chain},
-    types::{ApplyResult, Batches, Entry, LogId, NodeId, StoredMembership, TypeConfig},
+    types::{ApplyResult, Batches, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
 use crate::{
+    blocking::blocking,
     error::Error,
     metadata::{Images, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
 };
@@ -32,7 +37,7 @@ pub(crate) struct State {
     image: Arc<ClusterImage>,
     applied: Option<LogId>,
     membership: StoredMembership,
-    snapshot: Arc<Mutex<Option<Snapshot<TypeConfig>>>>,
+    snapshot: Arc<Mutex<Option<Snapshot>>>,
 }
 
 impl State {
@@ -78,12 +83,8 @@ impl State {
         let image = Arc::new(log.load(&images.current().cluster_id)?);
         images.publish(image.clone())?;
         let snapshot = newest.map(|snapshot_file| {
-            let meta = SnapshotMeta {
-                last_log_id: base.applied,
-                last_membership: base.membership,
-                snapshot_id: snapshot_file.name(),
-            };
-            Snapshot { meta, snapshot: Box::new(snapshot_file) }
+            let meta = SnapshotMeta { last_log_id: base.applied, last_membership: base.membership };
+            Snapshot { meta, snapshot: snapshot_file }
         });
         Ok(State {
             log,
@@ -105,9 +106,9 @@ impl State {
         &self.image
     }
 
-    fn publish(&self) -> Result<(), Error> {
+    fn publish(&self) -> io::Result<()> {
         let published = self.images.publish(self.image.clone());
-        published.inspect_err(|err| self.raft_log.fail(err.to_string()))
+        published.inspect_err(|err| self.raft_log.fail(err.to_string())).map_err(io::Error::other)
     }
 
     fn append(&mut self, term: u64, batches: &Batches) -> Result<ApplyResult, Error> {
@@ -131,38 +132,39 @@ impl State {
 }
 
 impl RaftStateMachine<TypeConfig> for State {
+    type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId>, StoredMembership), StorageError<NodeId>> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, StorageError<NodeId>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut results = Vec::new();
-        for entry in entries {
-            results.push(match &entry.payload {
+        let mut responses = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let result = match entry.payload {
                 EntryPayload::Blank => ApplyResult::Done,
                 EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
                     ApplyResult::Done
                 }
-                EntryPayload::Normal(batches) => self
-                    .append(entry.log_id.leader_id.term, batches)
-                    .map_err(|err| {
+                EntryPayload::Normal(batches) => {
+                    self.append(entry.log_id.leader_id.term, &batches).map_err(|err| {
                         tracing::error!(error = %err, entry = %entry.log_id, "cannot apply a committed entry");
-                        StorageIOError::apply(entry.log_id, AnyError::new(&err))
-                    })?,
-            });
+                        io::Error::other(err)
+                    })?
+                }
+            };
             self.applied = Some(entry.log_id);
+            responses.extend(responder.map(|responder| (responder, result)));
         }
-        self.publish().map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
-        Ok(results)
+        // The proposer reads the image as soon as it has its response.
+        self.publish()?;
+        responses.into_iter().for_each(|(responder, result)| responder.send(result));
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -176,19 +178,11 @@ impl RaftStateMachine<TypeConfig> for State {
         }
     }
 
-    /// Unused: `SnapshotTransfer` receives the whole file before it passes a snapshot to openraft.
-    async fn begin_receiving_snapshot(
-        &mut self,
-    ) -> Result<Box<SnapshotFile>, StorageError<NodeId>> {
-        let err = std::io::Error::from(std::io::ErrorKind::Unsupported);
-        Err(StorageIOError::write_snapshot(None, AnyError::new(&err)).into())
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<NodeId, openraft::BasicNode>,
-        snapshot_file: Box<SnapshotFile>,
-    ) -> Result<(), StorageError<NodeId>> {
+        meta: &SnapshotMeta,
+        snapshot_file: SnapshotFile,
+    ) -> io::Result<()> {
         let log = self.log.clone();
         let raft_log = self.raft_log.clone();
         let cluster_id = self.image.cluster_id.clone();
@@ -197,7 +191,7 @@ impl RaftStateMachine<TypeConfig> for State {
             membership: meta.last_membership.clone(),
             end_offset: snapshot_file.end_offset,
         };
-        let installed = crate::blocking::blocking(move || {
+        let installed = blocking(move || {
             let image = snapshot_file.read(log.disk(), &cluster_id)?;
             let image = image.ok_or_else(|| Error::Corrupt("a damaged snapshot".to_owned()))?;
             let snapshot_file = snapshot_file.finalize(log.disk(), log.dir())?;
@@ -207,23 +201,20 @@ impl RaftStateMachine<TypeConfig> for State {
             Ok((image, snapshot_file))
         });
         let (image, snapshot_file) = installed.await.map_err(|err| {
-            // openraft is waiting in `purge`, and would not see this error until that returns. The failure ends the wait.
             self.raft_log
                 .fail(format!("cannot install the leader's snapshot: {}", error_chain(&err)));
-            snapshot_failed(&err)
+            snapshot_failed(err)
         })?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.image = Arc::new(image);
-        self.publish().map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
-        let snapshot = Snapshot { meta: meta.clone(), snapshot: Box::new(snapshot_file) };
+        self.publish()?;
+        let snapshot = Snapshot { meta: meta.clone(), snapshot: snapshot_file };
         keep_newest(&self.snapshot, &snapshot);
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<NodeId>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(lock(&self.snapshot).clone())
     }
 }
@@ -235,11 +226,13 @@ pub(crate) struct Builder {
     image: Arc<ClusterImage>,
     applied: Option<LogId>,
     membership: StoredMembership,
-    snapshot: Arc<Mutex<Option<Snapshot<TypeConfig>>>>,
+    snapshot: Arc<Mutex<Option<Snapshot>>>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<NodeId>> {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let log = self.log.clone();
         let raft_log = self.raft_log.clone();
         let image = self.image.clone();
@@ -248,27 +241,21 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             membership: self.membership.clone(),
             end_offset: image.offset + 1,
         };
-        let written = task::spawn_blocking(move || -> Result<SnapshotFile, Error> {
+        let written = blocking(move || {
             log.flush()?;
             let snapshot_file = SnapshotFile::write(log.disk(), log.dir(), &image)?;
             log.damage().repaired();
             raft_log.set_base(&base)?;
             log.retain(network::clock::now())?;
             Ok(snapshot_file)
-        })
-        .await;
-        let snapshot_file = match written {
-            Ok(Ok(snapshot_file)) => snapshot_file,
-            Ok(Err(err)) => return Err(snapshot_failed(&err)),
-            Err(err) => return Err(snapshot_failed(&err)),
-        };
+        });
+        let snapshot_file = written.await.map_err(snapshot_failed)?;
         let snapshot = Snapshot {
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
-                snapshot_id: snapshot_file.name(),
             },
-            snapshot: Box::new(snapshot_file),
+            snapshot: snapshot_file,
         };
         keep_newest(&self.snapshot, &snapshot);
         Ok(snapshot)
@@ -276,7 +263,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 }
 
 /// Keeps the newer snapshot: one from the leader may have been installed while this node was writing its own.
-fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<TypeConfig>) {
+fn keep_newest(known: &Mutex<Option<Snapshot>>, snapshot: &Snapshot) {
     let mut known = lock(known);
     let last = known.as_ref().and_then(|known| known.meta.last_log_id);
     if last <= snapshot.meta.last_log_id {
@@ -284,9 +271,9 @@ fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<
     }
 }
 
-fn snapshot_failed<E: std::error::Error + 'static>(err: &E) -> StorageError<NodeId> {
+fn snapshot_failed(err: Error) -> io::Error {
     tracing::error!(error = %err, "cannot write or install a snapshot of the metadata");
-    StorageIOError::write_snapshot(None, AnyError::new(err)).into()
+    io::Error::other(err)
 }
 
 #[cfg(test)]
@@ -299,7 +286,6 @@ mod tests {
         quorum::{fixture::Fixture, types::log_id},
     };
 
-    /// openraft purges its log up to a snapshot before the installation has finished, and does nothing else meanwhile.
     #[tokio::test]
     async fn a_failed_snapshot_installation_stops_raft_and_purges_nothing() {
         let mut fixture = Fixture::new();
@@ -308,17 +294,14 @@ mod tests {
         let id = SnapshotId { end_offset: 70, epoch: 3 };
         let empty = SnapshotFile::incoming(log.dir(), id);
         empty.create(log.disk()).unwrap();
-        let meta = SnapshotMeta {
-            last_log_id: Some(last),
-            last_membership: StoredMembership::default(),
-            snapshot_id: empty.name(),
-        };
-        let installed = fixture.state.install_snapshot(&meta, Box::new(empty)).await;
+        let meta =
+            SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::default() };
+        let installed = fixture.state.install_snapshot(&meta, empty).await;
         assert!(installed.is_err());
         let why = fixture.raft_log.failure().borrow().clone();
         let why = why.expect("the Raft log reports the failure");
         assert!(why.contains("damaged snapshot"), "{why}");
         assert!(fixture.raft_log.purge(last).await.is_err());
-        assert_eq!(fixture.raft_log.last(), Some(LogId::default()));
+        assert_eq!(fixture.raft_log.last(), Some(log_id(0, 0)));
     }
 }

@@ -2,15 +2,16 @@
 //!
 //! - An entry holds record batches: the exact bytes that are appended to the metadata log, except for the base offset and the leader epoch,
 //!   which follow from the entry's position and term.
-//! - A term has at most one leader (openraft's `single-term-leader`), because the term is the leader epoch.
+//! - A term has at most one leader (openraft's `leader_id_std`), because the term is the leader epoch.
 
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
-use openraft::{BasicNode, CommittedLeaderId};
+use openraft::{BasicNode, impls::leader_id_std::LeaderId, type_config::alias};
 use protocol::batch::{Batch, BatchError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::state_machine::State;
 use crate::metadata::snapshot::SnapshotFile;
 
 openraft::declare_raft_types!(
@@ -19,16 +20,23 @@ openraft::declare_raft_types!(
         R = ApplyResult,
         NodeId = i32,
         Node = BasicNode,
-        SnapshotData = SnapshotFile,
+        LeaderId = LeaderId<u64, i32>,
 );
 
 pub(crate) type NodeId = i32;
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<NodeId>;
-pub(crate) type Vote = openraft::Vote<NodeId>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, State>;
+pub(crate) type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type Payload = alias::PayloadOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
 pub(crate) type Membership = openraft::Membership<NodeId, BasicNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<NodeId, BasicNode>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotFile>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+
+/// The vote of a node that has never voted. Any other vote is higher.
+pub(crate) const NO_VOTE: Vote =
+    Vote { leader_id: LeaderId { term: 0, voted_for: -1 }, committed: false };
 
 /// Concatenated record batches, with offsets counted from 0.
 #[derive(Clone, PartialEq, Eq)]
@@ -70,6 +78,12 @@ impl fmt::Debug for Batches {
     }
 }
 
+impl fmt::Display for Batches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 impl Serialize for Batches {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.0)
@@ -83,20 +97,17 @@ impl<'de> Deserialize<'de> for Batches {
 }
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(term, NodeId::default()), index)
+    LogId::new_term_index(term, index)
 }
 
 /// A static membership. The voters' addresses are in the configuration or in the metadata.
 pub(crate) fn membership_of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
-    let node = |id| (id, BasicNode::default());
-    let nodes: BTreeMap<NodeId, BasicNode> = voters.into_iter().map(node).collect();
-    Membership::new(vec![nodes.keys().copied().collect()], nodes)
+    Membership::from(nodes_at(voters.into_iter().map(|id| (id, String::new())).collect()))
 }
 
 /// A dynamic membership: the voters with their addresses (`host:port`).
 pub(crate) fn dynamic_membership(addresses: BTreeMap<NodeId, String>) -> Membership {
-    let ids = addresses.keys().copied().collect();
-    Membership::new(vec![ids], nodes_at(addresses))
+    Membership::from(nodes_at(addresses))
 }
 
 pub(crate) fn nodes_at(addresses: BTreeMap<NodeId, String>) -> BTreeMap<NodeId, BasicNode> {

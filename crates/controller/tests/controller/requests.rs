@@ -136,7 +136,7 @@ async fn what_the_metadata_log_lost_is_applied_again() {
         let node = Node::start(dir.path()).await;
         assert_same(&node.controller.image(), &before);
         node.kill().await;
-        assert_eq!(std::fs::read(&log).unwrap(), whole, "from {kept} bytes");
+        assert!(std::fs::read(&log).unwrap().starts_with(&whole), "from {kept} bytes");
     }
 }
 
@@ -160,7 +160,7 @@ async fn a_damaged_metadata_log_is_made_again() {
         let node = Node::start(dir.path()).await;
         assert_same(&node.controller.image(), &before);
         node.kill().await;
-        assert_eq!(std::fs::read(&log).unwrap(), whole, "damaged at {at}");
+        assert!(std::fs::read(&log).unwrap().starts_with(&whole), "damaged at {at}");
     }
 }
 
@@ -668,10 +668,11 @@ impl Node {
     }
 }
 
-/// Two images that came about in different ways and say the same.
+/// The image after one or more restarts says the same as the one before. Each start begins an epoch, which takes one offset.
 fn assert_same(found: &ClusterImage, want: &ClusterImage) {
     assert_eq!(found.records(), want.records());
-    assert_eq!((found.offset, found.epoch), (want.offset, want.epoch));
+    assert!(want.epoch < found.epoch);
+    assert_eq!(found.offset - want.offset, i64::from(found.epoch - want.epoch));
 }
 
 fn identity() -> NodeIdentity {

@@ -43,7 +43,7 @@ use faulty::Random;
 const FOUND: &[u64] = &[44, 63, 1653, 3569, 3803, 9297, 10697];
 
 /// Where the search for a lost topic begins when identities are ignored.
-const LOSES_A_TOPIC: u64 = 206;
+const LOSES_A_TOPIC: u64 = 472;
 
 /// Set in the process that runs a seed.
 const CHILD_SEED: &str = "ELECTIONS_CHILD_SEED";

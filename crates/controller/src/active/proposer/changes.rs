@@ -18,7 +18,7 @@ use crate::{
         formatted::mark_several_voters,
         membership::voter_set::address_of,
         migration::quorum_state::seal,
-        types::{NodeId, nodes_at},
+        types::{Membership, NodeId, Payload, nodes_at},
     },
 };
 
@@ -115,7 +115,18 @@ impl Proposer {
         self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses))).await
     }
 
+    /// openraft would skip the joint configuration when one voter is added or removed. One of two voters could then remove the other
+    /// without its knowledge, against [`Voters::knows_all_decisions`](crate::quorum::voters::Voters::knows_all_decisions).
     async fn set_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), Error> {
+        let member = self.config.voters.node.member().ok_or(Error::Stopped)?;
+        let membership = member.log.membership();
+        if let [before] = &membership.get_joint_config()[..] {
+            let nodes = membership.nodes().map(|(id, node)| (*id, node.clone()));
+            let joint =
+                Membership::new(vec![before.clone(), ids.clone()], BTreeMap::from_iter(nodes));
+            let joint = joint.map_err(|_| self.not_controller())?;
+            self.commit(self.raft.append_membership(joint, Payload::Blank, [])).await?;
+        }
         self.change_membership(ChangeMembers::ReplaceAllVoters(ids)).await
     }
 

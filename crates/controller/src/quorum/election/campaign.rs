@@ -79,14 +79,13 @@ impl Campaign {
         let node = &election.node;
         let peers = &election.peers;
         let membership = &election.membership;
-        let mut changes = self.member.raft.server_metrics();
         let mut leaders = node.watch_leader();
         let mut voter_sets = membership.watch();
         while node.member().is_some() {
-            changes.borrow_and_update();
             voter_sets.mark_unchanged();
             let is_voter = election.identities.has_vote();
-            let term = self.member.term();
+            let vote = self.member.vote();
+            let term = vote.leader_id.term;
             let leader = election.leader(&self.member);
             if node.set_leader(leader, term)
                 && let Some(id) = leader
@@ -118,7 +117,7 @@ impl Campaign {
                 }
             };
             tokio::select! {
-                changed = changes.changed() => if changed.is_err() { return },
+                changed = self.member.wait_for_vote(|it| it != vote) => if changed.is_none() { return },
                 _ = leaders.changed() => (),
                 _ = voter_sets.changed() => (),
                 () = timer => (),
@@ -291,16 +290,18 @@ impl Campaign {
     }
 
     async fn wait_for_leader(&self, time: Duration) -> Outcome {
-        let mut changes = self.member.raft.server_metrics();
         let mut leaders = self.election.node.watch_leader();
         let elected = async {
-            while self.election.leader(&self.member).is_none() {
+            loop {
+                let vote = self.member.vote();
+                if self.election.leader(&self.member).is_some() {
+                    return Outcome::Leader;
+                }
                 tokio::select! {
-                    changed = changes.changed() => if changed.is_err() { return Outcome::RaftStopped },
+                    changed = self.member.wait_for_vote(|it| it != vote) => if changed.is_none() { return Outcome::RaftStopped },
                     _ = leaders.changed() => (),
                 }
             }
-            Outcome::Leader
         };
         timeout(time, elected).await.unwrap_or(Outcome::NoLeader)
     }

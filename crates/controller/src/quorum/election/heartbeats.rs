@@ -1,12 +1,11 @@
 //! The task of a leader: heartbeats to each follower, and BeginQuorumEpoch to each voter that runs Apache Kafka.
 //!
-//! openraft sends a follower one request at a time, and none while it waits for its own disk. On a slow link or disk, a large append
-//! can take longer than the fetch timeout. So a second connection carries empty heartbeats, which the follower acknowledges without
-//! calling Raft.
+//! openraft neither sends nor answers a request while it waits for its disk, which can take longer than the fetch timeout. So a connection
+//! of its own carries empty heartbeats, which the follower acknowledges without calling Raft.
 
 use std::{io, sync::Arc, time::Duration};
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, sleep_until, timeout},
@@ -17,7 +16,7 @@ use super::Election;
 use crate::quorum::{
     migration::kafka::KafkaVoter,
     network::{
-        message::{RequestBody, ResponseBody},
+        message::{AppendOutcome, RequestBody, ResponseBody},
         peers::PeerConnection,
     },
     node::Member,
@@ -121,7 +120,7 @@ impl Heartbeats {
             };
             let response = client.send_on(&mut connection, id, request).await?;
             // Raft learns of a higher vote from the response to its own request.
-            if response.body == ResponseBody::AppendEntries(AppendEntriesResponse::Success) {
+            if response.body == ResponseBody::AppendEntries(AppendOutcome::Success) {
                 peer.note_acknowledgement(sent_at);
             }
             Ok(connection)
@@ -147,13 +146,7 @@ impl Heartbeats {
 
     /// Waits until this node is elected, and returns its vote. `None` if Raft has stopped.
     async fn elected(&self) -> Option<Vote> {
-        let mut changes = self.member.raft.server_metrics();
-        loop {
-            let vote = self.member.vote();
-            if vote.committed && vote.leader_id.voted_for == Some(self.election.node.id) {
-                return Some(vote);
-            }
-            changes.changed().await.ok()?;
-        }
+        let own = self.election.node.id;
+        self.member.wait_for_vote(|vote| vote.committed && vote.leader_id.voted_for == own).await
     }
 }

@@ -126,6 +126,9 @@ mod tests {
     fn a_database_of_tables_and_logs_becomes_records_in_their_order() {
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released");
         let records = read(&*storage::disk::real(), &dir).unwrap().unwrap();
+        // This database was filled by hand, and its votes name their node otherwise than those of a release do.
+        let (votes, records): (Vec<_>, Vec<_>) = records.into_iter().partition(|it| it[0] == b'v');
+        assert_eq!(votes, [br#"v{"leader_id":{"term":2,"node_id":1},"committed":true}"#]);
         let records: Vec<Record> =
             records.iter().map(|bytes| Record::decode(bytes).unwrap()).collect();
         let entries = records.iter().filter_map(|record| match record {
@@ -133,6 +136,5 @@ mod tests {
             _ => None,
         });
         assert_eq!(entries.collect::<Vec<_>>(), (10..70).collect::<Vec<_>>());
-        eprintln!("{records:?}");
     }
 }

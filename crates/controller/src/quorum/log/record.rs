@@ -6,7 +6,7 @@ use openraft::EntryPayload;
 use super::{Base, damaged};
 use crate::{
     error::Error,
-    quorum::types::{Batches, Entry, LogId, Membership, Vote, log_id},
+    quorum::types::{Batches, Entry, LogId, Membership, Payload, Vote, log_id},
 };
 
 pub(super) const OWNER: u8 = b'i';
@@ -114,7 +114,7 @@ pub(super) fn span(entry: &Entry) -> Result<i64, Error> {
     Ok(spans.sum())
 }
 
-fn put_payload(out: &mut Vec<u8>, payload: &EntryPayload<super::TypeConfig>) {
+fn put_payload(out: &mut Vec<u8>, payload: &Payload) {
     match payload {
         EntryPayload::Blank => out.put_u8(BLANK),
         EntryPayload::Normal(batches) => {
@@ -128,7 +128,7 @@ fn put_payload(out: &mut Vec<u8>, payload: &EntryPayload<super::TypeConfig>) {
     }
 }
 
-fn payload(mut bytes: &[u8]) -> Option<EntryPayload<super::TypeConfig>> {
+fn payload(mut bytes: &[u8]) -> Option<Payload> {
     Some(match bytes.try_get_u8().ok()? {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Batches(Bytes::copy_from_slice(bytes))),

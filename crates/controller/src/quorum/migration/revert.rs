@@ -26,7 +26,7 @@ use crate::{
             Opening, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
         },
         state_machine::State,
-        types::NodeId,
+        types::{NodeId, Vote},
     },
 };
 
@@ -143,7 +143,7 @@ fn missing_batches(
     if (0..last_epoch).contains(&written_epoch) {
         let voters: Vec<NodeId> = journal.membership().voter_ids().collect();
         let vote = journal.vote().filter(|it| epoch(it.leader_id.term) == last_epoch);
-        let leader = vote.and_then(|it| it.leader_id.voted_for).unwrap_or(-1);
+        let leader = vote.map_or(-1, |it| it.leader_id.voted_for);
         batches.push((leader_change(leader, &voters, now()), last_epoch));
     }
     for (batch, epoch) in &batches {
@@ -204,10 +204,10 @@ fn write(
         log.append(batch, *epoch)?;
     }
     log.flush()?;
-    let vote = journal.vote().unwrap_or_default().leader_id;
+    let vote = journal.vote().unwrap_or(Vote::new(0, node_id)).leader_id;
     let state =
         QuorumState { epoch: vote.term, voters: journal.membership().voter_ids().collect() };
-    state.write(log.disk(), log.dir(), node_id, vote.voted_for.unwrap_or(node_id))
+    state.write(log.disk(), log.dir(), node_id, vote.voted_for)
 }
 
 fn epoch(term: u64) -> i32 {

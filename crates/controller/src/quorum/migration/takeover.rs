@@ -20,7 +20,6 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use openraft::{Snapshot, SnapshotMeta};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -36,7 +35,7 @@ use crate::{
         log::{Base, OpenedLog},
         membership::voter_set::VoterSet,
         network::message::ReportedState,
-        types::{LogId, NodeId, Position, Vote},
+        types::{LogId, NodeId, Position, Snapshot, SnapshotMeta, Vote},
         voters::Voters,
     },
 };
@@ -226,12 +225,8 @@ async fn campaign(
     };
     info!(epoch = term, "this controller is elected, and sends its metadata to the others");
     let snapshot = Snapshot {
-        meta: SnapshotMeta {
-            last_log_id: base.applied,
-            last_membership: base.membership.clone(),
-            snapshot_id: snapshot_file.name(),
-        },
-        snapshot: Box::new(snapshot_file.clone()),
+        meta: SnapshotMeta { last_log_id: base.applied, last_membership: base.membership.clone() },
+        snapshot: snapshot_file.clone(),
     };
     let accept = |voters: Voters, id| {
         let snapshot = snapshot.clone();

@@ -2,12 +2,12 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use openraft::{Snapshot, raft::AppendEntriesResponse};
 use tracing::{info, warn};
 
 use super::{
     message::{
-        Description, Request, RequestBody, RequestHeader, Response, ResponseBody, VoterStatus,
+        AppendOutcome, Description, Request, RequestBody, RequestHeader, Response, ResponseBody,
+        VoterStatus,
     },
     peers::{PeerConnection, Peers, Reachability, Software},
     validation,
@@ -16,7 +16,7 @@ use crate::quorum::{
     identity::store::IdentityStore,
     membership::MembershipState,
     node::{LocalNode, Member, NodeState, Waiting},
-    types::{NodeId, Position, TypeConfig, Vote},
+    types::{NodeId, Position, Snapshot, Vote},
 };
 
 pub(crate) struct Client {
@@ -60,7 +60,7 @@ impl Client {
         &self,
         id: NodeId,
         vote: Vote,
-        snapshot: &Snapshot<TypeConfig>,
+        snapshot: &Snapshot,
     ) -> io::Result<Vote> {
         let snapshots = match self.node.state() {
             NodeState::Member(Member { snapshots, .. })
@@ -217,7 +217,7 @@ impl Client {
             // A refusal changes nothing.
             ResponseBody::Refused(_) => return Ok(()),
             ResponseBody::Vote(response) => Some(response.vote),
-            ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote))
+            ResponseBody::AppendEntries(AppendOutcome::HigherVote(vote))
             | ResponseBody::InstallSnapshot(vote) => Some(*vote),
             ResponseBody::Status(_)
             | ResponseBody::Describe(_)

@@ -25,7 +25,7 @@ mod fields;
 use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use protocol::extensions::key::{
     QUORUM_APPEND_ENTRIES, QUORUM_CONTROL, QUORUM_INSTALL_SNAPSHOT, QUORUM_VOTE,
 };
@@ -85,7 +85,7 @@ pub(crate) enum RequestBody {
     Resign {
         term: u64,
     },
-    Vote(VoteRequest<NodeId>),
+    Vote(VoteRequest<TypeConfig>),
     AppendEntries(AppendEntriesRequest<TypeConfig>),
     InstallSnapshot(SnapshotChunk),
 }
@@ -141,17 +141,27 @@ pub(crate) enum ResponseBody {
     Describe(Description),
     /// The response to a takeover vote that is granted, and to a resignation.
     Accepted,
-    Vote(VoteResponse<NodeId>),
-    AppendEntries(AppendEntriesResponse<NodeId>),
+    Vote(VoteResponse<TypeConfig>),
+    AppendEntries(AppendOutcome),
     /// The recipient's vote.
     InstallSnapshot(Vote),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppendOutcome {
+    /// The recipient has all entries of the request on its disk.
+    Success,
+    /// The recipient lacks the entry before the request's first one.
+    Conflict,
+    /// The recipient has this vote, which deposes the sender.
+    HigherVote(Vote),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct VoterStatus {
     /// The voter has looked for its log. Until then the other fields mean nothing.
     pub(crate) has_opened_log: bool,
-    /// Its term. With a granted pre-vote, the last term in which it cannot vote for the candidate.
+    /// Its term. With a granted pre-vote, it is the last term in which the voter cannot vote for the candidate.
     pub(crate) term: u64,
     pub(crate) last_log_id: Option<LogId>,
     /// Its log is new or was lost, and it votes only for a candidate whose log reaches this entry.
@@ -331,10 +341,7 @@ impl Request {
                 4 => RequestBody::Resign { term: body.try_get_u64()? },
                 _ => return Err(Malformed::new("an unknown kind of request")),
             },
-            QUORUM_VOTE => RequestBody::Vote(VoteRequest {
-                vote: vote(body)?,
-                last_log_id: optional_log_id(body)?,
-            }),
+            QUORUM_VOTE => RequestBody::Vote(VoteRequest::new(vote(body)?, optional_log_id(body)?)),
             QUORUM_APPEND_ENTRIES => {
                 let vote = vote(body)?;
                 let prev_log_id = optional_log_id(body)?;
@@ -420,13 +427,9 @@ impl Response {
                 put_log_id(&mut out, response.last_log_id);
             }
             ResponseBody::AppendEntries(response) => match response {
-                AppendEntriesResponse::Success => out.put_u8(0),
-                AppendEntriesResponse::PartialSuccess(matching) => {
-                    out.put_u8(1);
-                    put_log_id(&mut out, *matching);
-                }
-                AppendEntriesResponse::Conflict => out.put_u8(2),
-                AppendEntriesResponse::HigherVote(vote) => {
+                AppendOutcome::Success => out.put_u8(0),
+                AppendOutcome::Conflict => out.put_u8(2),
+                AppendOutcome::HigherVote(vote) => {
                     out.put_u8(3);
                     put_vote(&mut out, vote);
                 }
@@ -496,10 +499,9 @@ impl ResponseBody {
                 last_log_id: optional_log_id(body)?,
             }),
             QUORUM_APPEND_ENTRIES => ResponseBody::AppendEntries(match body.try_get_u8()? {
-                0 => AppendEntriesResponse::Success,
-                1 => AppendEntriesResponse::PartialSuccess(optional_log_id(body)?),
-                2 => AppendEntriesResponse::Conflict,
-                3 => AppendEntriesResponse::HigherVote(vote(body)?),
+                0 => AppendOutcome::Success,
+                2 => AppendOutcome::Conflict,
+                3 => AppendOutcome::HigherVote(vote(body)?),
                 _ => return Err(Malformed::new("an unknown outcome")),
             }),
             QUORUM_INSTALL_SNAPSHOT => ResponseBody::InstallSnapshot(vote(body)?),

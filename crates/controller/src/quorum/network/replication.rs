@@ -3,27 +3,29 @@
 use std::{io, sync::Arc, time::Duration};
 
 use openraft::{
-    BasicNode, EntryPayload, RaftNetwork, RaftNetworkFactory, Snapshot,
-    error::{
-        Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
-    },
+    BasicNode, EntryPayload, RaftNetworkFactory, RaftNetworkV2,
+    async_runtime::WatchReceiver,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest,
+        VoteResponse,
     },
 };
 use tokio::time::Instant;
 
 use super::{
     client::Client,
-    message::{RequestBody, ResponseBody},
+    message::{AppendOutcome, RequestBody, ResponseBody},
     peers::Peers,
-    validation,
 };
-use crate::quorum::{
-    election::{DISK_STALL_FACTOR, Election},
-    node::{LocalNode, Member},
-    types::{LogId, NodeId, TypeConfig, Vote},
+use crate::{
+    metadata::snapshot::SnapshotFile,
+    quorum::{
+        election::{DISK_STALL_FACTOR, Election},
+        node::{LocalNode, Member},
+        types::{LogId, NodeId, Snapshot, TypeConfig, Vote},
+    },
 };
 
 /// Between Raft's attempts to reach a node that is down.
@@ -46,7 +48,7 @@ pub(crate) struct Target {
     id: NodeId,
 }
 
-type RpcError = RPCError<NodeId, BasicNode, RaftError<NodeId>>;
+type RpcError = RPCError<TypeConfig>;
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Target;
@@ -58,22 +60,27 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-impl RaftNetwork<TypeConfig> for Target {
+impl RaftNetworkV2<TypeConfig> for Target {
+    type SnapshotData = SnapshotFile;
+
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let Network { node, peers, client, election } = &self.network;
         let term = request.vote.leader_id.term;
         let leader_term_min = election.leader_term_min();
         if term < leader_term_min {
             // openraft steps down only for a higher vote.
-            return Ok(AppendEntriesResponse::HigherVote(Vote::new(leader_term_min, self.id)));
+            return Ok(Err(AppendError::HigherVote(Vote::new(leader_term_min, self.id))));
         }
         let member = node.member();
+        // A new leader's first requests can have the commit index of its last leadership, and a new learner relies on a current one.
+        request.leader_commit =
+            request.leader_commit.max(member.as_ref().and_then(Member::last_applied));
         let prev = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let last = request.last_log_id();
         let is_whole_log = member.as_ref().is_some_and(|it| it.log.last() <= last);
         if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
             self.wait_until_sendable(member, last).await.map_err(unreachable)?;
@@ -91,33 +98,32 @@ impl RaftNetwork<TypeConfig> for Target {
             response = client.call(self.id, RequestBody::AppendEntries(request), timeout) => response,
             () = self.heartbeats_time_out() => Err(io::ErrorKind::TimedOut.into()),
         };
-        let response = match response.map_err(unreachable)? {
-            ResponseBody::AppendEntries(it)
-                if validation::is_possible_response(&it, prev, last) =>
-            {
-                it
-            }
-            _ => return Err(unexpected()),
+        let ResponseBody::AppendEntries(outcome) = response.map_err(unreachable)? else {
+            return Err(unexpected());
         };
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            let is_success = response == AppendEntriesResponse::Success;
-            peer.note_acknowledgement(sent_at);
-            peer.update_progress(|progress| {
-                // After a conflict it may have lost what it had.
-                progress.matched = last.filter(|_| is_success);
-                if is_success && is_whole_log {
-                    progress.caught_up_at = Some(sent_at);
-                }
-            });
-        }
-        Ok(response)
+        let result = match outcome {
+            AppendOutcome::Success => Ok(last),
+            AppendOutcome::Conflict => {
+                Err(AppendError::Conflict { log_id: prev.ok_or_else(unexpected)?, hint: None })
+            }
+            AppendOutcome::HigherVote(vote) => return Ok(Err(AppendError::HigherVote(vote))),
+        };
+        peer.note_acknowledgement(sent_at);
+        peer.update_progress(|progress| {
+            // A heartbeat can be answered after a later append. After a conflict the node may have lost what it had.
+            progress.matched = progress.matched.max(last).filter(|_| result.is_ok());
+            if result.is_ok() && is_whole_log {
+                progress.caught_up_at = progress.caught_up_at.max(Some(sent_at));
+            }
+        });
+        Ok(result)
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<NodeId>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, RpcError> {
+        request: VoteRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let client = &self.network.client;
         let election = &self.network.election;
         let term = request.vote.leader_id.term;
@@ -125,7 +131,8 @@ impl RaftNetwork<TypeConfig> for Target {
         if !election.is_candidate_in(term) {
             return Err(unreachable(io::Error::other("this node is no candidate in this term")));
         }
-        let response = client.call(self.id, RequestBody::Vote(request), option.hard_ttl()).await;
+        let timeout = self.network.node.timeouts().election;
+        let response = client.call(self.id, RequestBody::Vote(request), timeout).await;
         if !matches!(&response, Ok(ResponseBody::Vote(it)) if it.vote_granted) {
             election.note_rejection(term, self.id);
         } else if let Ok(peer) = self.network.peers.get(self.id) {
@@ -140,10 +147,10 @@ impl RaftNetwork<TypeConfig> for Target {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<TypeConfig>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             sent = self.network.client.send_snapshot(self.id, vote, &snapshot) => match sent {
                 Ok(theirs) => Ok(SnapshotResponse::new(theirs)),
@@ -153,8 +160,8 @@ impl RaftNetwork<TypeConfig> for Target {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }
 
@@ -167,7 +174,7 @@ impl Target {
             return Ok(());
         }
         let mut metrics = member.raft.metrics();
-        let applied = metrics.wait_for(|it| last <= it.last_applied);
+        let applied = metrics.wait_until(|it| last <= it.last_applied);
         let applied = tokio::time::timeout(self.network.node.timeouts().fetch, applied).await?;
         applied.map(drop).map_err(io::Error::other)
     }
@@ -206,5 +213,5 @@ fn unreachable(err: io::Error) -> RpcError {
 }
 
 fn unexpected() -> RpcError {
-    NetworkError::new(&io::Error::from(io::ErrorKind::InvalidData)).into()
+    unreachable(io::ErrorKind::InvalidData.into())
 }

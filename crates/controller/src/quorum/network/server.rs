@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tracing::warn;
 
 use super::{
     message::{
-        self, Description, Malformed, MemberLog, ReportedState, Request, RequestBody, Response,
-        ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
+        self, AppendOutcome, Description, Malformed, MemberLog, ReportedState, Request,
+        RequestBody, Response, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
     },
     peers::Peers,
     validation,
@@ -280,14 +280,15 @@ impl Server {
         let is_heartbeat = request.entries.is_empty() && request.prev_log_id.is_none();
         if is_heartbeat && vote == member.vote() {
             // Raft may be waiting for the disk.
-            return Ok(ResponseBody::AppendEntries(AppendEntriesResponse::Success));
+            return Ok(ResponseBody::AppendEntries(AppendOutcome::Success));
         }
         // A leader of an earlier term may have other entries. Raft's response deposes it.
         let ids = request.entries.iter().map(|entry| entry.log_id);
         if member.term() <= vote.leader_id.term
             && let Some(index) =
                 member.log.first_conflict(request.prev_log_id.into_iter().chain(ids))
-            && let Ok(Some(committed)) = member.raft.with_raft_state(|it| it.committed).await
+            && let Ok(Some(committed)) =
+                member.raft.with_raft_state(|it| it.local_committed().copied()).await
             && index <= committed.index
         {
             return Err(fail_as_diverged(member, sender));
@@ -300,13 +301,17 @@ impl Server {
                 return Err(fail_as_diverged(member, sender));
             }
         }
-        let response = member.raft.append_entries(request).await;
-        let response = response.map_err(|_| "it has stopped")?;
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            // The time of a slow write does not count as the leader's silence.
-            self.election.note_leader_contact(&vote);
-        }
-        Ok(ResponseBody::AppendEntries(response))
+        let outcome =
+            match member.raft.append_entries(request).await.map_err(|_| "it has stopped")? {
+                Ok(_) => AppendOutcome::Success,
+                Err(AppendError::Conflict { .. }) => AppendOutcome::Conflict,
+                Err(AppendError::HigherVote(own)) => {
+                    return Ok(ResponseBody::AppendEntries(AppendOutcome::HigherVote(own)));
+                }
+            };
+        // The time of a slow write does not count as the leader's silence.
+        self.election.note_leader_contact(&vote);
+        Ok(ResponseBody::AppendEntries(outcome))
     }
 
     async fn install_snapshot(
@@ -327,13 +332,13 @@ impl Server {
         installed.await.map(ResponseBody::InstallSnapshot)
     }
 
-    /// Notes the contact with a leader. Refuses a second leader of the same term, at which openraft would panic.
+    /// Notes the contact with a leader. Refuses a second leader of the same term.
     fn accept_leader(&self, member: &Member, sender: NodeId, vote: &Vote) -> Result<(), String> {
         let known = member.vote();
         let term = known.leader_id.term;
         let leader = known.leader_id.voted_for;
-        if known.committed && term == vote.leader_id.term && leader != Some(sender) {
-            return Err(format!("node {} leads in epoch {term}", leader.unwrap_or(-1)));
+        if known.committed && term == vote.leader_id.term && leader != sender {
+            return Err(format!("node {leader} leads in epoch {term}"));
         }
         if term <= vote.leader_id.term {
             self.election.note_leader_contact(vote);

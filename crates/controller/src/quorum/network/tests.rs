@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use network::stream::ConnectionSecurity;
 use openraft::{
     EntryPayload,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, VoteRequest, VoteResponse},
 };
 use protocol::{
     batch::BatchBuilder,
@@ -20,9 +20,9 @@ use uuid::Uuid;
 
 use super::{
     message::{
-        DecodedResponse, Description, ENTRIES_MAX, MemberLog, PreVoteRequest, ReportedState,
-        Request, RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk,
-        VERSIONS, VoterStatus, common_version, sending_leader,
+        AppendOutcome, DecodedResponse, Description, ENTRIES_MAX, MemberLog, PreVoteRequest,
+        ReportedState, Request, RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader,
+        SnapshotChunk, VERSIONS, VoterStatus, common_version, sending_leader,
     },
     peers::Software,
     validation::{check_request, commit_within, is_plausible_term},
@@ -34,8 +34,8 @@ use crate::quorum::{
     log::Base,
     node::Timeouts,
     types::{
-        Batches, Entry, LogId, Position, StoredMembership, Vote, dynamic_membership, log_id,
-        membership_of,
+        Batches, Entry, LogId, NO_VOTE, Position, StoredMembership, Vote, dynamic_membership,
+        log_id, membership_of,
     },
     voters::Voters,
 };
@@ -265,12 +265,14 @@ fn a_voter_stays_known_while_another_cluster_uses_its_id() {
 #[test]
 fn a_response_from_another_process_is_ignored() {
     let voters = second_of_three(Some(CLUSTER));
-    let newer = |vote| ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
+    let newer = |vote| ResponseBody::AppendEntries(AppendOutcome::HigherVote(vote));
     let fault = |response: &Response| {
         voters.client.check_response(1, &heartbeat(), response).err().unwrap_or_default()
     };
 
     assert_eq!(fault(&response(newer(Vote::new(8, 3)))), "");
+    let refusal = ResponseBody::Vote(VoteResponse::new(NO_VOTE, None, false));
+    assert_eq!(fault(&response(refusal)), "", "a voter of 0.5.0 that has never voted");
     let of_another_node = response_from(3, CLUSTER, newer(Vote::new(8, 3)));
     assert!(fault(&of_another_node).contains("node 3 responds at its address"));
     let of_another_cluster =
@@ -286,7 +288,7 @@ fn a_response_from_another_process_is_ignored() {
 #[tokio::test]
 async fn a_response_from_the_wrong_node_fails_the_request() {
     let vote = Vote::new(8, 3);
-    let newer = ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
+    let newer = ResponseBody::AppendEntries(AppendOutcome::HigherVote(vote));
     let false_voter = response_from(9, CLUSTER, newer);
     let why = error_after(vec![false_voter.encode()]).await;
     assert!(why.contains("node 9 responds at its address"), "{why}");
@@ -355,7 +357,7 @@ fn heartbeat() -> RequestBody {
 #[test]
 fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
     let status = |term, last_log_id| VoterStatus { term, last_log_id, ..VoterStatus::default() };
-    let first = Some(LogId::default());
+    let first = Some(log_id(0, 0));
     for (others, term, lost_end) in [
         // A new cluster: no voter has a log, or an election of the first leader is under way.
         (vec![status(0, None), status(0, None)], 0, None),
@@ -444,7 +446,7 @@ fn chunk() -> SnapshotChunk {
     SnapshotChunk {
         vote: Vote::new_committed(7, 1),
         last: log_id(6, 41),
-        membership: StoredMembership::new(Some(LogId::default()), membership_of([1, 2, 3])),
+        membership: StoredMembership::new(Some(log_id(0, 0)), membership_of([1, 2, 3])),
         end_offset: 130,
         epoch: 6,
         size: 1000,
@@ -534,15 +536,11 @@ fn responses() -> Vec<(i16, ResponseBody)> {
             QUORUM_VOTE,
             ResponseBody::Vote(VoteResponse::new(Vote::new(7, 1), Some(log_id(6, 41)), true)),
         ),
-        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendEntriesResponse::Success)),
+        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendOutcome::Success)),
+        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendOutcome::Conflict)),
         (
             QUORUM_APPEND_ENTRIES,
-            ResponseBody::AppendEntries(AppendEntriesResponse::PartialSuccess(Some(log_id(6, 41)))),
-        ),
-        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendEntriesResponse::Conflict)),
-        (
-            QUORUM_APPEND_ENTRIES,
-            ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(Vote::new(8, 3))),
+            ResponseBody::AppendEntries(AppendOutcome::HigherVote(Vote::new(8, 3))),
         ),
         (QUORUM_INSTALL_SNAPSHOT, ResponseBody::InstallSnapshot(Vote::new_committed(7, 1))),
     ]

@@ -1,9 +1,6 @@
 //! The checks of messages that openraft leaves to its caller. It would panic, or the metadata log could not go on (pure).
 
-use openraft::{
-    EntryPayload,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-};
+use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use protocol::batch::Batch;
 
 use super::message::{Malformed, Request, RequestBody};
@@ -18,30 +15,16 @@ pub(crate) fn is_plausible_term(own: u64, term: u64) -> bool {
     term <= own.saturating_add(TERMS_MISSED_MAX)
 }
 
-/// Whether another voter can have cast this vote while this node was in its `own` term. Only the initial vote has no candidate.
+/// Whether another voter can have cast this vote while this node was in its `own` term. A vote in term 0 is for no candidate.
 pub(super) fn is_possible_vote(vote: &Vote, is_voter: impl Fn(NodeId) -> bool, own: u64) -> bool {
     let term = vote.leader_id.term;
-    is_plausible_term(own, term)
-        && vote.leader_id.voted_for.map_or(*vote == Vote::default(), is_voter)
-}
-
-/// Whether this can be the response to the entries after `prev`, up to `last`.
-pub(super) fn is_possible_response(
-    response: &AppendEntriesResponse<NodeId>,
-    prev: Option<LogId>,
-    last: Option<LogId>,
-) -> bool {
-    match response {
-        AppendEntriesResponse::Success | AppendEntriesResponse::HigherVote(_) => true,
-        AppendEntriesResponse::PartialSuccess(matching) => (prev..=last).contains(matching),
-        AppendEntriesResponse::Conflict => prev.is_some(),
-    }
+    let is_initial = term == 0 && !vote.committed;
+    is_initial || is_plausible_term(own, term) && is_voter(vote.leader_id.voted_for)
 }
 
 /// The leader's commit index, but at most the request's last entry. Later entries in this node's log may not be the leader's.
 pub(super) fn commit_within(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
-    let last = request.entries.last().map(|entry| entry.log_id);
-    let last = last.or(request.prev_log_id)?;
+    let last = request.last_log_id()?;
     let commit = request.leader_commit?;
     Some(if commit.index <= last.index { commit } else { last })
 }
@@ -51,9 +34,7 @@ pub(super) fn check_request(request: &Request) -> Result<(), Malformed> {
     // A node votes for itself, in a term that can be a leader epoch.
     let is_of_sender = |vote: &Vote| {
         let term = vote.leader_id.term;
-        vote.leader_id.voted_for == Some(request.header.sender)
-            && 0 < term
-            && i32::try_from(term).is_ok()
+        vote.leader_id.voted_for == request.header.sender && 0 < term && i32::try_from(term).is_ok()
     };
     let is_valid = match &request.body {
         RequestBody::Status | RequestBody::PreVote(_) | RequestBody::Describe { .. } => true,

@@ -140,7 +140,8 @@ pub(super) fn membership(body: &mut Bytes) -> Result<Membership, Malformed> {
     })?;
     let node = |body: &mut Bytes| Ok((body.try_get_i32()?, text(body)?));
     let nodes = list(body, VOTERS_MAX + 1, "nodes", node)?;
-    Ok(Membership::new(configs, nodes_at(nodes.into_iter().collect())))
+    Membership::new(configs, nodes_at(nodes.into_iter().collect()))
+        .map_err(|_| Malformed::new("a voter that is not among the nodes"))
 }
 
 pub(super) fn put_ids(out: &mut BytesMut, ids: &[NodeId]) {
@@ -154,16 +155,13 @@ pub(super) fn ids(body: &mut Bytes) -> Result<Vec<NodeId>, Malformed> {
 
 pub(super) fn put_vote(out: &mut BytesMut, vote: &Vote) {
     out.put_u64(vote.leader_id.term);
-    put_node(out, vote.leader_id.voted_for);
+    out.put_i32(vote.leader_id.voted_for);
     out.put_u8(vote.committed.into());
 }
 
 pub(super) fn vote(body: &mut Bytes) -> Result<Vote, Malformed> {
-    let mut vote = Vote::default();
-    vote.leader_id.term = body.try_get_u64()?;
-    vote.leader_id.voted_for = node(body)?;
-    vote.committed = flag(body)?;
-    Ok(vote)
+    let vote = Vote::new(body.try_get_u64()?, body.try_get_i32()?);
+    Ok(Vote { committed: flag(body)?, ..vote })
 }
 
 pub(super) fn put_log_id(out: &mut BytesMut, id: Option<LogId>) {
