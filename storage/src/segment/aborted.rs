@@ -146,7 +146,7 @@ impl Segment {
         self.truncate_txn_index_to(&index.entries[..kept])
     }
 
-    /// Truncates the index after these entries.
+    /// Truncates the index after these entries. A torn checksum goes too, because the next one would pad it with zeros to a wrong one.
     pub(crate) fn truncate_txn_index_to(&self, entries: &[AbortedTxn]) -> Result<(), Error> {
         *lock(&self.txn_index_end) =
             Some((entries.len(), entries.last().map_or(-1, |entry| entry.last_offset)));
@@ -154,10 +154,11 @@ impl Segment {
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
             (&self.txn_index, self.open_aborted()?, ENTRY_SIZE),
         ] {
-            let size = (entries.len() * entry_size) as u64;
-            if let Some(file) = file
-                && size < handle.check_io(&self.folder, "stat", file.size())?
-            {
+            let Some(file) = file else { continue };
+            let file_size = handle.check_io(&self.folder, "stat", file.size())?;
+            let size =
+                (entries.len() as u64).min(file_size / entry_size as u64) * entry_size as u64;
+            if size < file_size {
                 // The truncation is synced, so that a power cut cannot pair an old checksum with a new entry.
                 handle.check_io(&self.folder, "truncate", file.set_size(size))?;
                 handle.check_io(&self.folder, "fsync", file.sync())?;

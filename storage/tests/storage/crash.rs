@@ -12,6 +12,7 @@ use protocol::batch::{Batch, BatchBuilder, BatchHeader};
 use storage::{
     config::LogSettings,
     directory::Directory,
+    disk::OpenMode,
     error::Error,
     log::{Log, ShutdownKind},
     producers::AppendOrigin,
@@ -93,6 +94,27 @@ fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
         let directory = open();
         let log = directory.load_log(LOGS[0], compacted(), NOW).unwrap();
         assert_eq!(common::offsets(&log, 0), Vec::from_iter(0..log.end_offset()));
+    }
+}
+
+/// The next checksum was written behind it, and the zeros in between made it a wrong one.
+#[test]
+fn a_checksum_that_a_crash_has_cut_short_does_not_damage_the_aborted_transactions() {
+    let root = Path::new(ROOT);
+    let disk = FaultyDisk::new(1, root);
+    let checksums = root.join(LOGS[0]).join("00000000000000000000.txncrc");
+    for (producer, count) in [(7, 1), (8, 2)] {
+        {
+            let directory = Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
+            let log = directory.load_log(LOGS[0], settings(), NOW).unwrap();
+            directory.mark_recovered().unwrap();
+            log.append(&common::transactional(producer, 0, 1), 0, NOW).unwrap();
+            let origin = AppendOrigin::Coordinator { transaction_version: 0 };
+            log.append_from(&marker(producer, 0, 0, false), 0, origin, NOW).unwrap();
+            assert_eq!(log.aborted(0, log.end_offset(), NOW).unwrap().len(), count);
+        }
+        disk.disk().open(&checksums, OpenMode::Open).unwrap().set_size(3).unwrap();
+        disk.restart();
     }
 }
 
