@@ -42,25 +42,23 @@ use faulty::Random;
 /// Seeds that have found something once.
 const FOUND: &[u64] = &[44, 63, 1653, 3569, 3803, 9297, 10697];
 
-/// Where the search for a lost topic begins when identities are ignored.
-const LOSES_A_TOPIC: u64 = 472;
+/// In the process that [`run`] starts, this variable has a seed, or the name of a story.
+const CHILD_COURSE: &str = "ELECTIONS_CHILD_COURSE";
 
-/// Set in the process that runs a seed.
-const CHILD_SEED: &str = "ELECTIONS_CHILD_SEED";
-
-/// Has the network remove the identities from all messages.
-const WITHOUT_IDENTITIES: &str = "ELECTIONS_WITHOUT_IDENTITIES";
+const REPLACED_DISK: &str = "replaced-disk";
+/// The network removes the identities from all messages.
+const REPLACED_DISK_WITHOUT_IDENTITIES: &str = "replaced-disk-without-identities";
 
 #[test]
 fn no_acknowledged_topic_is_lost() {
     let number = |name| env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
     if let Some(seed) = number("SIMULATION_SEED") {
-        let trace = run(seed, false).unwrap_or_else(|trace| panic!("{trace}"));
+        let trace = run(seed).unwrap_or_else(|trace| panic!("{trace}"));
         return println!("{trace}");
     }
     let seeds = 0..number("PROPTEST_CASES").unwrap_or(10);
     let failures = FOUND.iter().copied().chain(seeds).filter_map(|seed| {
-        let trace = run(seed, false).err()?;
+        let trace = run(seed).err()?;
         let why = trace.lines().rfind(|line| line.starts_with("FAILED"));
         Some(format!("SIMULATION_SEED={seed}: {}", why.unwrap_or(&trace)))
     });
@@ -71,8 +69,8 @@ fn no_acknowledged_topic_is_lost() {
 #[test]
 fn a_seed_has_one_trace() {
     let [first, second] = [0, 1].map(|seed| {
-        let trace = run(seed, false);
-        assert_eq!(trace, run(seed, false));
+        let trace = run(seed);
+        assert_eq!(trace, run(seed));
         trace
     });
     assert_ne!(first, second);
@@ -80,18 +78,15 @@ fn a_seed_has_one_trace() {
 
 #[test]
 fn a_replaced_disk_that_votes_is_found() {
-    let loses =
-        |seed: &u64| run(*seed, true).is_err_and(|it| it.contains("lacks the acknowledged"));
-    let seed = (LOSES_A_TOPIC..LOSES_A_TOPIC + 1000).find(loses);
-    let seed = seed.expect("a seed that loses a topic");
-    println!("The search is shortest with LOSES_A_TOPIC = {seed}.");
-    run(seed, false).unwrap();
+    let trace = run(REPLACED_DISK_WITHOUT_IDENTITIES).unwrap_err();
+    assert!(trace.contains("lacks the acknowledged"), "{trace}");
+    run(REPLACED_DISK).unwrap();
 }
 
 /// The body of the process that [`run`] starts.
 #[test]
 fn child() {
-    let Ok(seed) = env::var(CHILD_SEED) else {
+    let Ok(course) = env::var(CHILD_COURSE) else {
         return;
     };
     // tokio would keep the panic of a task to itself.
@@ -104,20 +99,22 @@ fn child() {
     }
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-    let has_identities = env::var(WITHOUT_IDENTITIES).is_err();
-    runtime.block_on(world::run(seed.parse().unwrap(), has_identities));
+    match &*course {
+        REPLACED_DISK => runtime.block_on(world::bring_back_a_replaced_disk(true)),
+        REPLACED_DISK_WITHOUT_IDENTITIES => {
+            runtime.block_on(world::bring_back_a_replaced_disk(false))
+        }
+        seed => runtime.block_on(world::run(seed.parse().unwrap())),
+    }
     // The harness would print how long it took.
     std::process::exit(0);
 }
 
-/// Returns the trace of a seed.
-fn run(seed: u64, without_identities: bool) -> Result<String, String> {
+/// Returns the trace of a seed or a story.
+fn run(course: impl ToString) -> Result<String, String> {
     let mut child = Command::new(env::current_exe().unwrap());
     child.args(["--exact", "child", "--nocapture", "--test-threads=1"]);
-    child.env(CHILD_SEED, seed.to_string());
-    if without_identities {
-        child.env(WITHOUT_IDENTITIES, "1");
-    }
+    child.env(CHILD_COURSE, course.to_string());
     let output = child.output().unwrap();
     let trace = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     match output.status.success() {

@@ -78,7 +78,40 @@ struct Node {
     task: Option<JoinHandle<()>>,
 }
 
-pub(crate) async fn run(seed: u64, has_identities: bool) {
+pub(crate) async fn run(seed: u64) {
+    let world = begin(seed, true).await;
+    for _ in 0..FAULTS {
+        let max = [20, 500, 4000, 4000][world.index(4)];
+        sleep(Duration::from_millis(world.below(max))).await;
+        world.note_caught_up();
+        world.fault().await;
+    }
+    end(&world).await;
+}
+
+/// A replaced disk comes back beside a voter that has missed a topic. Together they would be a majority.
+pub(crate) async fn bring_back_a_replaced_disk(has_identities: bool) {
+    let world = begin(0, has_identities).await;
+    world.state().is_calm = true;
+    world.recover().await;
+    let (leader, _) = world.active().expect("an active controller");
+    let [replaced, behind] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    world.replace_disk(replaced).await;
+    world.recover().await;
+    world.kill(behind);
+    // The first topic may have been under way.
+    world.recover().await;
+    world.recover().await;
+    world.ids().for_each(|id| world.kill(id));
+    world.node(replaced, |node| node.mounted = 0);
+    world.start(replaced).await;
+    world.start(behind).await;
+    sleep(Duration::from_secs(30)).await;
+    end(&world).await;
+}
+
+/// Starts the nodes, the client and the operator.
+async fn begin(seed: u64, has_identities: bool) -> Arc<World> {
     let mut random = Random::new(seed);
     let world = Arc::new(World {
         began: Instant::now(),
@@ -101,12 +134,11 @@ pub(crate) async fn run(seed: u64, has_identities: bool) {
         world.recover().await;
         tokio::spawn(world.clone().operate());
     }
-    for _ in 0..FAULTS {
-        let max = [20, 500, 4000, 4000][world.index(4)];
-        sleep(Duration::from_millis(world.below(max))).await;
-        world.note_caught_up();
-        world.fault().await;
-    }
+    world
+}
+
+/// Ends all faults, and checks that the quorum recovers.
+async fn end(world: &Arc<World>) {
     world.say("the faults are over");
     world.state().is_calm = true;
     world.cuts.send_replace(BTreeSet::new());
