@@ -1,7 +1,7 @@
 //! The task of a leader: heartbeats to each follower, and BeginQuorumEpoch to each voter that runs Apache Kafka.
 //!
-//! openraft neither sends nor answers a request while it waits for its disk, which can take longer than the fetch timeout. So a connection
-//! of its own carries empty heartbeats, which the follower acknowledges without calling Raft.
+//! openraft neither sends a request nor responds to one while it waits for its disk, which can take longer than the fetch timeout. So a
+//! connection of its own carries empty heartbeats, which the follower acknowledges without calling Raft.
 
 use std::{io, sync::Arc, time::Duration};
 

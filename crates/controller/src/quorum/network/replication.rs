@@ -110,7 +110,7 @@ impl RaftNetworkV2<TypeConfig> for Target {
         };
         peer.note_acknowledgement(sent_at);
         peer.update_progress(|progress| {
-            // A heartbeat can be answered after a later append. After a conflict the node may have lost what it had.
+            // The response to a heartbeat can follow that to a later append. After a conflict, the node may have lost entries.
             progress.matched = progress.matched.max(last).filter(|_| result.is_ok());
             if result.is_ok() && is_whole_log {
                 progress.caught_up_at = progress.caught_up_at.max(Some(sent_at));
