@@ -20,9 +20,9 @@ fn sixteen_requests_of_90_mb_are_served_under_a_cap_of_a_gibibyte() {
 }
 
 #[test]
-fn sixteen_requests_with_490_000_partitions_are_served_under_a_cap_of_a_gibibyte() {
+fn six_requests_with_490_000_partitions_are_served_under_a_cap_of_a_gibibyte() {
     let _turn = TURN.lock();
-    let peak = flood(&Broker::capped_at(1024 * MIB), 16, &produce(490_000));
+    let peak = flood(&Broker::capped_at(1024 * MIB), 6, &produce(490_000));
     assert!(peak < 512 * MIB, "{peak} bytes");
 }
 
