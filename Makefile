@@ -173,4 +173,4 @@ tiered-prerequisites:
 
 prerequisites:
 	@scripts/prerequisites
-	@test -d $(CARGO_BUILD_BUILD_DIR)/release || echo "The first build takes 10 to 12 minutes on two cores. Later starts take seconds."
+	@test -d $(CARGO_BUILD_BUILD_DIR)/release || echo "The first build can take a quarter of an hour on two cores. Later starts take seconds."
