@@ -229,6 +229,33 @@ fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
 }
 
 #[test]
+fn no_flipped_bit_of_a_frame_loses_a_record() {
+    let (whole, directory, log) = committed(1, settings());
+    let frame_size = 24 + 22 + NAME.len() + 64 + size_of_segment(&whole) / 5;
+    drop((log, directory));
+    let synced = size_of_segment(&whole) / 5;
+    for bit in (0..8 * frame_size).filter(|bit| *bit < 8 * 24 || bit % 7 == 0) {
+        // The first frame and the last one.
+        for position in [0, 3 * 4096].map(|frame| (frame + bit / 8) as u64) {
+            let disk = whole.copy();
+            disk.lose_power();
+            disk.open(Path::new(SEGMENT), OpenMode::Open).unwrap().set_size(synced as u64).unwrap();
+            let journal = disk.open(&Path::new(ROOT).join(".sordini_journal_1"), OpenMode::Open);
+            let (journal, mut byte) = (journal.unwrap(), [0]);
+            journal.read_at(&mut byte, position).unwrap();
+            byte[0] ^= 1 << (bit % 8);
+            journal.write_at(&[std::io::IoSlice::new(&byte)], position).unwrap();
+            journal.sync().unwrap();
+            assert_eq!(after_power_cut(&disk, NAME).1.end_offset(), 5, "bit {bit} at {position}");
+        }
+    }
+}
+
+fn size_of_segment(disk: &FaultyDisk) -> usize {
+    disk.size(Path::new(SEGMENT)).unwrap().try_into().unwrap()
+}
+
+#[test]
 fn a_damaged_journal_is_kept() {
     let (disk, directory, log) = committed(1, settings());
     drop((log, directory));

@@ -12,7 +12,7 @@ use std::{
 
 use protocol::batch::{Batch, BatchHeader, HEADER_SIZE};
 
-use super::format::{self, BLOCK, CommitEntry, FILES};
+use super::format::{self, CommitEntry, FILES};
 use crate::{
     directory::{Volume, names::parse_folder_name, space::LogClass},
     disk::{DirectoryLock, File, OpenMode, write_all},
@@ -89,10 +89,12 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
 /// Reads the generation of a journal file. `None` if the file does not exist.
 fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     let path = volume.root.join(FILES[at]);
-    let mut first = [0; BLOCK];
-    match volume.disk.open(&path, OpenMode::Open).and_then(|file| file.read_at(&mut first, 0)) {
+    let read = volume.disk.open(&path, OpenMode::Open).and_then(|file| {
+        format::generation(file.size()?, |buffer, at| file.read_at(buffer, at).map(drop))
+    });
+    match read {
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => volume.check_io("read", &path, read).map(|_| Some(format::generation(&first))),
+        read => volume.check_io("read", &path, read).map(Some),
     }
 }
 
