@@ -11,7 +11,7 @@ use std::{
     num::NonZero,
     os::{
         fd::BorrowedFd,
-        unix::fs::{FileExt, MetadataExt},
+        unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     },
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -25,6 +25,11 @@ use crate::{
     directory::space::{LogClass, SpaceTracker},
     mutex::lock,
 };
+
+/// The permissions of new directories and files, before the umask. Other users get none. The group keeps its own, because containers share
+/// volumes by a group.
+pub const DIRECTORY_MODE: u32 = 0o770;
+pub const FILE_MODE: u32 = 0o660;
 
 /// The way in which a file is opened. Every mode allows reading and writing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -210,6 +215,7 @@ impl Disk for RealDisk {
             .write(true)
             .create(mode != OpenMode::Open)
             .truncate(mode == OpenMode::Replace)
+            .mode(FILE_MODE)
             .open(path)?;
         Ok(Box::new(RealFile(file)))
     }
@@ -256,7 +262,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir(path)
+        fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -435,6 +441,7 @@ impl RealLock {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(FILE_MODE)
             .open(path)?;
         // The casts lose nothing: `F_WRLCK` and `SEEK_SET` are small constants, whose type differs between C libraries.
         #[allow(clippy::cast_possible_truncation)]

@@ -9,6 +9,7 @@ use std::{
     fs,
     io::{self, Write},
     ops::ControlFlow,
+    os::unix::fs::DirBuilderExt,
     path::Path,
 };
 
@@ -80,7 +81,8 @@ pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
 /// Checks that files can be written in `dir`, and that there is room for a store of `size_bytes`. Creates `dir`.
 pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
     let cannot_write = |err| Error(format!("cannot write in {}: {err}", dir.display()));
-    fs::create_dir_all(dir).map_err(cannot_write)?;
+    let created = fs::DirBuilder::new().recursive(true).mode(disk::DIRECTORY_MODE).create(dir);
+    created.map_err(cannot_write)?;
     check_space(dir, size_bytes)?;
     let path = dir.join("TRIAL");
     let written = fs::File::create(&path).and_then(|mut file| {

@@ -10,7 +10,7 @@ use std::{
     fs::{self, File},
     io::{self, ErrorKind, Write},
     ops::Range,
-    os::unix::fs::FileExt,
+    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -21,6 +21,7 @@ use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
+use storage::disk::{DIRECTORY_MODE, FILE_MODE};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::{
@@ -362,12 +363,12 @@ fn create(root: &Path, path: &Path) -> io::Result<File> {
     let attempt = || {
         let parents: Vec<&Path> = parents_below(root, path).collect();
         for parent in parents.into_iter().rev() {
-            match fs::create_dir(parent) {
+            match fs::DirBuilder::new().mode(DIRECTORY_MODE).create(parent) {
                 Err(err) if err.kind() != ErrorKind::AlreadyExists => return Err(err),
                 _ => {}
             }
         }
-        File::create(path)
+        File::options().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
     };
     // A deletion may remove an empty directory between the two steps.
     attempt().or_else(|_| attempt())
