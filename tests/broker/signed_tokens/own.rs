@@ -29,7 +29,7 @@ fn a_tool_logs_in_with_a_token_of_an_issuer_that_it_trusts() {
     assert_eq!(tokens.asked(), 1);
 }
 
-/// The broker verifies the issuer and the tool with it, and the tool verifies the issuer and the broker.
+/// The broker verifies the issuer with it, and the tool verifies the issuer and the broker.
 #[test]
 fn the_trust_store_in_kafka_opts_is_the_default_of_nodes_and_tools() {
     let signer = Signer::new("k1");
@@ -49,7 +49,6 @@ fn the_trust_store_in_kafka_opts_is_the_default_of_nodes_and_tools() {
          sordini.metrics.listener=
          sordini.console.listener=
          {keystore}
-         listener.name.sasl_ssl.ssl.client.auth=required
          sasl.enabled.mechanisms=OAUTHBEARER
          listener.name.sasl_ssl.oauthbearer.sasl.jaas.config={MODULE};
          sasl.oauthbearer.jwks.endpoint.url={}
@@ -71,7 +70,6 @@ fn the_trust_store_in_kafka_opts_is_the_default_of_nodes_and_tools() {
 
     let properties = format!(
         "security.protocol=SASL_SSL
-         {keystore}
          sasl.mechanism=OAUTHBEARER
          sasl.jaas.config={MODULE} {ACCOUNT};
          sasl.oauthbearer.token.endpoint.url={}",

@@ -187,6 +187,13 @@ impl Endpoint<ServerConfig> {
             None => Err(format!("no rule of ssl.principal.mapping.rules fits {subject}")),
         }
     }
+
+    /// Returns the principal of a client that shows this listener's own certificate, as other nodes with the same key store do.
+    pub fn own_principal(&self) -> Option<Principal> {
+        let current = self.current.load();
+        let name = current.settings.mapping.apply(&current.identity.as_ref()?.subject)?;
+        Some(Principal::user(&name))
+    }
 }
 
 /// Refuses a certificate with another identity, as Kafka does: such a change is more likely a mistake than intended.
@@ -306,21 +313,15 @@ impl Side for ServerConfig {
         let builder = match settings.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
             client_auth => {
-                let (trusted, source, keywords) = match read.trusted {
-                    Some(own) => (Some(own), &settings.truststore, TRUSTSTORE),
-                    None => {
-                        (default_trusted(settings)?, &settings.default_trust.source, DEFAULT_TRUST)
-                    }
-                };
-                // Java would trust every client that has a certificate of a public authority.
-                let trusted = trusted.ok_or_else(|| Error::of(
+                // Java falls back to its default trust store, and then admits every client that has a certificate of a public authority.
+                let trusted = read.trusted.ok_or_else(|| Error::of(
                     "ssl.truststore.location",
                     "it is not set, and certificates are requested from clients (ssl.client.auth): a store must say whose are accepted",
                 ))?;
                 let trust = Trust::new(&trusted, &read.lists, Purpose::Client, &read.provider)
                     .map_err(|why| Error::of(CRL_LOCATION, why))?;
                 let clients = Clients::new(trust, client_auth == ClientAuth::Required)
-                    .map_err(|why| at(source, keywords, why))?;
+                    .map_err(|why| at(&settings.truststore, TRUSTSTORE, why))?;
                 builder.with_client_cert_verifier(Arc::new(clients))
             }
         };

@@ -30,7 +30,7 @@ pub struct Settings {
 }
 
 /// The trust store that Java's system properties name: `javax.net.ssl.trustStore`, `.trustStorePassword` and `.trustStoreType`. It is
-/// read only where a peer is verified and `ssl.*` names no trust store. The default is none.
+/// read only where a server is verified and `ssl.*` names no trust store. The default is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DefaultTrust {
     pub(super) source: Source,

@@ -65,11 +65,14 @@ fn a_trusted_certificate_does_not_count_for_a_purpose_that_it_rejects_or_omits()
     }
 }
 
+/// That store usually has the public authorities.
 #[test]
-fn javas_trust_store_counts_where_the_settings_name_none() {
+fn javas_trust_store_verifies_servers_and_admits_no_client() {
     let (ca, stranger) = (path("trust.p12"), path("stranger.pem"));
     let java = [("", &*ca), ("Password", "changeit"), ("Type", "pkcs12")];
-    assert_eq!(accepts(with_java("", "required", &java)), Ok([true; 2]));
+    Client::open(with_java("", "", &java)).unwrap();
+    let refusal = Server::open(with_java("", "required", &java)).unwrap_err().to_string();
+    assert!(refusal.starts_with("ssl.truststore.location"), "{refusal}");
     assert_eq!(accepts(with_java(&stranger, "required", &java)), Ok([false; 2]));
 }
 
@@ -81,13 +84,8 @@ fn javas_trust_store_must_be_usable_only_where_it_is_needed() {
         ([("", &*sealed), ("Password", "x")], "trustStorePassword: "),
         ([("", "NONE"), ("Type", "PKCS11")], "trustStoreType: "),
     ] {
-        for refusal in [
-            Server::open(with_java("", "required", &java)).unwrap_err(),
-            Client::open(with_java("", "", &java)).unwrap_err(),
-        ] {
-            let refusal = refusal.to_string();
-            assert!(refusal.starts_with(&format!("javax.net.ssl.{key}")), "{refusal}");
-        }
+        let refusal = Client::open(with_java("", "", &java)).unwrap_err().to_string();
+        assert!(refusal.starts_with(&format!("javax.net.ssl.{key}")), "{refusal}");
         Server::open(with_java("", "", &java)).unwrap();
         Client::open(with_java(&path("ca.pem"), "", &java)).unwrap();
     }
