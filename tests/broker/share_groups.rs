@@ -171,13 +171,14 @@ fn a_broker_that_comes_back_knows_what_was_accepted() {
 }
 
 #[test]
-fn a_group_begins_anew_in_a_topic_that_is_undeleted() {
+fn a_group_goes_on_in_a_topic_that_is_undeleted() {
     let broker = queue(1, &[]);
     let mut a = Member::at_work(&broker, &[0]);
     a.leave_group();
     crate::undelete::delete(broker.address, "t");
     crate::undelete::undelete(broker.address, "t");
-    assert_eq!(Member::open(&broker, "b").records(), [(0, 0, 1)]);
+    produce(&broker, &["1"]);
+    assert_eq!(Member::open(&broker, "b").records(), [(1, 1, 1)]);
 }
 
 #[test]
@@ -343,38 +344,38 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     until_within(time_left(), "the records are finished", || {
         2.0 <= broker.metric(there) && broker.metric("sordini_sharegroup_lag") <= 0.0
     });
-
-    // A topic that may not be used takes nothing, and holds up nobody.
-    configure(&broker, TOPIC, "dlq.t", &[("errors.deadletterqueue.group.enable", "false")]);
-    produce(&broker, &["2"]);
-    assert_eq!(a.records(), [(2, 2, 1)]);
-    assert_eq!(a.fetch(0, &[(2, 2, 3)]).acknowledge_error_code, 0);
-    let lost = || broker.metric("sordini_sharegroup_dead_letters_lost_total");
-    until_within(time_left(), "a dead letter is lost", || 1.0 <= lost());
-    // A dead letter would evade the topic's validation.
-    let validated = [
-        ("errors.deadletterqueue.group.enable", "true"),
-        ("confluent.value.schema.validation", "true"),
-    ];
-    configure(&broker, TOPIC, "dlq.t", &validated);
-    produce(&broker, &["3"]);
-    assert_eq!(a.records(), [(3, 3, 1)]);
-    assert_eq!(a.fetch(0, &[(3, 3, 3)]).acknowledge_error_code, 0);
-    until_within(time_left(), "the topic refuses the dead letter", || 2.0 <= lost());
-    assert_eq!(broker.metric(there), 2.0);
 }
 
 #[test]
-fn dead_letters_are_skipped_if_their_topic_would_exceed_the_limit_on_partitions() {
-    let broker = TestBroker::start_with(&[("sordini.max.partitions", "1")]);
+fn dead_letters_wait_until_their_topic_is_set_up_or_the_group_has_none() {
+    const NAME: &str = "errors.deadletterqueue.topic.name";
+    let broker = TestBroker::start();
     broker.client().create_topic("t", 1);
-    configure(&broker, BROKER, "", &[("errors.deadletterqueue.auto.create.topics.enable", "true")]);
-    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+    configure(&broker, GROUP, "g", &[(NAME, "dlq.t")]);
     let mut a = Member::join(&broker, "a");
-    produce(&broker, &["0"]);
-    assert_eq!(a.records(), [(0, 0, 1)]);
-    assert_eq!(a.fetch(0, &[(0, 0, 3)]).acknowledge_error_code, 0);
-    common::wait::until(|| 1.0 <= broker.metric("sordini_sharegroup_dead_letters_lost_total"));
+    let mut reject = |offset| {
+        produce(&broker, &["job"]);
+        assert_eq!(a.records(), [(offset, offset, 1)]);
+        assert_eq!(a.fetch(0, &[(offset, offset, 3)]).acknowledge_error_code, 0);
+    };
+    let lost = || broker.metric("sordini_sharegroup_dead_letters_lost_total");
+    reject(0);
+    broker.client().create_topic("dlq.t", 1);
+    reject(1);
+    // A dead letter would evade the topic's validation.
+    let validation = |is_on| ("confluent.value.schema.validation", is_on);
+    let enabled = ("errors.deadletterqueue.group.enable", "true");
+    configure(&broker, TOPIC, "dlq.t", &[enabled, validation("true")]);
+    reject(2);
+    assert_eq!(broker.client().fetch("dlq.t", 0, 0).responses[0].partitions[0].high_watermark, 0);
+    assert_eq!(lost(), 0.0);
+    configure(&broker, TOPIC, "dlq.t", &[validation("false")]);
+    assert_eq!(dead_letters(&broker, "dlq.t", 3).len(), 3);
+
+    configure(&broker, GROUP, "g", &[(NAME, "dlq.missing")]);
+    reject(3);
+    configure(&broker, GROUP, "g", &[(NAME, "")]);
+    common::wait::until(|| 1.0 <= lost());
 }
 
 #[test]

@@ -20,7 +20,10 @@ pub mod share;
 pub mod stats;
 pub mod streams;
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use protocol::{
@@ -32,7 +35,7 @@ use protocol::{
 use uuid::Uuid;
 
 pub use self::consumer::ResolveExpressions;
-pub use self::offsets::{LocalOffset, MirroredOffset, MirroredOffsetKind};
+pub use self::offsets::{LocalOffset, LogStarts, MirroredOffset, MirroredOffsetKind};
 use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
@@ -96,8 +99,10 @@ impl Kind {
 enum Timer {
     /// It is time to look for offsets that have expired.
     ExpireOffsets,
-    /// Drops the offsets of topics that have been deleted since.
+    /// Drops the offsets of topics that can no longer be undeleted.
     DropDeletedTopics,
+    /// Commits offset 0 in the partitions that were added to a topic.
+    CommitFirstOffsets,
     Classic(Arc<str>, classic::Timer),
     Member(Arc<str>, members::Timer),
 }
@@ -111,6 +116,8 @@ pub enum Task {
     Initialize(InitializeStates),
     /// Operators are to learn of a rebalance.
     Report(Rebalance),
+    /// The leaders are to report the start offsets of these partitions, as [`LogStarts`].
+    FindLogStarts(BTreeSet<(Uuid, i32)>),
 }
 
 impl GroupCoordinator {
@@ -341,6 +348,7 @@ impl Machine for GroupCoordinator {
             Request::ShareStates(group) => self.share_states(ticket, &group.0),
             Request::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
             Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
+            Request::LogStarts(starts) => self.note_log_starts(ticket, starts),
         };
         self.with_rebalance(effects, Cause::Leave.clause())
     }
@@ -395,6 +403,7 @@ impl Machine for GroupCoordinator {
         let at = env.steady_now.saturating_add(check_interval);
         self.timers.set(Timer::ExpireOffsets, at);
         self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.note_growth(env);
         self.classic_loaded(env);
         self.members_loaded(env);
         Effects::default()
@@ -402,6 +411,7 @@ impl Machine for GroupCoordinator {
 
     fn image_changed(&mut self, env: &mut Env<'_>) {
         self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        self.note_growth(env);
     }
 
     fn next_deadline(&self) -> Option<i64> {
@@ -412,6 +422,7 @@ impl Machine for GroupCoordinator {
         Some(match self.timers.pop(env.steady_now)? {
             Timer::ExpireOffsets => self.expire_offsets(env),
             Timer::DropDeletedTopics => self.drop_deleted_topics(env),
+            Timer::CommitFirstOffsets => self.commit_first_offsets(env),
             Timer::Classic(group_id, timer) => self.classic_due(&group_id, timer, env),
             Timer::Member(group_id, timer) => self.member_due(&group_id, timer, env),
         })

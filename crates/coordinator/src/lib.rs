@@ -19,6 +19,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_types))]
 
 pub mod batches;
+mod deleted_topics;
 pub mod group;
 pub mod share;
 pub mod timers;

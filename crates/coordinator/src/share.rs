@@ -7,6 +7,7 @@
 //! - A write is an update in the log. After so many of them a snapshot has everything again.
 //! - The topic is not compacted. Records before the last snapshot of every partition are deleted. A partition without writes
 //!   gets another snapshot if it alone keeps much of the log.
+//! - The states of a deleted topic stay until it can no longer be undeleted.
 
 pub mod request;
 mod state;
@@ -31,12 +32,17 @@ use self::{
     request::{Request, Response},
     state::ShareState,
 };
-use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
+use crate::{
+    Env, Machine, Origin, Outcome, Producer, Ticket, deleted_topics::DeletedTopics, timers::Timers,
+};
 
 pub type Effects = crate::Effects<ShareCoordinator>;
 
 /// How many states are forgotten, or written anew, in one batch.
 const AT_ONCE: usize = 100;
+
+/// The delay before the tombstones of a deleted topic are retried.
+const AGAIN_MS: i64 = 1000;
 
 /// A partition without writes may keep so many records of the log for each state that there is.
 const KEPT_FOR_EACH: i64 = 4;
@@ -50,6 +56,7 @@ pub struct ShareCoordinator {
     newest: i64,
     /// Up to where the log was last to be deleted.
     pruned: i64,
+    deleted_topics: DeletedTopics,
 }
 
 #[derive(Debug)]
@@ -90,9 +97,15 @@ impl Machine for ShareCoordinator {
         let key = request.key();
         let known = self.states.get(key).map(|kept| &kept.state);
         let decided = match check(key, env.image) {
+            // The state of a deleted group must not return with an undeleted topic.
+            Err(_) if known.is_some() && matches!(request, Request::Delete(_)) => {
+                Ok((vec![tombstone(key)], Response::Done))
+            }
             Err(code) => Err(code),
-            Ok(()) => match &request {
-                Request::Initialize(_, initial) => initialize(key, known, *initial, env.now),
+            Ok(current_epoch) => match &request {
+                Request::Initialize(_, initial) => {
+                    initialize(key, known, *initial, current_epoch, env.now)
+                }
                 Request::Read(_, leader_epoch)
                     if known.is_none() && env.image.undeleted(key.topic_id).is_some() =>
                 {
@@ -216,47 +229,54 @@ impl ShareCoordinator {
     }
 
     fn drop_deleted_topics(&mut self, env: &Env<'_>) -> Effects {
-        let is_gone = |key: &&Key| env.image.topic_by_id(key.topic_id).is_none();
-        let gone = self.states.keys().filter(is_gone).take(AT_ONCE);
-        let append: Vec<ShareRecord> = gone.map(tombstone).collect();
-        if append.len() == AT_ONCE {
-            self.timers.set(Timer::DropDeletedTopics, env.steady_now);
+        let deleted = &mut self.deleted_topics;
+        let gone = self.states.keys().filter(|key| deleted.is_final(key.topic_id, env));
+        let append: Vec<ShareRecord> = gone.take(AT_ONCE).map(tombstone).collect();
+        if append.is_empty() {
+            deleted.forget_final(env.now, env);
+            if let Some(at) = deleted.next_deadline(env) {
+                self.timers.set(Timer::DropDeletedTopics, at);
+            }
+            return Effects::default();
         }
-        Effects::write(append)
+        self.timers.set(Timer::DropDeletedTopics, env.steady_now + AGAIN_MS);
+        Effects::write_then(append, |coordinator, env| {
+            coordinator.timers.set(Timer::DropDeletedTopics, env.steady_now);
+            Vec::new()
+        })
     }
 }
 
 type ShareDecision = Result<(Vec<ShareRecord>, Response), ErrorCode>;
 
-fn check(key: &Key, image: &ClusterImage) -> Result<(), ErrorCode> {
+/// Returns the leader epoch of the key's partition.
+fn check(key: &Key, image: &ClusterImage) -> Result<i32, ErrorCode> {
     if key.topic_id.is_nil() || key.partition < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
     let topic = image.topic_by_id(key.topic_id);
-    if topic.is_some_and(|topic| topic.partitions.contains_key(&key.partition)) {
-        Ok(())
-    } else {
-        Err(ErrorCode::UnknownTopicOrPartition)
-    }
+    let partition = topic.and_then(|topic| topic.partitions.get(&key.partition));
+    partition.map(|it| it.leader_epoch.max(0)).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 fn initialize(
     key: &Key,
     known: Option<&ShareState>,
     initial: request::Initial,
+    leader_epoch: i32,
     now: i64,
 ) -> ShareDecision {
     if known.is_some_and(|known| initial.state_epoch < known.state_epoch()) {
         return Err(ErrorCode::FencedStateEpoch);
     }
-    let value = state::initial(known, initial, now);
+    let value = state::initial(known, initial, leader_epoch, now);
     Ok((vec![snapshot(key, value)], Response::Done))
 }
 
-/// The state of an undeleted topic went with the deletion, but its group may still count it as initialized.
+/// The state of a topic is gone if it was undeleted very late, but its group may still count it as initialized.
 fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> ShareDecision {
     let initial = request::Initial { state_epoch: 0, start_offset: -1 };
-    let value = state::initial(None, initial, now);
+    let value = state::initial(None, initial, 0, now);
     let (append, response) =
         read(key, Some(&ShareState::of_snapshot(value.clone())), leader_epoch)?;
     Ok(([vec![snapshot(key, value)], append].concat(), response))

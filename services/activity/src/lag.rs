@@ -48,7 +48,8 @@ pub struct SharePartitionLag {
 pub fn view(groups: &Runtime<GroupCoordinator>) -> (View, States) {
     let mut view = View::default();
     let mut rooms = [protocol::memory::scaled(ROWS_MAX); 2];
-    let states = groups.each(|coordinator| coordinator.show_apart(&mut view, &mut rooms));
+    let image = groups.host().image();
+    let states = groups.each(|coordinator| coordinator.show_apart(&mut view, &mut rooms, &image));
     (view, states)
 }
 

@@ -1,6 +1,7 @@
 //! A broker's coordinators of groups, transactions and share groups, wired to the tasks that do their IO.
 
 mod groups;
+mod log_starts;
 pub mod markers;
 pub mod outcomes;
 pub mod regex_resolver;
@@ -56,6 +57,9 @@ pub fn groups(
                 drop(groups.host().spawn(persister::initialize(Arc::clone(&shares), job)))
             }
             Task::Report(rebalance) => report(rebalance),
+            Task::FindLogStarts(partitions) => {
+                drop(groups.host().spawn(log_starts::find(job.runtime, index, partitions)))
+            }
         }
     };
     Runtime::new(topic_name::OFFSETS, Arc::clone(host), empty, begin)

@@ -23,6 +23,7 @@ pub mod lag;
 mod model;
 pub mod partition;
 pub mod persister;
+mod rewind;
 pub mod session;
 pub mod stats;
 
@@ -43,7 +44,11 @@ use coordinator::{
     },
     timers::Timers,
 };
-use host::{Host, process::lock, request::Error};
+use host::{
+    Host,
+    process::{lock, log_throttle::LogThrottle},
+    request::Error,
+};
 use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::{
@@ -91,6 +96,7 @@ pub struct Shares {
     earlier_deadline: Notify,
     stats: Mutex<Stats>,
     coordinator: Arc<Runtime<ShareCoordinator>>,
+    log_throttle: LogThrottle,
 }
 
 /// A share partition: one group's state of one partition, in one leader epoch.
@@ -103,6 +109,8 @@ pub struct Share {
     state: Mutex<Phase>,
     /// Held while the log is read for a member.
     turn: AsyncMutex<()>,
+    /// Held by the one waiting writer of dead letters that checks whether the state still exists.
+    stale_check: AsyncMutex<()>,
     /// Wakes fetches when records become available, or the state is loaded.
     changes: Watermark,
     /// Set with the state, so that a group that does not exist has no metrics.
@@ -138,6 +146,7 @@ impl Shares {
             earlier_deadline: Notify::new(),
             stats: Mutex::default(),
             coordinator: crate::shares(host),
+            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -176,6 +185,7 @@ impl Shares {
             leader_epoch,
             state: Mutex::new(Phase::Loading),
             turn: AsyncMutex::default(),
+            stale_check: AsyncMutex::default(),
             changes: Watermark::new(0),
             record_size: AtomicUsize::new(RECORD_SIZE),
         });
@@ -492,8 +502,12 @@ fn store(
 
 /// Reads the state of a share from the share coordinator.
 async fn load(shares: Arc<Shares>, share: Arc<Share>) {
-    let request = Request::Read(share.key.clone(), share.leader_epoch);
-    let ready = match persister::call_with_retries(&shares, request).await {
+    let read = async {
+        rewind::rewind_if_truncated(&shares, &share).await?;
+        let request = Request::Read(share.key.clone(), share.leader_epoch);
+        persister::call_with_retries(&shares, request).await
+    };
+    let ready = match read.await {
         Ok(Response::State(state)) => begin(&shares, &share, state).await,
         Ok(_) => Err(ErrorCode::UnknownServerError),
         Err(code) => Err(member_code(code)),

@@ -1,36 +1,51 @@
 //! Committed offsets: how far each group has read each partition.
 //!
 //! - [`table`] holds the offsets; [`commit`], [`fetch`], [`delete`] and [`expiry`] are the operations on them. [`mirrored`] commits
-//!   the offsets that a mirror has read from another cluster.
+//!   the offsets that a mirror has read from another cluster, and [`growth`] the first offsets of added partitions.
 //! - An offset committed in a transaction is *pending* until the transaction's marker arrives. It is kept by producer,
 //!   beside the committed offset, and fetches that require stable offsets are refused meanwhile.
 //! - Of two commits for a partition the later one in the log wins, even if the earlier one's transaction ends last:
 //!   compaction may have removed the order in which they took effect.
-//! - Each offset has its topic's id. It is deleted with the topic, and is never used for a new topic of the same name. Tombstones
-//!   remove expired and deleted offsets, in batches of bounded size.
+//! - Each offset has its topic's id. It is hidden while the topic is deleted, and is never used for a new topic of the same name.
+//!   Tombstones remove expired offsets, and those of topics that can no longer be undeleted ([`dropping`]), in batches of bounded size.
 
 mod commit;
 mod delete;
+mod dropping;
 mod expiry;
 mod fetch;
+mod growth;
 mod mirrored;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
 use cluster::ClusterImage;
 use protocol::records::group::{LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue};
 
+pub use self::expiry::LogStarts;
 pub use self::mirrored::{LocalOffset, MirroredOffset, MirroredOffsetKind};
 pub(crate) use self::table::Topics;
 use self::table::{CommittedOffset, Names, Table};
 use super::{Group, GroupCoordinator, classic::ClassicGroup};
-use crate::{Origin, Producer};
+use crate::{Origin, Producer, deleted_topics::DeletedTopics};
+
+/// The size at which a batch that no client has sent takes no further record. By default a log takes batches of a million bytes.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// The size of a commit in a batch without its strings, rounded up.
+const RECORD_BYTES: usize = 80;
+
+/// When the next batch of tombstones follows. Not at once: a log that cannot be written to must not keep us busy.
+const REST_MS: i64 = 100;
+
+/// The delay before a failed write is retried.
+const AGAIN_MS: i64 = 1000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
@@ -44,14 +59,41 @@ pub(crate) struct Offsets {
     compared: Option<Arc<ClusterImage>>,
     /// Groups that are still to be looked at for expired offsets, when it was too much for one turn.
     expiring: Vec<Arc<str>>,
-    /// The same for offsets of deleted topics, by the topics of metadata of this offset.
-    dropping: Option<(i64, Vec<Arc<str>>)>,
+    /// The groups whose expired offsets exceed the memory budget in this round of expiry.
+    evicted: HashSet<Arc<str>>,
+    /// The result of the last lookup, for the partitions with expired offsets.
+    log_starts: LogStarts,
+    /// The unfinished search for offsets of deleted topics.
+    dropping: Option<dropping::Round>,
+    deleted_topics: DeletedTopics,
+    /// The last image that was searched for added partitions.
+    seen: Option<Arc<ClusterImage>>,
+    /// The first offsets of added partitions that are not in the log yet.
+    unwritten: Table,
 }
 
 impl Offsets {
     /// A group's committed offsets.
+    #[cfg(test)]
     pub(super) fn of(&self, group_id: &str) -> Option<&Topics> {
         self.committed.group(group_id)
+    }
+
+    /// A group's committed offsets by topic, without those of deleted topics.
+    pub(super) fn visible<'a>(
+        &'a self,
+        group_id: &str,
+        image: &'a ClusterImage,
+    ) -> impl Iterator<Item = (&'a Arc<str>, impl Iterator<Item = &'a CommittedOffset> + use<'a>)>
+    + use<'a> {
+        let topics = self.committed.group(group_id).into_iter().flatten();
+        topics.filter_map(move |(topic, partitions)| {
+            let found = image.topic(topic).map(|found| found.id);
+            let is_visible =
+                move |it: &&CommittedOffset| it.topic_id.is_nil() || found == Some(it.topic_id);
+            let mut visible = partitions.iter().filter(is_visible).peekable();
+            visible.peek().is_some().then_some((topic, visible))
+        })
     }
 
     /// How many offsets all groups have committed.

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 use security::acl::access::Access;
 
 use super::{
-    GroupCoordinator,
+    GroupCoordinator, LogStarts,
     assignor::Partitions,
     consumer::{Resolution, check_regex},
     share::{InitializedPartitions, KnownStates, ShareGroupDeletion, StatesChanged, StatesOf},
@@ -168,6 +168,7 @@ requests! {
     ShareDeleting(ShareGroupDeletion) -> Partitions,
     ShareStates(StatesOf) -> KnownStates,
     ShareStatesChanged(StatesChanged) -> (),
+    LogStarts(LogStarts) -> (),
 }
 
 /// Ids of groups of one partition.

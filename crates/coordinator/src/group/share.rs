@@ -37,7 +37,7 @@ use super::{
         topics_of,
     },
 };
-use crate::Env;
+use crate::{Env, deleted_topics::DeletedTopics};
 
 /// The only state that a member has after it joins.
 const STABLE: i8 = 0;
@@ -57,6 +57,8 @@ pub struct ShareGroup {
     /// The metadata offset at which a heartbeat found no work for any member, if nothing has changed since. Not in the
     /// log.
     settled_in: Option<i64>,
+    /// The deleted topics that `states` still has. Not in the log.
+    deleted_topics: DeletedTopics,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -97,6 +99,7 @@ impl Default for ShareGroup {
             targets: BTreeMap::new(),
             states: States::default(),
             settled_in: None,
+            deleted_topics: DeletedTopics::default(),
         }
     }
 }

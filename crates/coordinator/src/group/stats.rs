@@ -117,9 +117,9 @@ impl GroupCoordinator {
     /// `None` if this partition does not have the group.
     pub fn detail(&self, group_id: &str, image: &ClusterImage) -> Option<Detail> {
         let group = self.groups.get(group_id)?;
-        let topics = self.offsets.of(group_id).into_iter().flatten();
+        let topics = self.offsets.visible(group_id, image);
         let commits = topics.flat_map(|(topic, partitions)| {
-            partitions.iter().map(|it| Commit {
+            partitions.map(move |it| Commit {
                 topic: Arc::clone(topic),
                 partition: it.partition,
                 offset: it.offset,
@@ -149,26 +149,36 @@ impl GroupCoordinator {
 
     /// Adds this partition's groups. A room is the number of groups, topics and partitions that still fit. The groups with members have
     /// one of their own, so that abandoned groups never displace one that is in use.
-    pub fn show_apart(&self, to: &mut View, [with_members, empty]: &mut [usize; 2]) {
+    pub fn show_apart(
+        &self,
+        to: &mut View,
+        [with_members, empty]: &mut [usize; 2],
+        image: &ClusterImage,
+    ) {
         to.offset_count += self.offsets.count();
-        self.show_where(to, with_members, |group| 0 < group.member_count());
-        self.show_where(to, empty, |group| group.member_count() == 0);
+        self.show_where(to, with_members, image, |group| 0 < group.member_count());
+        self.show_where(to, empty, image, |group| group.member_count() == 0);
     }
 
-    fn show_where(&self, to: &mut View, room: &mut usize, is_shown: fn(&Group) -> bool) {
+    fn show_where(
+        &self,
+        to: &mut View,
+        room: &mut usize,
+        image: &ClusterImage,
+        is_shown: fn(&Group) -> bool,
+    ) {
         for (id, group) in self.groups.iter().filter(|(_, group)| is_shown(group)) {
             let (kind, state) = (group.kind().name(), group.state());
             *to.counts.entry((kind, state)).or_default() += 1;
-            let topics = self.offsets.of(id);
-            let topics = topics.into_iter().flatten();
-            let size = 1 + topics.clone().map(|(_, known)| 1 + known.len()).sum::<usize>();
+            let topics = || self.offsets.visible(id, image);
+            let size = 1 + topics().map(|(_, known)| 1 + known.count()).sum::<usize>();
             let Some(left) = room.checked_sub(size) else {
                 to.left_out += 1;
                 continue;
             };
             *room = left;
-            let topics = topics.map(|(topic, partitions)| {
-                let offsets = partitions.iter().map(|it| (it.partition, it.offset));
+            let topics = topics().map(|(topic, partitions)| {
+                let offsets = partitions.map(|it| (it.partition, it.offset));
                 TopicView { name: Arc::clone(topic), offsets: offsets.collect() }
             });
             to.groups.push(GroupView {

@@ -29,16 +29,17 @@ struct Outcome {
     delivery_state: i8,
 }
 
-/// The first snapshot of a group that begins, or begins anew.
+/// The first snapshot of a group that begins, or begins anew. The start offset refers to the log as it is in `leader_epoch`.
 pub(super) fn initial(
     before: Option<&ShareState>,
     initial: Initial,
+    leader_epoch: i32,
     now: i64,
 ) -> ShareSnapshotValue {
     ShareSnapshotValue {
         snapshot_epoch: before.map_or(0, |before| before.snapshot.snapshot_epoch + 1),
         state_epoch: initial.state_epoch,
-        leader_epoch: 0,
+        leader_epoch,
         start_offset: initial.start_offset,
         delivery_complete_count: match initial.start_offset {
             -1 => -1,

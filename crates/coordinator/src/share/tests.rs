@@ -248,7 +248,7 @@ fn the_log_is_pruned_at_the_configured_interval() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_states_with_it() {
+fn the_states_of_a_deleted_topic_go_when_it_can_no_longer_be_undeleted() {
     let mut world = World::new();
     world.call(initialize(5, 0)).expect("a state");
     assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
@@ -258,5 +258,17 @@ fn a_deleted_topic_takes_its_states_with_it() {
     world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
     assert_eq!(world.read(0), Err(ErrorCode::UnknownTopicOrPartition));
     world.pass(0);
+    world.pass(659_999);
+    assert_eq!(world.machine.states.len(), 1);
+    world.pass(1);
+    assert!(world.machine.states.is_empty());
+}
+
+#[test]
+fn a_state_of_a_deleted_topic_is_deleted_with_its_group() {
+    let mut world = World::new();
+    world.call(initialize(5, 0)).expect("a state");
+    world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: TOPIC }));
+    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
     assert!(world.machine.states.is_empty());
 }

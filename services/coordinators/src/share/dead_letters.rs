@@ -4,8 +4,8 @@
 //! rejected -> stored as archiving -> written to the topic -> stored as archived
 //! ```
 //!
-//! - Writing is repeated until it succeeds. Records are lost only if the configuration does not allow the topic, or if the topic
-//!   refuses them. The log says so, and a metric counts them.
+//! - Writing is repeated until it succeeds, also while the configuration does not allow the topic or the topic refuses the records.
+//!   Records are lost only if the group no longer has a dead letter topic. The log says so, and a metric counts them.
 //! - The topic's leader writes the records as it writes those of a producer with `acks=all`.
 //! - If this broker stops or crashes in between, the next leader writes the records. Some may then be in the topic twice.
 
@@ -24,7 +24,10 @@ use tiering::RemoteRead;
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};
-use super::{Share, Shares, batches::Content, partition::archive::Undeliverable, store};
+use super::{
+    Share, Shares, batches::Content, partition::archive::Undeliverable, session::TopicIdPartition,
+    store,
+};
 
 /// The first and the longest backoff. It doubles with each attempt.
 const BACKOFF: Duration = Duration::from_millis(25);
@@ -36,7 +39,10 @@ const DECOMPRESSED_MAX: usize = 16 << 20;
 /// Why records could not be written.
 enum Problem {
     Retriable(ErrorCode),
-    Permanent(String),
+    /// The records wait until an operator has corrected the configuration.
+    Misconfigured(String),
+    /// The group no longer has a dead letter topic.
+    NoTopic,
 }
 
 impl From<ErrorCode> for Problem {
@@ -44,7 +50,7 @@ impl From<ErrorCode> for Problem {
         if code.is_retriable() {
             Self::Retriable(code)
         } else {
-            Self::Permanent(format!("it refuses them: {code:?}"))
+            Self::Misconfigured(format!("the topic refuses them: {code:?}"))
         }
     }
 }
@@ -66,6 +72,8 @@ pub(super) fn spawn_write(shares: &Arc<Shares>, share: &Arc<Share>, records: Vec
 }
 
 async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverable) {
+    let partition = share.partition.name();
+    let group_id = &*share.key.group_id;
     let mut next = undeliverable.range.first;
     let last = undeliverable.range.last;
     let mut backoff = BACKOFF;
@@ -77,23 +85,36 @@ async fn write(shares: &Arc<Shares>, share: &Share, undeliverable: &Undeliverabl
                 backoff = BACKOFF;
             }
             Err(Problem::Retriable(code)) => {
-                debug!(
-                    partition = %share.partition.name(), ?code, "dead letters have to wait"
-                );
-                tokio::time::sleep(backoff).await;
-                backoff = (2 * backoff).min(BACKOFF_MAX);
+                debug!(%partition, ?code, "dead letters have to wait");
+                backoff = wait(shares, share, backoff).await;
             }
-            Err(Problem::Permanent(why)) => {
+            Err(Problem::Misconfigured(why)) => {
+                if shares.log_throttle.should_log(&format!("{group_id} {why}")) {
+                    warn!(%partition, group_id, "dead letters wait for their topic: {why}");
+                }
+                backoff = wait(shares, share, backoff).await;
+            }
+            Err(Problem::NoTopic) => {
                 share.count(|it| it.lost(last - next + 1));
-                let partition = share.partition.name();
-                let group_id = &*share.key.group_id;
                 warn!(
-                    %partition, group_id, next, last, "records are not in the dead letter queue: {why}"
+                    %partition, group_id, next, last, "records are not in the dead letter queue: the group has none any more"
                 );
                 return;
             }
         }
     }
+}
+
+/// Sleeps, and returns the next backoff. After a long wait it fails the share if the group was deleted or its offsets were reset.
+async fn wait(shares: &Arc<Shares>, share: &Share, backoff: Duration) -> Duration {
+    // Thousands of writers may wait for one partition.
+    let check = if backoff == BACKOFF_MAX { share.stale_check.try_lock().ok() } else { None };
+    tokio::time::sleep(backoff).await;
+    if check.is_some() {
+        let place = TopicIdPartition { topic_id: share.key.topic_id, index: share.key.partition };
+        shares.drop_stale(&share.key.group_id, &[place]).await;
+    }
+    (2 * backoff).min(BACKOFF_MAX)
 }
 
 /// Writes as many records as one batch takes. Returns the offset after them.
@@ -133,19 +154,19 @@ async fn target<'a>(
     share: &Share,
     config: &ShareGroupConfig,
 ) -> Result<(Leader<'a>, usize), Problem> {
-    let permanent = |why: &str| Err(Problem::Permanent(why.to_owned()));
+    let misconfigured = |why: &str| Err(Problem::Misconfigured(why.to_owned()));
     let Some(name) = &config.dead_letter_topic else {
-        return permanent("the group has none any more");
+        return Err(Problem::NoTopic);
     };
     let broker_config = shares.host.config();
     let rules = &broker_config.share;
     if !name.starts_with(&rules.dead_letter_prefix) {
-        return permanent("its name must begin with errors.deadletterqueue.topic.name.prefix");
+        return misconfigured("its name must begin with errors.deadletterqueue.topic.name.prefix");
     }
     let image = shares.host.image();
     let Some(topic) = image.topic(name) else {
         if !rules.dead_letter_auto_create {
-            return permanent(
+            return misconfigured(
                 "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false",
             );
         }
@@ -156,13 +177,13 @@ async fn target<'a>(
         None => broker_config.topic_settings(&std::collections::BTreeMap::new()),
     };
     if !topic_config.takes_dead_letters {
-        return permanent("errors.deadletterqueue.group.enable of the topic is false");
+        return misconfigured("errors.deadletterqueue.group.enable of the topic is false");
     }
     // The broker's own appends do not pass the checks of Produce.
     if topic_config.schema_validation.is_on()
         || !broker_config.topic_allows(name, TopicChange::WriteDeadLetters)
     {
-        return permanent("the topic has schema validation, or holds the broker's own state");
+        return misconfigured("the topic has schema validation, or holds the broker's own state");
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = share.partition.name().index % count.max(1);
@@ -186,7 +207,7 @@ async fn create(shares: &Shares, name: &str) -> Problem {
     };
     match shares.host.create_topic(topic).await {
         Ok(()) => Problem::Retriable(ErrorCode::UnknownTopicOrPartition),
-        Err(refusal) => Problem::Permanent(format!("the topic cannot be created: {refusal}")),
+        Err(refusal) => Problem::Misconfigured(format!("the topic cannot be created: {refusal}")),
     }
 }
 

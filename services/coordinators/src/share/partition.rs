@@ -213,8 +213,7 @@ impl SharePartition {
     }
 
     /// The first offset whose record is not acknowledged or archived.
-    #[cfg(test)]
-    fn start(&self) -> i64 {
+    pub(crate) fn start(&self) -> i64 {
         self.start
     }
 

@@ -53,7 +53,7 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
         (counted(topic.partition_count, "partition")) ", " (counted(topic.record_count.unwrap_or(0), "record")) " and its settings."
     };
     let warning = html! {
-        "Groups lost their offsets at the deletion. Their consumers start where " code { "auto.offset.reset" } " says."
+        "Groups get their offsets back, unless they have committed to another topic of this name since. Their consumers go on at once."
     };
     let id = topic.topic_id;
     let command = Command::new(&cx, "topics")

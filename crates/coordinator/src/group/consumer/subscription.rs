@@ -178,6 +178,12 @@ impl ConsumerGroup {
         self.subscriptions.topics.contains_key(topic) || self.patterns().any(matches)
     }
 
+    /// Like [`Self::is_subscribed_to`], but an unresolved expression matches nothing.
+    pub(in crate::group) fn is_known_to_read(&self, topic: &str) -> bool {
+        let matches = |pattern| self.regexes.get(pattern).is_some_and(|it| it.has(topic));
+        self.subscriptions.topics.contains_key(topic) || self.patterns().any(matches)
+    }
+
     /// How many members are subscribed to this expression.
     pub(super) fn regex_subscribers(&self, regex: &str) -> usize {
         let count = self.subscriptions.patterns.get(regex);

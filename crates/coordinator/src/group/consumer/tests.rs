@@ -178,7 +178,7 @@ impl World {
         self.check_disjoint();
         self.tasks.extend(effects.tasks.into_iter().filter_map(|task| match task {
             Task::Resolve(task) => Some(task),
-            Task::Report(_) => None,
+            Task::Report(_) | Task::FindLogStarts(_) => None,
             Task::Initialize(_) => panic!("{task:?}"),
         }));
         if !self.holds_tasks {

@@ -1,55 +1,58 @@
-//! The expiry of offsets, and their deletion with their topic.
+//! The expiry of offsets.
 //!
 //! - An offset expires `offsets.retention.minutes` after its group became empty, or after its commit if the group has
 //!   no membership. Offsets stay if live members subscribe to their topic, or if a transaction is about to change them.
+//! - Unless the user has set that key, an expired offset stays until the log's start has passed it. Each round looks up the start
+//!   offsets for the next round, and an offset stays while its partition's start is unknown. Beyond a memory budget, the groups that
+//!   expired first lose such offsets.
 //! - The offsets of a mirror's topic stay while it is copied, however long the source is away. Their retention counts from its stop.
 //! - A group that is left without members and offsets is deleted too.
 //! - Each round deletes at most one batch; the rest follows shortly.
 
-use std::{collections::BTreeSet, mem, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, HashMap, HashSet},
+    mem,
+    sync::Arc,
+};
 
 use cluster::{ClusterImage, mirrors::MirrorState};
-use protocol::records::group::GroupRecord;
+use protocol::topic_name;
+use uuid::Uuid;
 
 use super::{
-    super::{Effects, Group, GroupCoordinator, RetentionBase, Timer},
+    super::{Effects, Group, GroupCoordinator, RetentionBase, Task, Timer, request::Response},
+    BATCH_BYTES, REST_MS,
     delete::Tombstones,
     table::CommittedOffset,
 };
-use crate::Env;
+use crate::{Env, Ticket};
 
-/// The most that the tombstones of one batch take; a log takes batches of a million bytes unless told otherwise.
-const BATCH_BYTES: usize = 256 << 10;
+/// The memory for expired offsets in all partitions of `__consumer_offsets` together, in units of about one offset.
+const BUDGET_UNITS: usize = 1_000_000;
+const GROUP_UNITS: usize = 10;
+const UNIT_BYTES: usize = 64;
 
-/// When the rest follows. Not at once: a log that cannot be written to must not keep us busy.
-const REST_MS: i64 = 100;
-
-/// The delay before a failed write is retried.
-const AGAIN_MS: i64 = 1000;
+/// The start offsets of logs, by topic id and partition.
+#[derive(Debug, Default)]
+pub struct LogStarts(pub HashMap<(Uuid, i32), i64>);
 
 impl GroupCoordinator {
     /// Once in every `offsets.retention.check.interval.ms`.
     pub(in crate::group) fn expire_offsets(&mut self, env: &mut Env<'_>) -> Effects {
         let mut gone = Tombstones::at_most(BATCH_BYTES, env);
-        let retention_ms = env.config.groups.offsets_retention_ms;
+        let mut tasks = Vec::new();
         let mut rest = mem::take(&mut self.offsets.expiring);
         if rest.is_empty() {
             rest.extend(self.groups.keys().map(Arc::clone));
+            tasks.extend(self.begin_expiry_round(env));
         }
         while let Some(group_id) = rest.last().filter(|_| !gone.is_full()) {
             let Some(group) = self.groups.get(group_id) else {
                 rest.pop();
                 continue;
             };
-            let expired = Expiry {
-                coordinator: self,
-                image: env.image,
-                group_id,
-                group,
-                now: env.now,
-                retention_ms,
-            };
-            let is_left_without = expired.collect(&mut gone);
+            let is_left_without = Expiry::new(self, group_id, group, env).collect(&mut gone);
             if gone.is_full() {
                 break;
             }
@@ -68,74 +71,61 @@ impl GroupCoordinator {
         self.offsets.expiring = rest;
         let at = env.steady_now.saturating_add(next);
         self.timers.set(Timer::ExpireOffsets, at);
-        Effects::write(gone.records)
+        Effects { tasks, ..Effects::write(gone.records) }
     }
 
-    /// Offsets of topics that are no more, or that are others now though they have the same name.
-    pub(in crate::group) fn drop_deleted_topics(&mut self, env: &mut Env<'_>) -> Effects {
-        let mut gone = Tombstones::at_most(BATCH_BYTES, env);
-        let compared = self.offsets.compared.as_deref();
-        if compared.is_some_and(|before| !self.lost_a_topic(before, env.image)) {
-            self.offsets.compared = Some(Arc::clone(env.image));
-            self.offsets.dropping = None;
-            return Effects::default();
+    pub(in crate::group) fn note_log_starts(
+        &mut self,
+        ticket: Ticket,
+        starts: LogStarts,
+    ) -> Effects {
+        self.offsets.log_starts = starts;
+        Effects::respond(ticket, Ok(Response::LogStarts(())))
+    }
+
+    /// Chooses the groups whose expired offsets exceed the budget. Returns the lookup of the start offsets for the next round.
+    fn begin_expiry_round(&mut self, env: &Env<'_>) -> Option<Task> {
+        if !keeps_readable_offsets(env) {
+            return None;
         }
-        let begun = self.offsets.dropping.take();
-        let begun = begun.filter(|(offset, _)| *offset == env.image.offset);
-        let mut rest =
-            begun.map_or_else(|| self.groups.keys().map(Arc::clone).collect(), |(_, rest)| rest);
-        while let Some(group_id) = rest.last() {
-            // A partition may have both a committed and a pending offset.
-            let mut keys = BTreeSet::new();
-            for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
-                let found = env.image.topic(topic).map(|topic| topic.id);
-                let is_gone = |it: &&CommittedOffset| found.is_none_or(|id| it.is_of_another(id));
-                let partitions = partitions.iter().filter(is_gone);
-                keys.extend(partitions.map(|known| (topic, known.partition)));
-            }
-            for (topic, partition) in keys {
-                if !gone.is_full() {
-                    gone.push(group_id, topic, partition);
+        let mut partitions = BTreeSet::new();
+        let mut kept = Vec::new();
+        for (group_id, group) in &self.groups {
+            let expiry = Expiry::new(self, group_id, group, env);
+            let mut newest = None;
+            let mut units = GROUP_UNITS + group_id.len() / UNIT_BYTES;
+            for (topic, committed, since) in expiry.expired() {
+                partitions.extend(expiry.partition(topic, committed));
+                if expiry.may_be_readable(topic, committed) {
+                    newest = newest.max(Some(since));
+                    units += 1 + committed.metadata().len() / UNIT_BYTES;
                 }
             }
-            if gone.is_full() {
-                break;
+            kept.extend(newest.map(|newest| (Reverse(newest), group_id, units)));
+        }
+        kept.sort_unstable();
+        let shard_count = env.image.topic(topic_name::OFFSETS).map_or(1, |it| it.partitions.len());
+        let mut room = protocol::memory::scaled(BUDGET_UNITS) / shard_count.max(1);
+        let mut evicted = HashSet::new();
+        for (_, group_id, units) in kept {
+            if units <= room {
+                room -= units;
+            } else {
+                evicted.insert(Arc::clone(group_id));
             }
-            rest.pop();
         }
-        if rest.is_empty() {
-            self.offsets.compared = Some(Arc::clone(env.image));
-        } else {
-            self.offsets.dropping = Some((env.image.offset, rest));
-            let at = env.steady_now + REST_MS;
-            self.timers.set(Timer::DropDeletedTopics, at);
+        self.offsets.evicted = evicted;
+        if partitions.is_empty() {
+            self.offsets.log_starts = LogStarts::default();
+            return None;
         }
-        self.stats.offset_deletions.add(gone.offset_count);
-        Effects::write(gone.records)
+        Some(Task::FindLogStarts(partitions))
     }
+}
 
-    /// Retries the tombstones of deleted topics, because nothing else would write them.
-    pub(in crate::group) fn offsets_append_failed(
-        &mut self,
-        records: &[GroupRecord],
-        env: &mut Env<'_>,
-    ) {
-        let is_tombstone =
-            |record: &GroupRecord| matches!(record, GroupRecord::OffsetCommit { value: None, .. });
-        if records.iter().any(is_tombstone) {
-            self.offsets.compared = None;
-            // Some of the groups that have been looked at have to be looked at again.
-            self.offsets.dropping = None;
-            self.offsets.expiring.clear();
-            let at = env.steady_now + AGAIN_MS;
-            self.timers.set(Timer::DropDeletedTopics, at);
-        }
-    }
-
-    /// Has a topic with committed offsets been deleted between these images?
-    fn lost_a_topic(&self, before: &ClusterImage, now: &ClusterImage) -> bool {
-        now.topics_gone_since(before).any(|topic| self.offsets.topics.contains(&topic.name))
-    }
+/// A retention that the user has set applies to every offset.
+fn keeps_readable_offsets(env: &Env<'_>) -> bool {
+    !env.config.is_set("offsets.retention.minutes")
 }
 
 /// The search for expired offsets in one group.
@@ -146,41 +136,77 @@ struct Expiry<'a> {
     group: &'a Group,
     now: i64,
     retention_ms: i64,
+    keeps_readable: bool,
 }
 
-impl Expiry<'_> {
+impl<'a> Expiry<'a> {
+    fn new(
+        coordinator: &'a GroupCoordinator,
+        group_id: &'a str,
+        group: &'a Group,
+        env: &'a Env<'_>,
+    ) -> Self {
+        Self {
+            coordinator,
+            image: env.image,
+            group_id,
+            group,
+            now: env.now,
+            retention_ms: env.config.groups.offsets_retention_ms,
+            keeps_readable: keeps_readable_offsets(env),
+        }
+    }
+
     /// Adds the tombstones of expired offsets. Returns whether the group then has no offsets.
     fn collect(&self, gone: &mut Tombstones) -> bool {
         let offsets = &self.coordinator.offsets;
-        let has_open_transactions = offsets.open.contains_key(self.group_id);
-        let Some(topics) = offsets.committed.group(self.group_id) else {
-            return !has_open_transactions;
-        };
-        let Some(base) = self.group.retention_base() else {
-            return false;
-        };
-        let mut left = 0;
-        for (topic, partitions) in topics {
+        let topics = offsets.committed.group(self.group_id).into_iter().flatten();
+        let mut left: usize = topics.map(|(_, partitions)| partitions.len()).sum();
+        let keeps_readable = self.keeps_readable && !offsets.evicted.contains(self.group_id);
+        for (topic, committed, _) in self.expired() {
             if gone.is_full() {
                 return false;
             }
-            if self.group.is_subscribed_to(topic) || self.is_kept_for_mirror(topic) {
-                left += partitions.len();
-                continue;
-            }
-            for committed in partitions {
-                let index = committed.partition;
-                if !gone.is_full()
-                    && self.has_expired(committed, base)
-                    && !offsets.is_pending(self.group_id, topic, index)
-                {
-                    gone.push(self.group_id, topic, index);
-                } else {
-                    left += 1;
-                }
+            if !(keeps_readable && self.may_be_readable(topic, committed)) {
+                gone.push(self.group_id, topic, committed.partition);
+                left -= 1;
             }
         }
-        left == 0 && !has_open_transactions
+        left == 0 && !offsets.open.contains_key(self.group_id)
+    }
+
+    /// The offsets whose retention is over, each with its topic and the time at which the retention began.
+    fn expired(&self) -> impl Iterator<Item = (&str, &CommittedOffset, i64)> {
+        let offsets = &self.coordinator.offsets;
+        let base = self.group.retention_base();
+        let topics = offsets.committed.group(self.group_id).into_iter().flatten();
+        let unused = topics.filter(move |(topic, _)| {
+            base.is_some() && !self.group.is_subscribed_to(topic) && !self.is_kept_for_mirror(topic)
+        });
+        unused.flat_map(move |(topic, partitions)| {
+            partitions.iter().filter_map(move |committed| {
+                let since = retention_start(committed, base?);
+                let expires_at =
+                    committed.expire_timestamp().unwrap_or(since.saturating_add(self.retention_ms));
+                let has_expired = expires_at <= self.now
+                    && !offsets.is_pending(self.group_id, topic, committed.partition);
+                has_expired.then_some((&**topic, committed, since))
+            })
+        })
+    }
+
+    /// Whether the log may still have the offset's position. A retention that the client has sent with the commit always applies.
+    fn may_be_readable(&self, topic: &str, committed: &CommittedOffset) -> bool {
+        let starts = &self.coordinator.offsets.log_starts.0;
+        let start = self.partition(topic, committed).and_then(|it| starts.get(&it));
+        committed.expire_timestamp().is_none()
+            && start.is_none_or(|start| *start <= committed.offset)
+    }
+
+    /// `None` if the offset's topic is deleted.
+    fn partition(&self, topic: &str, committed: &CommittedOffset) -> Option<(Uuid, i32)> {
+        let topic = self.image.topic(topic).filter(|it| !committed.is_of_another(it.id))?;
+        Some((topic.id, committed.partition))
     }
 
     fn is_kept_for_mirror(&self, topic: &str) -> bool {
@@ -192,16 +218,12 @@ impl Expiry<'_> {
             }
         })
     }
+}
 
-    fn has_expired(&self, committed: &CommittedOffset, base: RetentionBase) -> bool {
-        if let Some(at) = committed.expire_timestamp() {
-            return at <= self.now;
-        }
-        let since = match base {
-            RetentionBase::Commit => committed.commit_timestamp,
-            RetentionBase::Empty(at) => at,
-            RetentionBase::CommitOrEmpty(at) => committed.commit_timestamp.max(at),
-        };
-        self.retention_ms <= self.now.saturating_sub(since)
+fn retention_start(committed: &CommittedOffset, base: RetentionBase) -> i64 {
+    match base {
+        RetentionBase::Commit => committed.commit_timestamp,
+        RetentionBase::Empty(at) => at,
+        RetentionBase::CommitOrEmpty(at) => committed.commit_timestamp.max(at),
     }
 }

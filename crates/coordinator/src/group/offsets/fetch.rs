@@ -2,7 +2,9 @@
 //!
 //! - An unknown group and a partition without a committed offset are not errors: the offset is -1.
 //! - A request for stable offsets gets no offset that a transaction is about to change.
+//! - The offsets of a deleted topic are hidden until it is undeleted.
 
+use cluster::ClusterImage;
 use kafka_protocol::{
     messages::{
         TopicName,
@@ -34,6 +36,8 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let FetchOffsets { group: requested, require_stable } = fetch;
+        // A request may see a new image before the coordinator is told of it.
+        self.note_growth(env);
         let known = match self.groups.get::<str>(&requested.group_id) {
             None => None,
             Some(group) => {
@@ -44,12 +48,17 @@ impl GroupCoordinator {
                 }
             }
         };
-        let view = View { coordinator: self, group_id: &requested.group_id, require_stable };
+        let view = View {
+            coordinator: self,
+            image: env.image,
+            group_id: &requested.group_id,
+            require_stable,
+        };
         let topics = match (&requested.topics, known) {
             (Some(topics), known) => {
                 topics.iter().map(|topic| view.requested(topic, known)).collect()
             }
-            (None, Some(known)) => view.all(known, env),
+            (None, Some(_)) => view.all(),
             (None, None) => Vec::new(),
         };
         let response = OffsetFetchResponseGroup::default()
@@ -62,6 +71,7 @@ impl GroupCoordinator {
 /// A group's offsets as one request sees them.
 struct View<'a> {
     coordinator: &'a GroupCoordinator,
+    image: &'a ClusterImage,
     group_id: &'a str,
     require_stable: bool,
 }
@@ -76,7 +86,11 @@ impl View<'_> {
         let committed = known.and_then(|topics| topics.get::<str>(&topic.name));
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = committed.and_then(|partitions| table::find(partitions, index));
-            let found = found.filter(|found| !found.is_of_another(topic.topic_id));
+            let unwritten = &self.coordinator.offsets.unwritten;
+            let first = unwritten.get(self.group_id, &topic.name, index);
+            let found = found.into_iter().chain(first).find(|it| {
+                !it.is_of_another(topic.topic_id) && !it.is_of_deleted_topic(self.image)
+            });
             self.partition(&topic.name, index, found)
         });
         OffsetFetchResponseTopics::default()
@@ -86,24 +100,16 @@ impl View<'_> {
     }
 
     /// All offsets of the group, except those left over from deleted topics.
-    fn all(&self, known: &Topics, env: &Env<'_>) -> Vec<OffsetFetchResponseTopics> {
-        let mut topics = Vec::with_capacity(known.len());
-        for (name, partitions) in known {
-            let topic_id = env.image.topic(name).map_or(Uuid::nil(), |topic| topic.id);
-            let own = partitions.iter().filter(|committed| !committed.is_of_another(topic_id));
-            let partitions =
-                own.map(|committed| self.partition(name, committed.partition, Some(committed)));
-            let partitions: Vec<_> = partitions.collect();
-            if !partitions.is_empty() {
-                topics.push(
-                    OffsetFetchResponseTopics::default()
-                        .with_name(TopicName(StrBytes::from_string(name.to_string())))
-                        .with_topic_id(topic_id)
-                        .with_partitions(partitions),
-                );
-            }
-        }
-        topics
+    fn all(&self) -> Vec<OffsetFetchResponseTopics> {
+        let visible = self.coordinator.offsets.visible(self.group_id, self.image);
+        let topics = visible.map(|(name, partitions)| {
+            let partitions = partitions.map(|it| self.partition(name, it.partition, Some(it)));
+            OffsetFetchResponseTopics::default()
+                .with_name(TopicName(StrBytes::from_string(name.to_string())))
+                .with_topic_id(self.image.topic(name).map_or(Uuid::nil(), |topic| topic.id))
+                .with_partitions(partitions.collect())
+        });
+        topics.collect()
     }
 
     fn partition(

@@ -11,14 +11,11 @@ use protocol::records::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::super::{Effects, Group, GroupCoordinator, request::Response};
+use super::{
+    super::{Effects, Group, GroupCoordinator, request::Response},
+    BATCH_BYTES, RECORD_BYTES,
+};
 use crate::{Env, Ticket};
-
-/// The size of a record in a batch without its strings, rounded up.
-const RECORD_BYTES: usize = 80;
-
-/// The size at which a batch takes no further record.
-const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Copy)]
 pub struct MirroredOffset<'a> {

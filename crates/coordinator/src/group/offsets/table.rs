@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use cluster::ClusterImage;
 use protocol::records::group::OffsetCommitValue;
 use uuid::Uuid;
 
@@ -70,6 +71,11 @@ impl CommittedOffset {
     pub(super) fn is_of_another(&self, topic_id: Uuid) -> bool {
         !self.topic_id.is_nil() && !topic_id.is_nil() && self.topic_id != topic_id
     }
+
+    /// Whether it was committed for a topic id that the image does not have.
+    pub(super) fn is_of_deleted_topic(&self, image: &ClusterImage) -> bool {
+        !self.topic_id.is_nil() && image.topic_by_id(self.topic_id).is_none()
+    }
 }
 
 /// A group's offsets. Invariant: a topic's are in the order of partitions, and there is one at least.
@@ -92,7 +98,6 @@ impl Table {
         self.groups.get(group_id)
     }
 
-    #[cfg(test)]
     pub(super) fn groups(&self) -> impl Iterator<Item = (&Arc<str>, &Topics)> {
         self.groups.iter()
     }

@@ -5,6 +5,7 @@
 //! otherwise. Every record is encoded and decoded, and after each script a machine loaded from the records must hold
 //! the same offsets.
 
+mod continuity;
 mod mirrored;
 mod recorded;
 mod rules;
@@ -37,7 +38,7 @@ use uuid::Uuid;
 use crate::{
     Effects, Env, Machine, Origin, Producer, Ticket,
     group::{
-        GroupCoordinator,
+        GroupCoordinator, LogStarts,
         request::{Client, ClientRequest, DeleteGroups, FetchOffsets, Request, Response},
     },
 };
@@ -64,6 +65,8 @@ struct World {
     records_bytes_max: usize,
     member_id: String,
     generation: i32,
+    /// The id of the topic that was deleted last.
+    deleted_id: Uuid,
 }
 
 #[track_caller]
@@ -106,6 +109,7 @@ impl World {
             records_bytes_max: usize::MAX,
             member_id: String::new(),
             generation: -1,
+            deleted_id: Uuid::nil(),
         };
         world.set_topic("t", 3);
         world.set_topic("u", 1);
@@ -192,9 +196,12 @@ impl World {
     fn set_topic(&mut self, name: &str, count: i32) {
         let known = self.image.topic(name).map(|topic| topic.id);
         let fresh = Uuid::from_u128((7 << 64) + u128::from(self.image.offset.unsigned_abs()));
-        let topic_id = known.unwrap_or(fresh);
+        self.set_topic_with_id(name, known.unwrap_or(fresh), count);
+    }
+
+    fn set_topic_with_id(&mut self, name: &str, topic_id: Uuid, count: i32) {
         let mut records = Vec::new();
-        if known.is_none() {
+        if self.image.topic(name).is_none() {
             records.push(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id }));
         }
         records.extend((0..count).map(|partition_id| {
@@ -208,6 +215,7 @@ impl World {
             })
         }));
         if count == 0 {
+            self.deleted_id = topic_id;
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
         }
         let mut image = (*self.image).clone();
@@ -233,6 +241,19 @@ impl World {
             ("topic", [name, count]) => {
                 self.set_topic(name, count.parse().expect("a count"));
                 self.wait(0);
+                String::new()
+            }
+            ("undelete", [name, count]) => {
+                self.set_topic_with_id(name, self.deleted_id, count.parse().expect("a count"));
+                self.wait(0);
+                String::new()
+            }
+            ("log-start", [name, start]) => {
+                let topic = self.image.topic(name).expect("a topic");
+                let start: i64 = start.parse().expect("an offset");
+                let starts = topic.partitions.keys().map(|index| ((topic.id, *index), start));
+                let request = Request::LogStarts(LogStarts(starts.collect()));
+                self.call(request).expect("a response");
                 String::new()
             }
             ("wait", [ms]) => {

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::{About, ShareGroup, States, Timer, heartbeat::topics};
 use crate::{
     Env, Ticket,
+    deleted_topics::DeletedTopics,
     group::{Effects, Group, GroupCoordinator, Task, assignor::Partitions, request::Response},
 };
 
@@ -100,13 +101,15 @@ impl ShareGroup {
 }
 
 impl States {
-    /// Forgets topics that do not exist any more.
-    fn without_deleted(&mut self, env: &Env<'_>) {
+    /// Forgets deleted topics. An initialized topic stays while it can be undeleted, because a second initialization would replace its
+    /// states.
+    fn without_deleted(&mut self, deleted: &mut DeletedTopics, env: &Env<'_>) {
         let is_there = |topic: &Uuid| env.image.topic_by_id(*topic).is_some();
         self.initializing.retain(|topic, _| is_there(topic));
-        self.initialized.retain(|topic, _| is_there(topic));
+        self.initialized.retain(|topic, _| !deleted.is_final(*topic, env));
         self.deleting.retain(is_there);
-        self.names.retain(|topic, _| is_there(topic));
+        self.names.retain(|topic, _| is_there(topic) || self.initialized.contains_key(topic));
+        deleted.forget_final(env.now, env);
     }
 }
 
@@ -146,7 +149,7 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) -> Effects {
         let group_id = &initialized.group_id;
-        let Some(Group::Share(group)) = self.groups.get(group_id) else {
+        let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
             return Effects::respond(ticket, Err(ErrorCode::GroupIdNotFound));
         };
         let mut states = group.states.clone();
@@ -163,7 +166,7 @@ impl GroupCoordinator {
             states.initialized.entry(*topic).or_default().extend(done);
         }
         states.initializing.retain(|_, indexes| !indexes.is_empty());
-        states.without_deleted(env);
+        states.without_deleted(&mut group.deleted_topics, env);
         if states.initializing.is_empty() {
             self.cancel_timer(group_id, Timer::States);
         }
@@ -211,7 +214,9 @@ impl GroupCoordinator {
             states.initialized.remove(topic);
             states.initializing.remove(topic);
         }
-        states.without_deleted(env);
+        if let Some(Group::Share(group)) = self.groups.get_mut(&changed.group_id) {
+            states.without_deleted(&mut group.deleted_topics, env);
+        }
         let records = vec![states.record(&changed.group_id)];
         Effects::append(records, ticket, Response::ShareStatesChanged(()))
     }

@@ -88,7 +88,7 @@ impl World {
             let states = match task {
                 Task::Initialize(states) => states,
                 Task::Report(_) => continue,
-                Task::Resolve(_) => panic!("{task:?}"),
+                Task::Resolve(_) | Task::FindLogStarts(_) => panic!("{task:?}"),
             };
             if self.is_deaf {
                 continue;

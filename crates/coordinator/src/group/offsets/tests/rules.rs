@@ -308,15 +308,18 @@ fn a_group_is_looked_at_again_when_its_tombstones_could_not_be_written() {
 }
 
 #[test]
-fn offsets_of_a_topic_go_with_it() {
+fn offsets_of_a_deleted_topic_go_when_it_can_no_longer_be_undeleted() {
     check(
         "commit g t-0=1 u-0=2 = ok | g:t-0=1 g:u-0=2
          txn 7 g u-0=3        = ok | g:u-0=3
          topic x 1            =
-         topic u 0            = | g:u-0=gone
+         topic u 0            =
+         wait 659999          =
+         wait 1               = | g:u-0=gone
          end 7 commit         =
          fetch g              = t-0=1
-         topic t 0            = | g:t-0=gone
+         topic t 0            =
+         wait 660000          = | g:t-0=gone
          groups               = g:Empty",
     );
 }
@@ -325,24 +328,25 @@ fn offsets_of_a_topic_go_with_it() {
 fn offsets_of_a_deleted_topic_are_dropped_again_when_that_could_not_be_written() {
     check(
         "commit g u-0=2 = ok | g:u-0=2
-         append-fails   =
          topic u 0      =
+         append-fails   =
+         wait 660000    =
          wait 999       =
          wait 1         = | g:u-0=gone",
     );
 }
 
-/// The topic was deleted and recreated while another broker led this partition, or between two checks.
 #[test]
-fn offsets_of_another_topic_of_the_same_name_are_not_shown_and_go_when_loaded() {
+fn offsets_of_another_topic_of_the_same_name_are_not_shown_and_go_alone() {
     check(
-        "commit g t-0=1  = ok | g:t-0=1
+        "commit g u-0=1  = ok | g:u-0=1
          commit h u-0=1  = ok | h:u-0=1
-         topic u 0       = | h:u-0=gone
+         topic u 0       =
          topic u 1       =
+         fetch g u-0     = u-0=-1
          commit h u-0=2  = ok | h:u-0=2
-         fetch h         = u-0=2
          reload          =
+         wait 660000     = | g:u-0=gone
          fetch h         = u-0=2",
     );
 }

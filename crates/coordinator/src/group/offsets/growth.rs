@@ -1,0 +1,141 @@
+//! The first offsets of the partitions that are added to a topic.
+//!
+//! - A group that reads the whole topic gets offset 0 in each new partition. In Apache Kafka it has no offset there, so by default it
+//!   skips the records that are written before it notices the partition.
+//! - Fetches return such an offset before it is written. A client's own commit always wins.
+//! - A mirror copies the offsets of its topics, and a share group initializes its new partitions itself.
+
+use std::sync::Arc;
+
+use cluster::Topic;
+use protocol::records::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
+use uuid::Uuid;
+
+use super::{
+    super::{Effects, Group, GroupCoordinator, Timer},
+    AGAIN_MS, BATCH_BYTES, RECORD_BYTES,
+    table::{self, CommittedOffset},
+};
+use crate::Env;
+
+impl GroupCoordinator {
+    /// Finds the partitions that were added since the last call, and schedules the commit of their first offsets.
+    pub(in crate::group) fn note_growth(&mut self, env: &Env<'_>) {
+        if self.offsets.seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, env.image)) {
+            return;
+        }
+        let Some(before) = self.offsets.seen.replace(Arc::clone(env.image)) else {
+            return;
+        };
+        if self.groups.is_empty() {
+            return;
+        }
+        for topic in env.image.topics_changed_since(&before) {
+            if let Some(old) = before.topic_by_id(topic.id)
+                && (1..topic.partitions.len()).contains(&old.partitions.len())
+                && !env.image.mirrored_topic(topic.id).is_some_and(|it| it.is_mirroring())
+            {
+                self.add_first_offsets(old, topic, env);
+            }
+        }
+    }
+
+    /// Commits one batch of first offsets.
+    pub(in crate::group) fn commit_first_offsets(&mut self, env: &Env<'_>) -> Effects {
+        let offsets = &self.offsets;
+        let all = offsets.unwritten.groups().flat_map(|(group_id, topics)| {
+            topics.iter().flat_map(move |(topic, partitions)| {
+                partitions.iter().map(move |first| (group_id, topic, first))
+            })
+        });
+        let bytes_max = BATCH_BYTES.min(env.records_bytes_max / 2);
+        let mut bytes = 0;
+        let mut records = Vec::new();
+        let mut handled = Vec::new();
+        for (group_id, topic, first) in all {
+            if bytes_max < bytes {
+                break;
+            }
+            // The later record wins, so this one would replace the transaction's offset.
+            if offsets.is_pending(group_id, topic, first.partition) {
+                continue;
+            }
+            handled.push((Arc::clone(group_id), Arc::clone(topic), first.partition));
+            let known = offsets.committed.get(group_id, topic, first.partition);
+            if known.is_some_and(|known| !known.is_of_another(first.topic_id))
+                || matches!(self.groups.get(group_id), None | Some(Group::Share(_)))
+                || first.is_of_deleted_topic(env.image)
+            {
+                continue;
+            }
+            bytes += RECORD_BYTES + group_id.len() + topic.len();
+            let key = OffsetCommitKey {
+                group: group_id.to_string().into(),
+                topic: topic.to_string().into(),
+                partition: first.partition,
+            };
+            let value = Some(first_offset(first.topic_id, env));
+            records.push(GroupRecord::OffsetCommit { key, value });
+        }
+        let is_full = bytes_max < bytes;
+        self.timers.set(Timer::CommitFirstOffsets, env.steady_now + AGAIN_MS);
+        Effects::write_then(records, move |coordinator, env| {
+            for (group_id, topic, partition) in handled {
+                coordinator.offsets.unwritten.remove(&group_id, &topic, partition);
+            }
+            if coordinator.offsets.unwritten.is_empty() {
+                coordinator.timers.cancel(&Timer::CommitFirstOffsets);
+            } else if is_full {
+                coordinator.timers.set(Timer::CommitFirstOffsets, env.steady_now);
+            }
+            Vec::new()
+        })
+    }
+
+    fn add_first_offsets(&mut self, old: &Topic, grown: &Topic, env: &Env<'_>) {
+        let readers = self.groups.iter().filter(|(id, group)| self.reads_whole(id, group, old));
+        let readers: Vec<Arc<str>> = readers.map(|(id, _)| Arc::clone(id)).collect();
+        for group_id in &readers {
+            let added = grown.partitions.keys().filter(|index| !old.partitions.contains_key(index));
+            for index in added {
+                let first = CommittedOffset::new(*index, first_offset(grown.id, env), -1);
+                self.offsets.unwritten.put(group_id, &grown.name, first);
+            }
+        }
+        if !readers.is_empty() {
+            self.timers.set(Timer::CommitFirstOffsets, env.steady_now);
+        }
+    }
+
+    fn reads_whole(&self, group_id: &str, group: &Group, topic: &Topic) -> bool {
+        let offsets = &self.offsets;
+        let tables = [&offsets.committed, &offsets.unwritten];
+        let known = tables.map(|all| all.group(group_id).and_then(|it| it.get(&*topic.name)));
+        let known = || known.into_iter().flatten();
+        let is_own = |offset: &CommittedOffset| !offset.is_of_another(topic.id);
+        let has_any = || known().flatten().any(is_own);
+        match group {
+            Group::Share(_) => false,
+            Group::Classic(group) if group.is_of_consumers() => {
+                has_any() || group.subscribed_topics().any(|name| name == &*topic.name)
+            }
+            // Its consumers assign their own partitions.
+            Group::Classic(_) => topic.partitions.keys().all(|index| {
+                known().filter_map(|partitions| table::find(partitions, *index)).any(is_own)
+            }),
+            Group::Consumer(group) => has_any() || group.is_known_to_read(&topic.name),
+            Group::Streams(group) => has_any() || group.is_subscribed_to(&topic.name),
+        }
+    }
+}
+
+fn first_offset(topic_id: Uuid, env: &Env<'_>) -> OffsetCommitValue {
+    OffsetCommitValue {
+        offset: 0,
+        leader_epoch: -1,
+        commit_timestamp: env.now,
+        expire_timestamp: -1,
+        topic_id,
+        ..OffsetCommitValue::default()
+    }
+}
